@@ -63,7 +63,7 @@ impl AttemptResult {
 }
 
 /// Why a turn ran again: the values of the label `cause`.
-pub(crate) const RERUN_CAUSES: [&str; 5] = ["term", "base", "revision", "settled", "held"];
+pub(crate) const RETRY_CAUSES: [&str; 5] = ["term", "base", "revision", "settled", "held"];
 
 /// The counters of one host.
 pub(crate) struct Metrics {
@@ -77,8 +77,8 @@ pub(crate) struct Metrics {
     pub(crate) holds: Counter,
     /// Those that were free again without an effect, because the turn began anew. Each costs another log entry.
     pub(crate) holds_given_up: Counter,
-    /// Turns that ran again, in the order of [`RERUN_CAUSES`].
-    pub(crate) reruns: [Counter; RERUN_CAUSES.len()],
+    /// Turns that ran again, in the order of [`RETRY_CAUSES`].
+    pub(crate) retries: [Counter; RETRY_CAUSES.len()],
     /// Attempts to deliver a message, in the order of [`AttemptResult`].
     pub(crate) attempts: [Counter; AttemptResult::LABELS.len()],
     event_readers: AtomicUsize,
@@ -95,7 +95,7 @@ impl Default for Metrics {
             yields: Counter::default(),
             holds: Counter::default(),
             holds_given_up: Counter::default(),
-            reruns: Default::default(),
+            retries: Default::default(),
             attempts: Default::default(),
             event_readers: AtomicUsize::new(0),
         }
@@ -118,7 +118,7 @@ impl Metrics {
     }
 
     /// Records that a turn runs again because its commit was rejected.
-    pub(crate) fn record_rerun(&self, rejection: &Rejection) {
+    pub(crate) fn record_retry(&self, rejection: &Rejection) {
         let cause = match rejection {
             Rejection::Term { .. } => 0,
             Rejection::Base { .. } => 1,
@@ -126,7 +126,7 @@ impl Metrics {
             Rejection::Settled => 3,
             Rejection::Held | Rejection::HoldEnded | Rejection::TooManyHolds => 4,
         };
-        self.reruns[cause].increment();
+        self.retries[cause].increment();
     }
 
     /// Records an attempt to deliver a message.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use oprc_telemetry::metrics::{CallMetricNames, Counter, Encoder, MetricSource};
 
-use crate::metrics::{AttemptResult, CallSource, Metrics, RERUN_CAUSES};
+use crate::metrics::{AttemptResult, CallSource, Metrics, RETRY_CAUSES};
 use crate::turn::TurnExecutor;
 use crate::wasm::Runtime;
 
@@ -63,9 +63,9 @@ impl HostMetrics {
             "Committed turns, including writes over REST.",
             self.turns.committed(),
         )?;
-        let reruns = labeled(RERUN_CAUSES, &metrics.reruns, "cause");
+        let retries = labeled(RETRY_CAUSES, &metrics.retries, "cause");
         let help = "Turns that ran again, by what had changed since their start.";
-        encoder.counters("oprc_host_turns_rerun", help, reruns)?;
+        encoder.counters("oprc_host_turns_retried", help, retries)?;
         let help = "Turns that began anew, because they and another turn waited for each other.";
         encoder.counter("oprc_host_turns_yielded", help, metrics.yields.get())?;
         let help = "Holds of objects that began because their turns call others.";

@@ -42,7 +42,7 @@ fn component_for_wasi_0_3_runs_with_the_same_rules() {
         echoes_an_upload(&class, "/echo").await;
         failures_of_the_handler_are_problems(&class).await;
         requests_obey_the_manifest(&class, &origin).await;
-        rerun_gets_the_same_inputs_in_the_same_order(&server, &class, &origin).await;
+        replay_gets_the_same_inputs_in_the_same_order(&server, &class, &origin).await;
     });
 }
 
@@ -195,7 +195,7 @@ async fn requests_obey_the_manifest(class: &Class, origin: &HttpOrigin) {
 }
 
 /// The journal has both responses at once, but the guest must get the second one first again.
-async fn rerun_gets_the_same_inputs_in_the_same_order(
+async fn replay_gets_the_same_inputs_in_the_same_order(
     server: &Server,
     class: &Class,
     origin: &HttpOrigin,

@@ -62,16 +62,16 @@ fn timer_that_fired_before_the_call() {
             "[class.limits]\nwall_ms = 30000",
         )
         .await;
-        let reruns = async || {
+        let retries = async || {
             Metrics::of_host(&server)
                 .await
-                .sum("oprc_host_turns_rerun_total", &[("cause", "base")])
+                .sum("oprc_host_turns_retried_total", &[("cause", "base")])
         };
         // On a busy machine the timer may fire before the method begins, or after its call. Then the next round has more time.
         for delay_ms in [500, 1_000, 2_000, 4_000, 8_000] {
             let a = class.object(format!("a{delay_ms}"));
             let b = class.object(format!("b{delay_ms}"));
-            let before = reruns().await;
+            let before = retries().await;
             a.invoke(
                 "post",
                 json!([class.name, a.id, "bump", "[]", delay_ms, "timer"]),
@@ -88,7 +88,7 @@ fn timer_that_fired_before_the_call() {
             let cancelled = call.header("x-request-timeout-ms", 60_000).send().await;
             let was_called = b.get().await.status == 200;
             assert_eq!(cancelled.expect(200).json(), was_called);
-            if reruns().await > before {
+            if retries().await > before {
                 assert!(!was_called, "the second run finds no timer");
                 eventually("the timer has run", || async {
                     (a.fields().await["n"] == 1).then_some(())

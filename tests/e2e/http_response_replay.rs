@@ -76,7 +76,7 @@ async fn killed_turn_ends_with_the_first_response(kind: Kind) {
 }
 
 #[test]
-fn rerun_takes_the_same_branch_although_the_response_is_faster() {
+fn replay_takes_the_same_branch_although_the_response_is_faster() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();

@@ -100,7 +100,7 @@ fn call_is_not_repeated_after_half_an_hour() {
 }
 
 #[test]
-fn rerun_reads_the_same_clock() {
+fn replay_reads_the_same_clock() {
     run(async {
         let (server, class) = prepared(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();

@@ -95,7 +95,7 @@ async fn message_whose_request_stalls_becomes_a_dead_letter(server: Server) {
         "{dead}"
     );
     let requests = origin.received("/stalls");
-    // on a busy machine, a rerun can wait too long for the host, and then does not count
+    // on a busy machine, a replay can wait too long for the host, and then does not count
     assert!(requests.len() >= 4);
     assert!(requests.iter().all(
         |request| request.headers["idempotency-key"] == requests[0].headers["idempotency-key"]
@@ -169,7 +169,7 @@ async fn repeated_request_never_fails_as_unsent(server: Server) {
     let origins = [url.clone()];
     let class = deploy(&server, "[class.limits]\nwall_ms = 60000", &origins).await;
     let mut payout = request("POST", url + "/");
-    payout["wish"]["timeout-ms"] = json!(5_000); // the rerun waits for the end of the first request
+    payout["wish"]["timeout-ms"] = json!(5_000); // the replay waits for the end of the first request
     let method = class.object("o").method("fetch-and-count").json(&payout);
     let keyed = method.clone().header("idempotency-key", "k");
     // The server stops listening, and then the client disconnects.

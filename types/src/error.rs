@@ -104,7 +104,7 @@ codes! {
     StaleClass = 24, "stale-class", 503, 14, "the class is not known here yet";
     /// A chain of nested calls exceeds the limit of its class.
     CallDepth = 26, "call-depth", 500, 8, "the chain of calls is too deep";
-    /// A rerun of a turn made another nested call than the first run.
+    /// A replay of a turn made another nested call than the first run.
     NondeterministicRerun = 27, "nondeterministic-rerun", 500, 9, "run again, the function called something else";
     /// Only within the mesh: the called object waits for the caller, which must give way and run again.
     Yield = 28, "yield", 503, 14, "another turn goes first";

@@ -164,7 +164,7 @@ pub const HTTP_RESPONSE_HEAD_BYTES_MAX: usize = 64 * KIB;
 /// Size of what a method that writes may get from other objects and from functions; more is `write-limit`. It is stored if the
 /// method has to run again.
 pub const TURN_ANSWERS_BYTES_MAX: usize = 64 * MIB;
-/// Size of the responses that the journal of one turn records. Beyond it, only a digest of the body is recorded, and a rerun
+/// Size of the responses that the journal of one turn records. Beyond it, only a digest of the body is recorded, and a replay
 /// sends the request again.
 pub const HTTP_RECORDED_BYTES_MAX: usize = MIB;
 /// Requests that a method that writes may send; one more is `write-limit`. Its journal has a record of each.

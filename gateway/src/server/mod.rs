@@ -200,7 +200,7 @@ async fn serve(
     }
 }
 
-/// As [`TcpListener::bind`], whose backlog has only 128 places.
+/// As [`TcpListener::bind`], whose backlog has only 128 slots.
 fn bind_listener(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() {
         TcpSocket::new_v4()?

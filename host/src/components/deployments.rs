@@ -38,7 +38,7 @@ const RETRY_AFTER_MS: u64 = 1_000;
 #[derive(Clone)]
 pub(crate) struct Deployments {
     table: Arc<Mutex<Table>>,
-    places: ClassPool,
+    slots: ClassPool,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
@@ -96,7 +96,7 @@ impl Deployments {
         };
         Self {
             table: Arc::new(Mutex::new(table)),
-            places: ClassPool::new(RUNNING_MAX),
+            slots: ClassPool::new(RUNNING_MAX),
             tasks,
             stop,
         }
@@ -114,7 +114,7 @@ impl Deployments {
     where
         F: Future<Output = Result<Deployed, Problem>> + Send + 'static,
     {
-        let place = self.places.take(&deployment.class).map_err(|reached| {
+        let slot = self.slots.take(&deployment.class).map_err(|reached| {
             reached
                 .problem("deployments")
                 .retry_after_ms(RETRY_AFTER_MS)
@@ -138,7 +138,7 @@ impl Deployments {
                 Some(Err(_)) => Err(interrupted(Code::Internal, "the host panicked")),
                 None => Err(interrupted(Code::Unavailable, "the host is stopping")),
             };
-            drop(place);
+            drop(slot);
             table.lock().end(number, result);
         });
         Ok(Waiter { number, phase })

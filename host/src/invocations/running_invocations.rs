@@ -31,8 +31,8 @@ pub(crate) struct InvocationKey {
 /// The invocations that run, or that requests wait for.
 pub(crate) struct RunningInvocations {
     by_key: Mutex<HashMap<InvocationKey, Entry>>,
-    /// One place for each waiting request.
-    places: ClassPool,
+    /// One slot for each waiting request.
+    slots: ClassPool,
 }
 
 #[derive(Default)]
@@ -56,14 +56,14 @@ pub(crate) struct WaitingGuard<'a> {
     key: InvocationKey,
     /// Notified when the invocation may have been decided.
     pub(crate) changed: Arc<Notify>,
-    _place: Reservation,
+    _slot: Reservation,
 }
 
 impl Default for RunningInvocations {
     fn default() -> Self {
         Self {
             by_key: Mutex::default(),
-            places: ClassPool::new(WAITING_MAX),
+            slots: ClassPool::new(WAITING_MAX),
         }
     }
 }
@@ -97,8 +97,8 @@ impl RunningInvocations {
         class: &ClassName,
         key: InvocationKey,
     ) -> Result<WaitingGuard<'_>, Problem> {
-        let place = self
-            .places
+        let slot = self
+            .slots
             .take(class)
             .map_err(|reached| overloaded(&reached))?;
         let mut by_key = self.by_key.lock();
@@ -110,7 +110,7 @@ impl RunningInvocations {
             invocations: self,
             key,
             changed,
-            _place: place,
+            _slot: slot,
         })
     }
 

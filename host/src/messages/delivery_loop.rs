@@ -56,7 +56,7 @@ pub(crate) async fn run(
     invocations: Arc<RunningInvocations>,
     stop: CancellationToken,
 ) {
-    let places = ClassPool::new(HOST_RUNNING_MAX);
+    let slots = ClassPool::new(HOST_RUNNING_MAX);
     let views = odgm.catalog().watch();
     let tracker = TaskTracker::new();
     let isolation = Arc::new(Isolation::new());
@@ -67,7 +67,7 @@ pub(crate) async fn run(
             leading_since_ms: partition.now_ms(),
             partition,
             term,
-            places: places.clone(),
+            slots: slots.clone(),
             blocked: ClassPool::new(PARTITION_BLOCKED_MAX),
             views: views.clone(),
             isolation: isolation.clone(),
@@ -86,7 +86,7 @@ struct DeliveryLoop {
     invocations: Arc<RunningInvocations>,
     partition: Arc<Partition>,
     term: u64,
-    places: ClassPool,
+    slots: ClassPool,
     /// For the messages that wait for an unfinished turn.
     blocked: ClassPool,
     /// Says which classes are read-only.
@@ -104,11 +104,11 @@ enum TaskEnd {
     Blocked(ReadyEntry, BlockedMessage),
 }
 
-/// A message that can only run after an unfinished turn. That can take long, so the message gives up its delivery place.
+/// A message that can only run after an unfinished turn. That can take long, so the message gives up its delivery slot.
 struct BlockedMessage {
     turn: Arc<UnfinishedTurn>,
     /// `None` for the turn's own message, which cannot be postponed. The backlog of held turns limits their number.
-    place: Option<Reservation>,
+    slot: Option<Reservation>,
 }
 
 impl DeliveryLoop {
@@ -126,7 +126,7 @@ impl DeliveryLoop {
                 Some(end) = deliveries.join_next() => match end {
                     TaskEnd::Delivery(end) => window.done(end),
                     TaskEnd::Blocked(entry, blocked) => {
-                        window.free_place(entry.key);
+                        window.free_slot(entry.key);
                         deliveries.spawn(self.clone().wait_for_turn(entry, blocked));
                     }
                 },
@@ -190,7 +190,7 @@ impl DeliveryLoop {
     async fn wait_for_turn(self: Arc<Self>, entry: ReadyEntry, blocked: BlockedMessage) -> TaskEnd {
         blocked.turn.ended().await;
         // A turn settles its own message, unless the recovery has stopped. The next delivery would then end at once too.
-        if blocked.place.is_none() && self.is_unsettled(entry.key) {
+        if blocked.slot.is_none() && self.is_unsettled(entry.key) {
             self.pause(entry.key).await;
         }
         self.end(entry)
@@ -228,7 +228,7 @@ impl DeliveryLoop {
     /// # Errors
     /// A failure that has nothing to do with the message. It stays ready.
     async fn deliver(&self, entry: &ReadyEntry) -> Result<Option<BlockedMessage>, Problem> {
-        let _place = self.places.wait(&entry.class).await;
+        let _slot = self.slots.wait(&entry.class).await;
         // While a log is split, this host still leads it, but must not run the messages of partitions that leave it.
         self.partition.leader_term()?;
         let Some(ready) = self.partition.ready_message(entry.key)? else {
@@ -301,11 +301,11 @@ impl DeliveryLoop {
         turn: BlockingTurn,
     ) -> Result<Option<BlockedMessage>, Problem> {
         let turn = match turn {
-            BlockingTurn::Own(turn) => return Ok(Some(BlockedMessage { turn, place: None })),
+            BlockingTurn::Own(turn) => return Ok(Some(BlockedMessage { turn, slot: None })),
             BlockingTurn::Other(turn) => turn,
         };
-        if let place @ Some(_) = self.blocked.take(class).ok() {
-            return Ok(Some(BlockedMessage { turn, place }));
+        if let slot @ Some(_) = self.blocked.take(class).ok() {
+            return Ok(Some(BlockedMessage { turn, slot }));
         }
         let postponement = SettleMessage {
             retry_at_ms: self.partition.now_ms() + turn.postponement_ms(),

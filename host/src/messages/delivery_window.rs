@@ -1,6 +1,6 @@
 //! Which of a partition's ready messages are delivered now, and where the search for more begins. Pure.
 //!
-//! A class that has its quota of the places does not delay the messages of others: the search passes over its messages, and
+//! A class that has its quota of the slots does not delay the messages of others: the search passes over its messages, and
 //! remembers the first one. The end of a delivery never moves a search back, because it would read such a backlog again.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,11 +20,11 @@ const LAST_KEY: ReadyKey = ReadyKey {
 /// The messages of one partition that are being delivered.
 #[derive(Debug)]
 pub(super) struct DeliveryWindow {
-    places: ClassPool,
-    /// A delivery has no place while it waits for a held turn.
+    slots: ClassPool,
+    /// A delivery has no slot while it waits for a held turn.
     delivering: BTreeMap<ReadyKey, Option<Reservation>>,
-    /// The messages that are still ready after their delivery, with their classes. They get places before the other messages of
-    /// their class, so their number is limited like that of its places and blocked messages.
+    /// The messages that are still ready after their delivery, with their classes. They get slots before the other messages of
+    /// their class, so their number is limited like that of its slots and blocked messages.
     unsettled: BTreeMap<ReadyKey, ClassName>,
     /// For some classes, a key that none of their waiting messages is before.
     waiting: BTreeMap<ClassName, ReadyKey>,
@@ -69,7 +69,7 @@ impl DeliveryWindow {
     /// Creates a window for `size` deliveries. One class alone can use half of it.
     pub(super) fn new(size: usize) -> Self {
         Self {
-            places: ClassPool::new(size),
+            slots: ClassPool::new(size),
             delivering: BTreeMap::new(),
             unsettled: BTreeMap::new(),
             waiting: BTreeMap::new(),
@@ -84,14 +84,14 @@ impl DeliveryWindow {
     }
 
     fn has_room(&self, class: &ClassName) -> bool {
-        !self.held_back.contains(class) && self.places.has_room(class)
+        !self.held_back.contains(class) && self.slots.has_room(class)
     }
 
     /// Returns the unsettled messages to deliver again now. Call it before each search.
     pub(super) fn take_retries(&mut self) -> Vec<ReadyEntry> {
         let mut ready = Vec::new();
         for (key, class) in std::mem::take(&mut self.unsettled) {
-            if self.take_place(key, &class) {
+            if self.take_slot(key, &class) {
                 ready.push(ReadyEntry { key, class });
             } else {
                 self.unsettled.insert(key, class);
@@ -101,14 +101,14 @@ impl DeliveryWindow {
     }
 
     /// Gives a message a slot. Returns `false` if it must wait.
-    fn take_place(&mut self, key: ReadyKey, class: &ClassName) -> bool {
+    fn take_slot(&mut self, key: ReadyKey, class: &ClassName) -> bool {
         if self.held_back.contains(class) {
             return false;
         }
-        let Ok(place) = self.places.take(class) else {
+        let Ok(slot) = self.slots.take(class) else {
             return false;
         };
-        self.delivering.insert(key, Some(place));
+        self.delivering.insert(key, Some(slot));
         true
     }
 
@@ -121,7 +121,7 @@ impl DeliveryWindow {
         self.next_page(self.from, clock)
     }
 
-    /// Continues a search with the messages that a class has a place for again, and then with those that were not read yet.
+    /// Continues a search with the messages that a class has a slot for again, and then with those that were not read yet.
     fn next_page(&self, read_up_to: ReadyKey, clock: ReadyKey) -> Search {
         let waiting = self
             .waiting
@@ -158,7 +158,7 @@ impl DeliveryWindow {
             if self.delivering.contains_key(&entry.key) || self.unsettled.contains_key(&entry.key) {
                 continue;
             }
-            if self.take_place(entry.key, &entry.class) {
+            if self.take_slot(entry.key, &entry.class) {
                 fill.ready.push(entry);
             } else {
                 passed.entry(entry.class).or_insert(entry.key);
@@ -190,8 +190,8 @@ impl DeliveryWindow {
         *first = key.min(*first);
     }
 
-    /// Frees the place of a delivery that goes on. No search finds its message.
-    pub(super) fn free_place(&mut self, key: ReadyKey) {
+    /// Frees the slot of a delivery that goes on. No search finds its message.
+    pub(super) fn free_slot(&mut self, key: ReadyKey) {
         self.delivering.insert(key, None);
     }
 

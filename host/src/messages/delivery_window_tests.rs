@@ -164,7 +164,7 @@ fn unsettled_message_waits_while_its_class_is_held_back() {
 }
 
 proptest! {
-    /// Messages become ready, fail, and are settled in any order: each one is delivered as soon as its class has a place.
+    /// Messages become ready, fail, and are settled in any order: each one is delivered as soon as its class has a slot.
     #[test]
     fn every_message_is_delivered(
         steps in proptest::collection::vec((0..6_u8, any::<usize>(), 0..5_u64), 0..200),

@@ -156,7 +156,7 @@ fn context(
         deadline,
         keyed: false,
         attempts: 0,
-        is_rerun: false,
+        is_replay: false,
         chain: Vec::new(),
         age: None,
         calling_class: None,

@@ -31,7 +31,7 @@ pub(crate) struct RunningHandler {
     pub(crate) response: Arc<ReceivedResponse>,
 }
 
-/// The handlers that no request waits for at the moment. Each has a place among the running functions, which limits their number.
+/// The handlers that no request waits for at the moment. Each has a slot among the running functions, which limits their number.
 pub(crate) struct ResponseStreams {
     node: NodeId,
     /// By the number of the stream.

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::wasm::{UploadBody, UploadPiece};
 
-/// The incomplete uploads. Each belongs to a running handler, whose place limits their number.
+/// The incomplete uploads. Each belongs to a running handler, whose slot limits their number.
 #[derive(Default)]
 pub(crate) struct Uploads {
     /// By the number of the stream.

@@ -1,7 +1,7 @@
 //! Tests of the host's parts together, without a gateway.
 
 mod commit_memory;
-mod function_reruns;
+mod function_replays;
 mod grid_drain;
 mod held_turn_recovery;
 mod held_turns;

@@ -109,7 +109,7 @@ async fn call_without_space_is_withdrawn_only_if_an_attempt_may_still_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rerun_gets_the_outcome_of_a_call_that_is_refused_now() {
+async fn replay_gets_the_outcome_of_a_call_that_is_refused_now() {
     let host = TestHost::new().await;
     let callee = Arc::new(RefusingCallee::default());
     host.mesh.serve(callee.clone()).await.unwrap();

@@ -15,7 +15,7 @@ use oprc_types::manifest::Manifest;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op};
 use tokio::time::Instant;
 
-use super::function_reruns::run_for_message;
+use super::function_replays::run_for_message;
 use super::test_host::{TestHost, deploy_revision, deploy_with, new_revision, soon};
 use crate::requests::invoke::invoke;
 use crate::wasm::bench::upload;

@@ -408,7 +408,7 @@ impl TurnExecutor {
         key: Option<&IdempotencyKey<'_>>,
         transaction: TurnTransaction,
     ) -> CompletedRun {
-        let context = call_context(class, call).rerun_if(transaction.is_rerun());
+        let context = call_context(class, call).replay_if(transaction.is_replay());
         let guests = &self.guests;
         let run = guests.attempt(class, call, context, transaction, TurnTransaction::is_held);
         let (result, transaction) = run.await;
@@ -450,7 +450,7 @@ impl TurnExecutor {
         snapshot: &TurnSnapshot,
         deadline: Instant,
     ) -> Result<(), Problem> {
-        self.metrics.record_rerun(&rejection);
+        self.metrics.record_retry(&rejection);
         match rejection {
             Rejection::Revision { current } => {
                 self.classes.wait_for_revision(current, deadline).await

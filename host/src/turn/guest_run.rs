@@ -168,7 +168,7 @@ pub(super) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         deadline,
         keyed: invoke.keyed || attempt.is_some(),
         attempts: attempt.unwrap_or_default(),
-        is_rerun: false,
+        is_replay: false,
         chain: invoke.chain.clone(),
         age: invoke.age,
         calling_class: calling_class(invoke),

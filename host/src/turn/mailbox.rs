@@ -146,7 +146,7 @@ impl Mailboxes {
         self.enter_by_age(class, object, TurnAge::default()).await
     }
 
-    /// Queues up ahead of calls that are younger than `age`. There is always a place.
+    /// Queues up ahead of calls that are younger than `age`. There is always a slot.
     ///
     /// # Errors
     /// None in practice.

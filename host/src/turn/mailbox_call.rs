@@ -6,7 +6,7 @@ use oprc_types::clock::now_ms;
 use oprc_types::id::MethodName;
 use oprc_types::wire::{InvocationState, Invoke, ListedCall, WaitingCaller};
 
-/// Describes a call while it has a place in a mailbox.
+/// Describes a call while it has a slot in a mailbox.
 #[derive(Debug, Default)]
 pub(crate) struct MailboxCall {
     invocation: String,

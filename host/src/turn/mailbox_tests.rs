@@ -83,7 +83,7 @@ async fn released_turn_is_taken_again_behind_the_next_call() {
 }
 
 #[tokio::test]
-async fn exactly_1024_calls_may_wait_and_all_places_come_back() {
+async fn exactly_1024_calls_may_wait_and_all_slots_come_back() {
     let mailboxes = Mailboxes::new();
     let object = object();
     let running = mailboxes
@@ -112,7 +112,7 @@ async fn exactly_1024_calls_may_wait_and_all_places_come_back() {
         (rejected.kind(), rejected.retry_after_ms),
         (Code::Overloaded, RETRY_AFTER_MS)
     );
-    waiting.pop(); // one call is cancelled: its place is free again
+    waiting.pop(); // one call is cancelled: its slot is free again
     let mut again = Box::pin(mailboxes.enter(1, &object, QueuedCall::default()));
     assert!((&mut again).now_or_never().is_none());
     drop((again, waiting, running));

@@ -239,7 +239,7 @@ impl<'a> TurnRequest<'a> {
 
     /// The end of a wait for the turn that holds the object. `is_own` says whether that is an earlier attempt of this request.
     pub(super) fn held_turn_deadline(&self, is_own: bool) -> Instant {
-        /// A message keeps a delivery place during this wait. Its next delivery waits without one.
+        /// A message keeps a delivery slot during this wait. Its next delivery waits without one.
         const MESSAGE_WAIT_MAX: Duration = Duration::from_secs(1);
         if is_own || self.source().and_then(TurnSource::delivery).is_none() {
             return self.deadline();

@@ -67,7 +67,7 @@ pub(crate) async fn run_function(
     Ok(reply(class, output))
 }
 
-/// Returns whether the class `sender` has the team of `class`, or none. Another team could cause reruns on purpose.
+/// Returns whether the class `sender` has the team of `class`, or none. Another team could cause replays on purpose.
 ///
 /// The sender of a schedule is the class itself. A purged sender is not trusted, because its team is unknown.
 fn is_trusted_sender(objects: &ObjectClient, class: &LoadedClass, sender: &str) -> bool {
@@ -103,7 +103,7 @@ fn repeats_effects(
     if !is_for_method || class.is_readonly(&call.method) {
         return Ok(true);
     }
-    let detail = "a method of another team waits for the function, and a rerun of the method would repeat the function's calls";
+    let detail = "a method of another team waits for the function, and a replay of the method would repeat the function's calls";
     let hint = "call a method instead, or have the function's owner list it in `readonly` or `deterministic`";
     Err(Problem::new(Code::Denied, detail)
         .with_execution(Execution::NotRun)

@@ -236,7 +236,7 @@ impl ObjectAccess for MapObject {
             permission,
             requests_sent: Arc::default(),
             key_salt: Bytes::new(),
-            may_be_rerun: false,
+            may_be_replayed: false,
             gate,
         }
     }

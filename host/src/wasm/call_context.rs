@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use crate::configuration::ClassConfig;
 use crate::logs::GuestLogContext;
 
-/// The least time that a rerun gets in addition to `wall_ms`.
-const RERUN_EXTRA_MIN: Duration = Duration::from_millis(250);
+/// The least time that a replay gets in addition to `wall_ms`.
+const REPLAY_EXTRA_MIN: Duration = Duration::from_millis(250);
 
 /// One call of a method or function.
 #[derive(Debug, Clone)]
@@ -55,7 +55,7 @@ pub(crate) struct CallContext {
     /// The attempt number if the call delivers a message. It stays unique if the message was a dead letter in between.
     pub(crate) attempts: u64,
     /// The run finishes a held turn.
-    pub(crate) is_rerun: bool,
+    pub(crate) is_replay: bool,
     /// The callers that wait for this call, from the outermost to the direct one.
     pub(crate) chain: Vec<WaitingCaller>,
     /// The age of the outermost caller in `chain`. `None` if there is none.
@@ -105,7 +105,7 @@ impl CallContext {
             deadline: Instant::now(),
             keyed: false,
             attempts: 0,
-            is_rerun: false,
+            is_replay: false,
             chain: Vec::new(),
             age: None,
             calling_class: None,
@@ -117,18 +117,18 @@ impl CallContext {
         })
     }
 
-    /// Sets [`Self::is_rerun`].
-    pub(crate) fn rerun_if(self, is_rerun: bool) -> Self {
-        Self { is_rerun, ..self }
+    /// Sets [`Self::is_replay`].
+    pub(crate) fn replay_if(self, is_replay: bool) -> Self {
+        Self { is_replay, ..self }
     }
 
     /// Returns how long the run may take. A replay gets a quarter more than `wall_ms`, so that a turn near its limit can finish.
     pub(super) fn wall_time(&self) -> Duration {
         let wall = Duration::from_millis(self.limits.wall_ms);
-        if !self.is_rerun {
+        if !self.is_replay {
             return wall;
         }
-        wall + RERUN_EXTRA_MIN.max(wall / 4)
+        wall + REPLAY_EXTRA_MIN.max(wall / 4)
     }
 
     /// Returns the id that the ids of nested calls and the keys of HTTP requests are derived from.
@@ -146,6 +146,6 @@ impl CallContext {
 
     /// Returns whether this run, or one that waits for it, finishes a held turn.
     pub(super) fn is_part_of_recovery(&self) -> bool {
-        self.is_rerun || self.chain.iter().any(|caller| caller.is_rerun)
+        self.is_replay || self.chain.iter().any(|caller| caller.is_replay)
     }
 }

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn rerun_gets_its_events_in_the_recorded_order() {
+    fn replay_gets_its_events_in_the_recorded_order() {
         let (first, [_slow, mut fast]) = run(Journal::new([0; 32]));
         assert!(!is_delivered(&mut fast));
         first.deliver_next(Waker::noop()).unwrap();
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn rerun_skips_a_recorded_event_that_the_guest_has_cancelled() {
+    fn replay_skips_a_recorded_event_that_the_guest_has_cancelled() {
         let (first, [mut cancelled, _other]) = run(Journal::new([0; 32]));
         assert!(!is_delivered(&mut cancelled));
         first.deliver_next(Waker::noop()).unwrap();

@@ -162,7 +162,7 @@ pub(crate) trait ObjectAccess: Any + Send {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum InstanceReuse {
     Never,
-    /// Only until it calls others or uses HTTP. Then its turn may be held, and a rerun must do the same, which the memory of
+    /// Only until it calls others or uses HTTP. Then its turn may be held, and a replay must do the same, which the memory of
     /// earlier turns would prevent. So the run is abandoned before that, and begins again in a fresh instance.
     UntilEffect,
     Always,
@@ -206,7 +206,7 @@ impl ObjectAccess for NoAccess {
             permission: EffectPermission::ReadOnlyMethod,
             requests_sent: Arc::default(),
             key_salt: Bytes::new(),
-            may_be_rerun: false,
+            may_be_replayed: false,
             gate: Box::new(|_, _| no_access()),
         }
     }
@@ -293,7 +293,7 @@ pub(crate) struct OutgoingContext {
     /// Distinguishes the turn's idempotency keys from those of other turns with its invocation id. Can be empty.
     pub(crate) key_salt: Bytes,
     /// An earlier run may have sent this run's requests, with the same keys.
-    pub(crate) may_be_rerun: bool,
+    pub(crate) may_be_replayed: bool,
     /// Every request passes this before it leaves.
     pub(crate) gate: OutputGateCheck,
 }

@@ -225,7 +225,7 @@ fn timeout_problem(
     }
     // `wall-limit` uses an attempt of a replay, and the last attempt drops the turn's writes. Load must not cause that. A guest
     // that waits for no timer or server is only late because of load, since `cpu_ms` limits its own work.
-    if call.is_rerun && !has_waited {
+    if call.is_replay && !has_waited {
         let detail = "the replay has waited too long for a processor or for other objects";
         return Problem::new(Code::CallTimeout, detail);
     }
@@ -245,7 +245,7 @@ fn timeout_problem(
 }
 
 fn queue_timeout(call: &CallContext) -> Problem {
-    if call.is_rerun {
+    if call.is_replay {
         return Problem::new(Code::CallTimeout, QUEUE_TIMEOUT);
     }
     Problem::new(Code::Overloaded, QUEUE_TIMEOUT)
@@ -266,8 +266,8 @@ mod tests {
 
     #[test]
     fn run_that_was_queued_for_long_does_not_exceed_its_wall_limit() {
-        let late = |is_rerun, queued_ms| {
-            let mut call = call("C", "m").unwrap().rerun_if(is_rerun);
+        let late = |is_replay, queued_ms| {
+            let mut call = call("C", "m").unwrap().replay_if(is_replay);
             call.limits.wall_ms = 5_000;
             timeout_problem(
                 &call,

@@ -1,5 +1,5 @@
 //! Implements `wasi:io/poll` for turns that may run again: if something else was ready first, the guest could take another
-//! branch. So the journal records which of several things were ready, and a rerun waits for the same ones.
+//! branch. So the journal records which of several things were ready, and a replay waits for the same ones.
 
 use std::sync::Arc;
 
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn rerun_sees_the_same_thing_ready_first() {
+    async fn replay_sees_the_same_thing_ready_first() {
         let mut first = Run::new(Journal::new([0; 32]));
         assert!(!first.is_ready(1).await);
         first.signals[1].send_replace(true);

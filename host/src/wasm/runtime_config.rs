@@ -12,7 +12,7 @@ pub(crate) struct RuntimeConfig {
     pub(crate) data_dir: PathBuf,
     pub(crate) compiler: CompilerConfig,
     pub(crate) memory: TotalMemory,
-    /// Places for concurrent turns; most turns take one. One class can have half of them. The host rejects further turns with
+    /// Slots for concurrent turns; most turns take one. One class can have half of them. The host rejects further turns with
     /// `overloaded`.
     pub(crate) turns_max: u32,
     /// Loaded components in memory. The cache evicts an idle one; its next call loads it from `aot/`.

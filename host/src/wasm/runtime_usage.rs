@@ -2,7 +2,7 @@
 
 /// The resources in use, for metrics.
 pub(crate) struct RuntimeUsage {
-    /// Places of the running turns and the idle instances.
+    /// Slots of the running turns and the idle instances.
     pub(crate) instances: usize,
     pub(crate) instances_max: usize,
     /// Memory of the running turns and the idle instances.

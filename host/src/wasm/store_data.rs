@@ -332,7 +332,7 @@ fn wasi_ctx([stdout, stderr]: [GuestOutput; 2], access: &dyn ObjectAccess) -> Wa
     if let Some(journal) = access.journal() {
         let seed = journal.seed();
         // `insecure-seed` leaves half of `seed` unknown. Another derivation needs a flag in the held turn: it changes the
-        // order of a guest's hash maps, so a rerun after an upgrade could make other calls.
+        // order of a guest's hash maps, so a replay after an upgrade could make other calls.
         let other_seed = seed.map(|byte| !byte);
         wasi.secure_random(ChaCha20Rng::from_seed(seed))
             .insecure_random(ChaCha20Rng::from_seed(other_seed))

@@ -296,7 +296,7 @@ impl Partition {
     /// Accepts messages from another group's outbox, if they follow the last accepted one. Returns the new
     /// high-water mark. An empty batch only asks for the mark, after the outcome of the sender's previous batch.
     ///
-    /// A batch keeps its place if its caller leaves, so the sender need not transfer it again.
+    /// A batch keeps its slot if its caller leaves, so the sender need not transfer it again.
     pub(crate) async fn accept_messages(
         self: &Arc<Self>,
         batch: AcceptMessages,

@@ -47,7 +47,7 @@ fn flood_of_pings_or_pongs_closes_the_socket() {
 }
 
 #[test]
-fn unread_results_keep_no_places_of_calls() {
+fn unread_results_keep_no_slots_of_calls() {
     const RESULTS: u64 = 48;
     const RESULT_BYTES: u64 = 512 * 1024;
     run(async {

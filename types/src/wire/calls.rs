@@ -172,9 +172,9 @@ pub struct WaitingCaller {
     /// The number of the class's [team](crate::access::Team); 0 if it has none.
     #[prost(fixed64, tag = "3")]
     pub team: u64,
-    /// It is the rerun of a held turn.
+    /// It is the replay of a held turn.
     #[prost(bool, tag = "4")]
-    pub is_rerun: bool,
+    pub is_replay: bool,
 }
 
 /// A request header with a text value.

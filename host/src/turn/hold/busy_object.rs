@@ -23,7 +23,7 @@ pub(in crate::turn) struct YieldedTurn {
     /// How often it has given way.
     yields: u32,
     deadline: Instant,
-    /// It runs a message, which keeps a delivery place while it waits.
+    /// It runs a message, which keeps a delivery slot while it waits.
     is_message: bool,
 }
 

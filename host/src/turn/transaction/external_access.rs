@@ -205,7 +205,7 @@ impl ExternalAccess {
             permission: self.permission,
             requests_sent: self.requests.get_or_init(Arc::default).clone(),
             key_salt: Bytes::new(),
-            may_be_rerun: false,
+            may_be_replayed: false,
             gate: pass,
         }
     }
@@ -216,7 +216,7 @@ impl ExternalAccess {
         call: &CallContext,
         hold: Option<Arc<TurnHold>>,
     ) -> OutgoingContext {
-        let may_be_rerun = match &hold {
+        let may_be_replayed = match &hold {
             // The retry of an asynchronous call's dead letter has a new hold, but the same keys.
             Some(hold) => hold.is_resumed() || call.attempts > 0,
             // A function does not know whether its caller has run before.
@@ -242,7 +242,7 @@ impl ExternalAccess {
             permission: self.permission,
             requests_sent: self.requests.get_or_init(Arc::default).clone(),
             key_salt: key_salt.unwrap_or_default(),
-            may_be_rerun,
+            may_be_replayed,
             gate: pass,
         }
     }

@@ -173,7 +173,7 @@ impl CallingRun<'_> {
             class: self.call.class.as_str().to_owned(),
             object,
             team: self.call.team.map_or(0, Team::number),
-            is_rerun: self.call.is_rerun,
+            is_replay: self.call.is_replay,
         });
         let has_same_owner = self
             .call

@@ -85,10 +85,10 @@ fn planned(call: &CallContext, reads_only: bool, callee: Callee) -> Planned {
 
 #[test]
 fn callee_knows_whether_its_caller_is_a_replay() {
-    for is_rerun in [false, true] {
-        let call = call_with_callers(1).rerun_if(is_rerun);
+    for is_replay in [false, true] {
+        let call = call_with_callers(1).replay_if(is_replay);
         let invoke = planned(&call, false, callee(None, "f")).sent();
-        assert_eq!(invoke.chain.last().unwrap().is_rerun, is_rerun);
+        assert_eq!(invoke.chain.last().unwrap().is_replay, is_replay);
     }
 }
 

@@ -129,7 +129,7 @@ impl TurnTransaction {
     }
 
     /// Whether the run finishes a held turn.
-    pub(crate) fn is_rerun(&self) -> bool {
+    pub(crate) fn is_replay(&self) -> bool {
         matches!(&self.mode, RunMode::Durable(durability) if durability.is_resumed())
     }
 
@@ -395,7 +395,7 @@ impl ObjectAccess for TurnTransaction {
         match &self.mode {
             RunMode::ReadOnly => InstanceReuse::Always,
             RunMode::Durable(durability) if !durability.is_resumed() => InstanceReuse::UntilEffect,
-            // A rerun must do the same as the first run. A transaction can be rolled back long after the run.
+            // A replay must do the same as the first run. A transaction can be rolled back long after the run.
             RunMode::Durable(_) | RunMode::Atomic { .. } => InstanceReuse::Never,
         }
     }

@@ -155,7 +155,7 @@ impl OutgoingRequests {
         check_size(&request)?;
         let number = self.context.requests_sent.fetch_add(1, Ordering::Relaxed);
         self.add_headers(&mut request, number);
-        let may_run_again = self.journal.is_some() || self.context.may_be_rerun;
+        let may_run_again = self.journal.is_some() || self.context.may_be_replayed;
         let repeatable_key =
             (may_run_again && !request.method().is_safe()).then(|| self.idempotency_key(number));
         *request.uri_mut() = origin_form(request.uri())?;
@@ -199,8 +199,8 @@ impl OutgoingRequests {
         let class = self.call.class.clone();
         let gate = (self.context.gate)(effect, self.turn_end);
         let client = self.client.clone();
-        let may_be_resent = effect == RequestEffect::Changes && self.context.may_be_rerun;
-        let rerun_journal = self.journal.clone().filter(|_| may_be_resent);
+        let may_be_resent = effect == RequestEffect::Changes && self.context.may_be_replayed;
+        let replay_journal = self.journal.clone().filter(|_| may_be_resent);
         let response = async move {
             let options = SendOptions {
                 class,
@@ -220,7 +220,7 @@ impl OutgoingRequests {
             };
             failpoint("after-request");
             // Other calls use the slots, so a client could choose this failure. A later run gets the server's response.
-            if let (Some(journal), Err(Error::ConnectionLimitReached)) = (rerun_journal, &response)
+            if let (Some(journal), Err(Error::ConnectionLimitReached)) = (replay_journal, &response)
             {
                 let detail =
                     "the class uses its quota of the HTTP requests or DNS lookups on this host";

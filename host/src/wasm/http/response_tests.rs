@@ -38,7 +38,7 @@ const SEED: [u8; 32] = [7; 32];
 struct HeldObject {
     object: MapObject,
     journal: Arc<Journal>,
-    may_be_rerun: bool,
+    may_be_replayed: bool,
 }
 
 impl ObjectAccess for HeldObject {
@@ -53,7 +53,7 @@ impl ObjectAccess for HeldObject {
 
     fn outgoing_http(&self, call: &CallContext) -> OutgoingContext {
         OutgoingContext {
-            may_be_rerun: self.may_be_rerun,
+            may_be_replayed: self.may_be_replayed,
             ..self.object.outgoing_http(call)
         }
     }
@@ -123,7 +123,7 @@ impl Run {
         Self::with(origin, journal, HttpClient::new(), false)
     }
 
-    fn with(origin: &Origin, journal: Journal, client: HttpClient, may_be_rerun: bool) -> Self {
+    fn with(origin: &Origin, journal: Journal, client: HttpClient, may_be_replayed: bool) -> Self {
         let journal = Arc::new(journal);
         let egress = Arc::new(EgressPolicy::parse(std::slice::from_ref(&origin.url), &[]).unwrap());
         let call = Arc::new(CallContext {
@@ -133,7 +133,7 @@ impl Run {
         let access = HeldObject {
             object: MapObject::default(),
             journal: journal.clone(),
-            may_be_rerun,
+            may_be_replayed,
         };
         let turn_end = Instant::now() + Duration::from_mins(1);
         let requests = OutgoingRequests::new(client, call, &access, turn_end);
@@ -177,7 +177,7 @@ impl Run {
 }
 
 #[tokio::test]
-async fn rerun_gets_the_first_response_without_a_request() {
+async fn replay_gets_the_first_response_without_a_request() {
     let origin = Origin::start(|n| Some(n.to_string().into())).await;
     let mut first = Run::new(&origin, Journal::new(SEED));
     assert_eq!(first.post("x").await.unwrap(), "0");
@@ -207,7 +207,7 @@ async fn error_is_a_result_too() {
 }
 
 #[tokio::test]
-async fn rerun_that_sends_another_body_fails() {
+async fn replay_that_sends_another_body_fails() {
     let origin = Origin::start(|n| Some(n.to_string().into())).await;
     let mut first = Run::new(&origin, Journal::new(SEED));
     first.post("x").await.unwrap();
@@ -220,7 +220,7 @@ async fn rerun_that_sends_another_body_fails() {
 }
 
 #[tokio::test]
-async fn rerun_that_sends_another_request_has_no_further_effects() {
+async fn replay_that_sends_another_request_has_no_further_effects() {
     let origin = Origin::start(|n| Some(n.to_string().into())).await;
     let mut first = Run::new(&origin, Journal::new(SEED));
     first.post("x").await.unwrap();
@@ -236,7 +236,7 @@ async fn rerun_that_sends_another_request_has_no_further_effects() {
 }
 
 #[tokio::test]
-async fn rerun_without_a_slot_for_its_request_is_overloaded() {
+async fn replay_without_a_slot_for_its_request_is_overloaded() {
     let origin = Origin::start(|_| Some("paid".into())).await;
     let client = HttpClient::new();
     let _slots = client.take_slots(&call("C", "m").unwrap().class.clone());
@@ -244,17 +244,17 @@ async fn rerun_without_a_slot_for_its_request_is_overloaded() {
     let error = first.post("x").await.unwrap_err();
     assert!(matches!(error, Error::ConnectionLimitReached), "{error:?}");
     assert_eq!(first.failure(), None);
-    let mut rerun = Run::with(&origin, Journal::new(SEED), client, true);
-    let error = rerun.post("x").await.unwrap_err();
+    let mut replay = Run::with(&origin, Journal::new(SEED), client, true);
+    let error = replay.post("x").await.unwrap_err();
     assert!(matches!(error, Error::ConnectionTerminated), "{error:?}");
-    assert_eq!(rerun.failure(), Some(Code::Overloaded));
-    let refund = rerun.journal.before_effect(Instant::now()).await;
+    assert_eq!(replay.failure(), Some(Code::Overloaded));
+    let refund = replay.journal.before_effect(Instant::now()).await;
     assert!(refund.is_err(), "it has no further effects");
 }
 
 /// The server would reject the repetition, because its key is in use.
 #[tokio::test]
-async fn rerun_waits_for_the_response_to_an_interrupted_request() {
+async fn replay_waits_for_the_response_to_an_interrupted_request() {
     let mut origin = Origin::start(|_| None).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     origin.url = format!("http://{}", listener.local_addr().unwrap());
@@ -270,7 +270,7 @@ async fn rerun_waits_for_the_response_to_an_interrupted_request() {
         stream = receive() => stream,
     };
     drop(first);
-    let mut rerun = Run::with(&origin, Journal::new(SEED), client, true);
+    let mut replay = Run::with(&origin, Journal::new(SEED), client, true);
     let server = async {
         let early = timeout(Duration::from_millis(300), listener.accept()).await;
         assert!(early.is_err(), "the key is still in use");
@@ -278,7 +278,7 @@ async fn rerun_waits_for_the_response_to_an_interrupted_request() {
         interrupted.write_all(response).await.unwrap();
         receive().await.write_all(response).await.unwrap();
     };
-    let (result, ()) = tokio::join!(rerun.post("$"), server);
+    let (result, ()) = tokio::join!(replay.post("$"), server);
     assert_eq!(result.unwrap(), "paid");
 }
 

@@ -13,7 +13,7 @@ mod instance_reuse;
 mod limits;
 mod loaded_code;
 mod logs;
-mod reruns;
+mod replays;
 mod resources;
 mod spin_imports;
 mod types;

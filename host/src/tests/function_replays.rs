@@ -117,7 +117,7 @@ fn function_of(team: &str) -> WaitingCaller {
         class: team.replace('*', "Caller"),
         object: None,
         team: ClassSettings::of_team(team).team().unwrap().number(),
-        is_rerun: false,
+        is_replay: false,
     }
 }
 
@@ -149,7 +149,7 @@ const DIFFERENT: [&str; 2] = ["put wallet,x ", "put wallet,y "];
 const PLAIN: &str = "[class]";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rerun_of_an_own_method_skips_the_calls_of_its_function() {
+async fn replay_of_an_own_method_skips_the_calls_of_its_function() {
     assert!(skips_first_call(method_of("A*"), PLAIN, SAME).await);
 }
 

@@ -7,8 +7,8 @@ use oprc_types::error::Code;
 use super::{call_error, json, types};
 use crate::wasm::CallContext;
 
-fn rerun(method: &str, body: &str) -> CallContext {
-    let mut call = json(method, body).rerun_if(true);
+fn replay(method: &str, body: &str) -> CallContext {
+    let mut call = json(method, body).replay_if(true);
     call.limits.wall_ms = 100;
     call
 }
@@ -16,7 +16,7 @@ fn rerun(method: &str, body: &str) -> CallContext {
 #[tokio::test]
 async fn replay_that_sleeps_too_long_fails() {
     let (_fixture, component) = types().await;
-    let mut call = rerun("sleep-for", "[60000]");
+    let mut call = replay("sleep-for", "[60000]");
     call.limits.wall_ms = 2_000;
     call_error(&component, call, Code::WallLimit).await;
 }
@@ -24,7 +24,7 @@ async fn replay_that_sleeps_too_long_fails() {
 #[tokio::test]
 async fn late_replay_that_only_computes_has_no_outcome() {
     let (_fixture, component) = types().await;
-    let mut call = rerun("spin", "");
+    let mut call = replay("spin", "");
     call.limits.cpu_ms = 10_000;
     call_error(&component, call, Code::CallTimeout).await;
 }
@@ -35,5 +35,5 @@ async fn replay_gets_a_slot_in_a_full_class() {
     let call = json("increment", "[1]");
     let _taken: Vec<_> = from_fn(|| component.limits.permit(&call, 1).ok()).collect();
     call_error(&component, call.clone(), Code::Overloaded).await;
-    super::run(&component, call.rerun_if(true)).await.unwrap();
+    super::run(&component, call.replay_if(true)).await.unwrap();
 }

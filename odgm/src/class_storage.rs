@@ -28,11 +28,15 @@ impl Odgm {
         reached
     }
 
-    /// The classes that store something on this host, by name.
+    /// The deployed classes that store something on this host, by name.
     pub(crate) fn stored_classes(&self) -> Vec<(String, ClassStorage)> {
         let db = &self.context.store.state;
         let catalog = &self.catalog.shared;
         let named = |class| Some((catalog.name_of(class)?, class_storage(db, catalog, class)));
-        db.usage.all().into_keys().filter_map(named).collect()
+        let deployed = catalog.view();
+        let stored = db.usage.all().into_keys().filter_map(named);
+        stored
+            .filter(|(name, _)| deployed.class(name).is_some())
+            .collect()
     }
 }

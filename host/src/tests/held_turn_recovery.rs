@@ -13,9 +13,7 @@ use oprc_types::wire::{AuditedOperation, ChangeConfig, Invoke, Transaction, Writ
 use prost::Message as _;
 use tokio::time::{Instant, sleep};
 
-use super::held_turns::{
-    StoredChange, StoredSecrets, StoredTurn, call, deployed, hold, partition_of,
-};
+use super::held_turns::{StoredChange, StoredTurn, call, deployed, hold, partition_of};
 use super::nested_calls::CallHandler;
 use super::test_host::{COMPONENT, TestHost, deploy, soon};
 use crate::requests::invoke::invoke;
@@ -226,8 +224,8 @@ async fn hold_stores_only_the_ids_of_secrets() {
     let walking = tokio::spawn(async move { invoke(&turns, walk, soon()).await });
     let held = eventually(|| partition.held_turn(class, &id("o")).unwrap()).await;
     assert!(held.turn.len() < 4096);
-    let stored = StoredTurn::decode(held.turn).unwrap().secrets;
-    assert_eq!(stored.unwrap().ids, [u64::from_be_bytes([1; 8])]);
+    let stored = StoredTurn::decode(held.turn).unwrap().secret_ids;
+    assert_eq!(stored, [u64::from_be_bytes([1; 8])]);
     walking.abort();
     host.odgm.shutdown().await;
 }
@@ -242,10 +240,7 @@ async fn replay_of_replaced_code_reads_current_values_and_no_later_secret() {
             invocation: object.into(),
             ..call()
         };
-        let stored = StoredTurn {
-            secrets: Some(StoredSecrets::default()),
-            ..turn(class.clone(), call.clone())
-        };
+        let stored = turn(class.clone(), call.clone());
         hold_for(&host, &stored).await;
         invoke(&host.turns, call, soon())
             .await

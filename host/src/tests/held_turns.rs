@@ -31,20 +31,14 @@ pub(super) struct StoredTurn {
     pub(super) seed: Bytes,
     #[prost(message, optional, tag = "5")]
     pub(super) prepared: Option<StoredChange>,
-    #[prost(message, optional, tag = "9")]
-    pub(super) secrets: Option<StoredSecrets>,
+    #[prost(fixed64, repeated, tag = "7")]
+    pub(super) secret_ids: Vec<u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct StoredChange {
     #[prost(message, required, tag = "1")]
     pub(super) transaction: Transaction,
-}
-
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct StoredSecrets {
-    #[prost(fixed64, repeated, tag = "1")]
-    pub(super) ids: Vec<u64>,
 }
 
 /// Inputs with one answer.

@@ -15,7 +15,7 @@ use crate::testing::TestDataDir;
 async fn log(dir: &TestDataDir, entries: std::ops::Range<u64>, purged: Option<u64>) -> GroupLog {
     let encode = |index| StoredEntry {
         index,
-        bytes: b"\x01\x00\0\0\0\0\0\0\0\x01".to_vec(),
+        bytes: vec![CLUSTER_VERSION as u8, 0, 0, 0, 0, 0, 0, 0, 0, 1],
     };
     let encoded = entries.map(encode).collect();
     dir.writer

@@ -36,7 +36,7 @@ async fn list(args: &BackupDirArgs) -> Result<(), Failure> {
         let state = match dir.manifest(&name).await {
             Ok(manifest) => size(&manifest).to_string(),
             Err(failure @ Failure::ObjectStore { .. }) => return Err(failure),
-            Err(_) => "damaged".to_owned(),
+            Err(_) => "unreadable: see `oprc backup verify`".to_owned(),
         };
         rows.push([name, state]);
     }

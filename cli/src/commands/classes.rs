@@ -86,11 +86,14 @@ struct Storage {
     used_bytes: u64,
     quota_bytes: u64,
     backlog: u64,
+    backlog_max: u64,
+    outcomes: u64,
+    outcomes_max: u64,
 }
 
 impl Storage {
     fn text(&self) -> String {
-        let used_mib = self.used_bytes.div_ceil(MIB_U64);
+        let used_mib = self.used_bytes / MIB_U64;
         let quota_mib = self.quota_bytes / MIB_U64;
         let effect = if self.used_bytes >= self.quota_bytes {
             ": only reads and deletions"
@@ -98,8 +101,8 @@ impl Storage {
             ""
         };
         format!(
-            "{used_mib} of {quota_mib} MiB{effect}; {} waiting messages",
-            self.backlog
+            "{used_mib} of {quota_mib} MiB{effect}; backlog {} of {}; outcomes {} of {}",
+            self.backlog, self.backlog_max, self.outcomes, self.outcomes_max
         )
     }
 }
@@ -322,13 +325,13 @@ impl Description {
     }
 }
 
-/// A limit with its value. Some limits are off by default, which the server describes as 0.
+/// A limit with its value. The server describes an optional limit that the manifest does not set as 0.
 fn limit(key: &str, value: &Value) -> String {
     let is_optional = LIMIT_SETTINGS
         .iter()
         .any(|setting| setting.key == key && setting.default == 0);
     if is_optional && *value == 0 {
-        format!("{key}=none")
+        format!("{key}=default")
     } else {
         format!("{key}={value}")
     }

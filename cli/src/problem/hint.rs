@@ -24,6 +24,7 @@ pub(super) fn for_problem(problem: &Problem) -> String {
         _ if server_hint.contains("`deterministic`") => server_hint, // a retry is not safe
         "idempotency-mismatch" => "use another --idempotency-key for another call",
         "call-timeout" => "try again with the same --idempotency-key",
+        "overloaded" if server_hint.contains("raise `") => server_hint, // names a limit of the manifest
         "overloaded" => "try again in a moment, with fewer concurrent calls",
         "deadline" => "allow more time with --timeout; read the state before you try again",
         "unavailable" | "no-quorum" if !server_hint.contains("`oprc recover`") => {

@@ -242,6 +242,10 @@ pub(crate) async fn purge_inbox(
             _ => return Err(ApiError::unexpected_answer()),
         }
     }
+    // Messages can wait for a class that is not deployed. Without any, its name is probably mistyped.
+    if count == 0 {
+        context.find_class(&class).await?;
+    }
     Ok(Json(PurgedCount { count }))
 }
 

@@ -72,6 +72,8 @@ fn messages_that_each_send_two_more_stop_at_the_backlog_limit_and_can_be_purged(
         .await;
         let listed = server.cli(&["calls", "inbox", &class.name]).await.ok();
         assert!(listed.contains("spread"), "{listed}");
+        let mistyped = class.http.post("/api/v1/classes/Mistyped/inbox/purge");
+        mistyped.send().await.problem(Code::NotFound);
 
         set_read_only(server, class, "on").await;
         eventually("the backlog is purged", || async {
@@ -120,7 +122,7 @@ fn writes_without_end_stop_at_the_quota_and_the_class_can_delete() {
 
 #[test]
 fn keys_without_end_are_refused_and_stored_outcomes_stay() {
-    beside_neighbour("outcomes_max = 100", async |_, class| {
+    beside_neighbour("outcomes_max = 100", async |server, class| {
         let object = class.object("o");
         let bump = || object.method("bump").json(&json!([]));
         let with_key = |key: u32| bump().header("idempotency-key", key.to_string()).send();
@@ -130,6 +132,8 @@ fn keys_without_end_are_refused_and_stored_outcomes_stay() {
         with_key(100).await.problem(Code::Overloaded);
         let later = bump().header("prefer", "respond-async");
         later.send().await.problem(Code::Overloaded);
+        let described = server.cli(&["describe", &class.name]).await.ok();
+        assert!(described.contains("outcomes 100 of 100"), "{described}");
         let again = with_key(0).await.expect(204);
         assert_eq!(again.header("idempotency-replayed"), Some("true"));
         bump().send().await.expect(204);

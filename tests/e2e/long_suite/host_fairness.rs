@@ -92,27 +92,22 @@ fn slow_compilations_leave_slots_for_another_class() {
             name: "Greedy".to_owned(),
         };
         let mut deployments = JoinSet::new();
-        for variant in 0..OF_CLASS as u32 + 4 {
-            deployments.spawn(
-                greedy
-                    .upload(heavy_components::endless(variant), None)
-                    .send(),
-            );
+        let deploy = |variant: u64| {
+            greedy
+                .upload(heavy_components::endless(variant as u32), None)
+                .send()
+        };
+        // One after the other, because a host accepts fewer uploads at once than compilations.
+        for count in 1..=OF_CLASS {
+            deployments.spawn(deploy(count));
+            eventually("the compiler has the component", || async {
+                let metrics = Metrics::of_host(&server).await;
+                (metrics.sum("oprc_host_compilations", &[]) == count).then_some(())
+            })
+            .await;
         }
-        eventually("the class has its share", || async {
-            let compilations = Metrics::of_host(&server)
-                .await
-                .sum("oprc_host_compilations", &[]);
-            (compilations == OF_CLASS).then_some(())
-        })
-        .await;
+        let detail = deploy(0).await.problem(Code::Overloaded);
         Class::deploy(&server, "Modest", guests::prober(), "").await;
-        let detail = deployments
-            .join_next()
-            .await
-            .unwrap()
-            .unwrap()
-            .problem(Code::Overloaded);
         assert!(
             detail["detail"].as_str().unwrap().contains("class Greedy"),
             "{detail}"

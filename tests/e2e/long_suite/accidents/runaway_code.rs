@@ -40,10 +40,16 @@ fn endless_loops_in_64_objects_end_at_the_cpu_limit() {
         let class = Class::deploy(&server, "Buggy", guests::prober(), "").await;
         let neighbour = Neighbour::start(&server).await;
         for reply in call_objects(&class, "spin", 64).await {
-            // 64 loops need 32 s of processor time, so most are still queued at their deadline
-            if reply.json()["code"] != "overloaded" {
+            // 64 loops need 32 s of processor time, so most are still queued at their deadline. On a busy machine, even the first
+            // ones can reach the default `wall_ms` before their `cpu_ms`.
+            let code = reply.json()["code"].take();
+            if code != "overloaded" && code != "wall-limit" {
                 reply.problem(Code::CpuLimit);
             }
+        }
+        let patient = Class::deploy(&server, "Buggy", guests::prober(), SHORT_LOOPS).await;
+        for reply in call_objects(&patient, "spin", 16).await {
+            reply.problem(Code::CpuLimit);
         }
         neighbour.assert_unharmed().await;
     });

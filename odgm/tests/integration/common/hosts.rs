@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_mesh::OperationHandler;
 use oprc_mesh::testing::LocalNetwork;
-use oprc_odgm::{Change, CommitReply, Odgm, OdgmConfig, Partition};
+use oprc_odgm::{Change, CommitReply, Odgm, OdgmConfig, OdgmError, Partition};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{Answer, Op};
 use tokio::time::{Instant, sleep, timeout};
@@ -36,7 +36,16 @@ impl OperationHandler for Grid {
 
 /// Starts a host. It may not belong to a cluster yet.
 pub(crate) async fn start(network: &LocalNetwork, config: OdgmConfig) -> Arc<Odgm> {
-    let prepared = Odgm::prepare(config).await.unwrap();
+    let end = Instant::now() + TIMEOUT;
+    let prepared = loop {
+        match Odgm::prepare(config.clone()).await {
+            // A stopped host is not a process that has ended, so its directory can stay locked for a moment.
+            Err(OdgmError::Locked { .. }) if Instant::now() < end => {
+                sleep(Duration::from_millis(20)).await;
+            }
+            prepared => break prepared.unwrap(),
+        }
+    };
     let peers = network.join(prepared.node_id());
     let odgm = prepared.start(peers.clone()).await.unwrap();
     peers.receive_datagrams(odgm.receiver());

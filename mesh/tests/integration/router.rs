@@ -95,7 +95,7 @@ async fn direct_connection_is_preferred_and_survives_the_router() {
     let (router, endpoint) = router().await;
     let proxy = TcpProxy::to(&endpoint).await;
     // both connect only to the router, and learn of each other from it; one of them accepts connections
-    let (one, _) = host(
+    let (one, at_one) = host(
         ONE,
         MeshConfig {
             listen: vec![free_endpoint()],
@@ -109,13 +109,9 @@ async fn direct_connection_is_preferred_and_survives_the_router() {
     until_direct(&one, &at_two, &proxy).await;
 
     router.close().await;
-    let last = Bytes::from_static(b"without the router");
-    one.send_datagram(TWO, Priority::Data, last.clone())
-        .unwrap();
-    eventually("datagrams still arrive", || {
-        at_two.of(ONE, Priority::Data).last() == Some(&last)
-    })
-    .await;
+    // After a late ping a host uses the router again, so datagrams can be lost until its next ping.
+    until_received(ONE, &one, TWO, &at_two, Priority::Bulk).await;
+    until_received(TWO, &two, ONE, &at_one, Priority::Bulk).await;
     assert_eq!(name_of(&two, ONE).await.unwrap(), ONE.to_string());
     for mesh in [one, two] {
         mesh.close().await;

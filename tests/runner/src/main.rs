@@ -118,10 +118,7 @@ fn run_binaries<'b>(
     for binary in binaries {
         let mut command = binary.command();
         command.args(selection);
-        command.arg(format!(
-            "--test-threads={}",
-            cores * binary.tests_per_core()
-        ));
+        command.arg(format!("--test-threads={}", binary.concurrent_tests(cores)));
         let start = Instant::now();
         let results = test_run::run(&binary.name, command, TEST_TIME_MAX)?;
         if !results.is_empty() {

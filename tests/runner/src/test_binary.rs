@@ -80,13 +80,15 @@ impl TestBinary {
         })
     }
 
-    /// How many of its tests run at a time for each core. Most tests wait for much of their time, but one of a cluster has five
+    /// How many of its tests run at a time. Most tests wait for much of their time, but one of a cluster has five
     /// processes under load.
-    pub(crate) fn tests_per_core(&self) -> usize {
+    pub(crate) fn concurrent_tests(&self, cores: usize) -> usize {
         match self.name.as_str() {
-            "tests/cluster" => 1,
-            "tests/e2e" | "odgm" => 3,
-            _ => 2,
+            // All sessions of a process share Zenoh's threads, so a test that stalls a link can stall those of other tests.
+            "mesh/integration" => 1,
+            "tests/cluster" => cores,
+            "tests/e2e" | "odgm" => 3 * cores,
+            _ => 2 * cores,
         }
     }
 

@@ -10,6 +10,8 @@ use oprc_mesh::{Mesh, MeshError};
 use oprc_odgm::Odgm;
 use oprc_telemetry::metrics::{MetricSource, MetricsPage};
 use oprc_types::access::ClassPatterns;
+use oprc_wasm::configuration::SecretKeys;
+use oprc_wasm::{CompilerConfig, Runtime, RuntimeConfig};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -21,7 +23,6 @@ use crate::components::fetch::ComponentFetcher;
 use crate::components::gc;
 use crate::components::instance_expiry;
 use crate::components::preload;
-use crate::configuration::SecretKeys;
 use crate::events::{EventReader, publish};
 use crate::health_endpoint;
 use crate::health_endpoint::HealthServer;
@@ -33,7 +34,6 @@ use crate::requests::response_streams::ResponseStreams;
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::branch_watch;
 use crate::turn::hold::recovery;
-use crate::wasm::{CompilerConfig, Runtime, RuntimeConfig};
 
 /// The configuration of a host.
 #[derive(Debug, Clone)]

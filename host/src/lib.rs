@@ -10,28 +10,19 @@
 #![recursion_limit = "256"]
 
 mod components;
-mod configuration;
 mod events;
 mod health_endpoint;
 mod host;
 mod invocations;
-mod journal;
-mod limits;
-mod logs;
 mod messages;
 mod metrics;
 mod metrics_exporter;
 mod operation_dispatch;
-mod outgoing_http;
 mod requests;
 #[cfg(test)]
 mod tests;
 mod turn;
-mod value;
-mod wasm;
 
-pub use configuration::{SecretKeyError, SecretKeys};
 pub use host::{Host, HostConfig, HostError};
-#[doc(hidden)]
-pub use wasm::bench;
-pub use wasm::{CompilerConfig, CompilerProgram, restore_component, run_as_compiler};
+pub use oprc_wasm::configuration::{SecretKeyError, SecretKeys};
+pub use oprc_wasm::{CompilerConfig, CompilerProgram, restore_component, run_as_compiler};

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use oprc_telemetry::metrics::{CallMetricNames, Counter, Encoder, MetricSource};
+use oprc_wasm::Runtime;
 
 use crate::metrics::{AttemptResult, CallSource, Metrics, RETRY_CAUSES};
 use crate::turn::TurnExecutor;
-use crate::wasm::Runtime;
 
 const TURNS: CallMetricNames = CallMetricNames {
     counts: (

@@ -23,7 +23,6 @@ mod config;
 mod controller;
 mod due_work;
 mod error;
-mod failpoint;
 mod group_metrics;
 mod leadership_drain;
 mod load_statistics;
@@ -53,7 +52,6 @@ pub use commit::{
 pub use config::{JoinConfig, OdgmConfig};
 pub use error::OdgmError;
 #[doc(hidden)]
-pub use failpoint::{activate_failpoint, failpoint};
 pub use node::Odgm;
 pub use partition::handle::Partition;
 pub use partition::held_turns::Withdrawal;

@@ -19,11 +19,12 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("oprc-telemetry", &["oprc-types"]),
     ("oprc-mesh", &["oprc-types", "oprc-telemetry"]),
     ("oprc-odgm", &["oprc-types", "oprc-telemetry", "oprc-mesh"]),
+    ("oprc-wasm", &["oprc-types", "oprc-tls", "oprc-telemetry"]),
     (
         "oprc-host",
         &[
             "oprc-types",
-            "oprc-tls",
+            "oprc-wasm",
             "oprc-telemetry",
             "oprc-mesh",
             "oprc-odgm",
@@ -52,9 +53,9 @@ const LAYERS: &[(&str, &[&str])] = &[
 const OWNERS: &[(&str, &[&str])] = &[
     ("openraft", &["oprc-odgm"]),
     ("rocksdb", &["oprc-odgm"]),
-    ("wasmtime", &["oprc-host"]),
-    ("wasmtime-wasi", &["oprc-host"]),
-    ("wasmtime-wasi-http", &["oprc-host"]),
+    ("wasmtime", &["oprc-wasm"]),
+    ("wasmtime-wasi", &["oprc-wasm"]),
+    ("wasmtime-wasi-http", &["oprc-wasm"]),
     ("zenoh", &["oprc-mesh"]),
     // the gateway's server, the host's health port, the baseline of `oprc bench`
     ("axum", &["oprc-gateway", "oprc-host", "oprc"]),

@@ -6,7 +6,8 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use oprc_odgm::{Odgm, activate_failpoint, advance_clock};
+use oprc_odgm::{Odgm, advance_clock};
+use oprc_telemetry::failpoint::activate_failpoint;
 use oprc_types::clock::now_ms;
 use rustix::process::{Signal, getpid, kill_process};
 use serde::{Deserialize, Serialize};

@@ -17,14 +17,14 @@ use oprc_types::catalog::{
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest, MethodName};
+use oprc_wasm::configuration::{ClassConfig, SecretKeys, secret_id};
+use oprc_wasm::{ClassRevision, LoadPurpose, LoadedComponent, Runtime};
 use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, timeout_at};
 
 use crate::components::fetch::ComponentFetcher;
 use crate::components::load::{component_missing, load_component};
 use crate::components::replaced_definitions::{ReplacedDefinitions, definition_bytes};
-use crate::configuration::{ClassConfig, SecretKeys, secret_id};
-use crate::wasm::{ClassRevision, LoadPurpose, LoadedComponent, Runtime};
 
 /// How long a call waits until the catalog here is as new as the caller's. After that the caller retries.
 const CATALOG_WAIT_MAX: Duration = Duration::from_secs(2);

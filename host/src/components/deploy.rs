@@ -11,7 +11,8 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use oprc_mesh::PeerNetwork;
-use oprc_odgm::{NewRevision, Odgm, failpoint};
+use oprc_odgm::{NewRevision, Odgm};
+use oprc_telemetry::failpoint::failpoint;
 use oprc_types::access::Scopes;
 use oprc_types::access::Team;
 use oprc_types::catalog::Class;
@@ -23,14 +24,14 @@ use oprc_types::wire::{
     Answer, AuditedOperation, ChunkStored, Deploy, Deployed, DeploymentStart, FetchComponent, Op,
     PreviewDeployment, Promotion, PutChunk, ReadDeployment, Rollback,
 };
+use oprc_wasm::configuration::SecretKeys;
+use oprc_wasm::{LoadPurpose, LoadedComponent, Runtime};
 use tokio::time::{Instant, timeout_at};
 
 use crate::components::class_registry::egress_policy;
 use crate::components::deployments::{Deployments, NewDeployment, Progress};
 use crate::components::fetch::ComponentFetcher;
 use crate::components::load::{component_missing, load_component};
-use crate::configuration::SecretKeys;
-use crate::wasm::{LoadPurpose, LoadedComponent, Runtime};
 
 /// How long the catalog's voters may take to store a component.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);

@@ -16,14 +16,13 @@ use oprc_types::id::{ClassName, Digest};
 use oprc_types::wire::{
     Deployed, DeploymentStart, DeploymentState, DeploymentStatus, ReadDeployment,
 };
+use oprc_wasm::limits::ClassPool;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
-
-use crate::limits::ClassPool;
 
 /// Running deployments; half of them can be of one class. The host rejects further ones with `overloaded`.
 const RUNNING_MAX: usize = 256;

@@ -11,13 +11,12 @@ use oprc_mesh::PeerNetwork;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{Digest, NodeId};
 use oprc_types::wire::{Answer, ChunkRead, Op, PutChunk, ReadChunk};
+use oprc_wasm::ComponentStore;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-
-use crate::wasm::ComponentStore;
 
 /// Concurrent fetches. Further ones wait.
 const CONCURRENT_FETCHES: usize = 4;

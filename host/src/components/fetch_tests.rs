@@ -9,11 +9,11 @@ use futures::future::{BoxFuture, join_all};
 use oprc_mesh::OperationHandler;
 use oprc_mesh::testing::LocalNetwork;
 use oprc_types::limits::COMPONENT_CHUNK_BYTES;
+use oprc_wasm::bench::{compiler_in_this_process, upload};
+use oprc_wasm::{Runtime, RuntimeConfig};
 use tempfile::TempDir;
 
 use super::*;
-use crate::wasm::bench::{compiler_in_this_process, upload};
-use crate::wasm::{Runtime, RuntimeConfig};
 
 /// Serves the chunks of a host's components.
 struct ChunkServer {

@@ -9,8 +9,7 @@ use std::time::{Duration, Instant};
 
 use oprc_odgm::Odgm;
 use oprc_types::id::Digest;
-
-use crate::wasm::Runtime;
+use oprc_wasm::Runtime;
 
 /// The interval between two runs.
 const INTERVAL: Duration = Duration::from_mins(10);

@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 
 use oprc_odgm::Odgm;
 use oprc_types::catalog::{CatalogView, Class};
-
-use crate::wasm::{ClassRevision, Runtime};
+use oprc_wasm::{ClassRevision, Runtime};
 
 /// The interval between two runs while the catalog does not change.
 const INTERVAL: Duration = Duration::from_secs(10);

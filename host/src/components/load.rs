@@ -6,9 +6,9 @@ use oprc_odgm::Odgm;
 use oprc_types::access::Team;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest};
+use oprc_wasm::{LoadPurpose, LoadedComponent, Runtime};
 
 use crate::components::fetch::ComponentFetcher;
-use crate::wasm::{LoadPurpose, LoadedComponent, Runtime};
 
 /// Loads a component for `class`, and fetches it from another host if this one does not store it.
 ///

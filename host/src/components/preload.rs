@@ -12,11 +12,11 @@ use futures::stream::FuturesUnordered;
 use oprc_odgm::Odgm;
 use oprc_types::catalog::{Class, ClassList};
 use oprc_types::id::Digest;
+use oprc_wasm::Runtime;
 use tokio::task::yield_now;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::components::class_registry::ClassRegistry;
-use crate::wasm::Runtime;
 
 /// Classes of one change or start whose components are compiled, and loaded if there is room. Further ones are only fetched.
 const COMPILED_MAX: usize = 64;

@@ -75,7 +75,7 @@ pub(super) fn definition_bytes(class: &Class, config: &[ConfigEntry]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::test_class;
+    use crate::tests::test_class;
 
     #[test]
     fn definitions_in_use_are_limited_for_each_class() {

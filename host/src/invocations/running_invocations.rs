@@ -7,10 +7,9 @@ use std::sync::Arc;
 
 use oprc_types::error::Problem;
 use oprc_types::id::ClassName;
+use oprc_wasm::limits::{ClassPool, LimitReached, Reservation};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use crate::limits::{ClassPool, LimitReached, Reservation};
 
 /// The `Retry-After` of a request that may not wait.
 const RETRY_AFTER_MS: u64 = 1_000;
@@ -157,7 +156,7 @@ fn overloaded(reached: &LimitReached) -> Problem {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::limits::test_class;
+    use crate::tests::test_class;
     use futures::FutureExt as _;
     use oprc_types::error::Code;
 

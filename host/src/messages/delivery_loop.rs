@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use oprc_odgm::{
     AsyncInvocation, CommitOutcome, CommitReply, Odgm, OdgmError, Partition, ReadyEntry, ReadyKey,
-    ReadyMessage, SettleAction, SettleMessage, Sleeper, failpoint,
+    ReadyMessage, SettleAction, SettleMessage, Sleeper,
 };
+use oprc_telemetry::failpoint::failpoint;
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::TurnEffects;
+use oprc_wasm::limits::{ClassPool, Reservation};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::yield_now;
@@ -28,7 +30,6 @@ use super::delivery_window::{DeliveryEnd, DeliveryWindow};
 use super::lost_runs::{self, ISOLATED_FROM, Isolation, LOST_RUNS_MAX};
 use crate::invocations::execute::notify;
 use crate::invocations::running_invocations::RunningInvocations;
-use crate::limits::{ClassPool, Reservation};
 use crate::metrics::AttemptResult;
 use crate::turn::TurnExecutor;
 use crate::turn::hold::unfinished_turns::UnfinishedTurn;

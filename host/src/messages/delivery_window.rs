@@ -7,8 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oprc_odgm::{ReadyEntry, ReadyKey};
 use oprc_types::id::ClassName;
-
-use crate::limits::{ClassPool, Reservation};
+use oprc_wasm::limits::{ClassPool, Reservation};
 
 /// The greatest key.
 const LAST_KEY: ReadyKey = ReadyKey {

@@ -16,9 +16,9 @@
 use oprc_odgm::{ReadyKey, ReadyMessage, SettleAction, SettleMessage};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassName;
+use oprc_wasm::limits::ClassSemaphores;
 use tokio::sync::Mutex;
 
-use crate::limits::ClassSemaphores;
 use crate::turn::retry_policy::settle;
 
 /// A message with this many lost runs does not run beside another such message.
@@ -78,7 +78,7 @@ mod tests {
     use futures::FutureExt as _;
 
     use super::*;
-    use crate::limits::test_class;
+    use crate::tests::test_class;
 
     #[tokio::test]
     async fn suspect_passes_the_waiting_suspects_of_another_class() {

@@ -8,18 +8,18 @@ use oprc_types::catalog::HTTP_HANDLER_METHOD;
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, MethodName};
 use oprc_types::wire::{HandleHttp, HttpResponse, PayloadForm};
+use oprc_wasm::logs::GuestLogContext;
+use oprc_wasm::{CallContext, HttpRequest, ReceivedResponse, UploadBody};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::components::class_registry::LoadedClass;
-use crate::logs::GuestLogContext;
 use crate::metrics::CallSource;
 use crate::requests::response_streams::{ResponseStreams, RunningHandler, new_stream};
 use crate::requests::uploads::Uploads;
 use crate::turn::TurnExecutor;
 use crate::turn::object_location::check_class;
 use crate::turn::stateless_function::run_http_handler;
-use crate::wasm::{CallContext, HttpRequest, ReceivedResponse, UploadBody};
 
 /// Serves a request. If its response is slow and the gateway can read it piece by piece, returns its beginning.
 ///

@@ -13,12 +13,11 @@ use oprc_mesh::request_cancelled;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{HttpResponse, ResponsePiece, ResponseRest};
+use oprc_wasm::ReceivedResponse;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
-
-use crate::wasm::ReceivedResponse;
 
 /// A response that is incomplete this long after its beginning is streamed. Others have a length and a definite result.
 const STREAM_DELAY: Duration = Duration::from_millis(250);

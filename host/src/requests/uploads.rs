@@ -8,10 +8,9 @@ use std::sync::Arc;
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::UPLOAD_PIECE_BYTES_MAX;
 use oprc_types::wire::{UploadState, WriteUpload};
+use oprc_wasm::{UploadBody, UploadPiece};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
-
-use crate::wasm::{UploadBody, UploadPiece};
 
 /// The incomplete uploads. Each belongs to a running handler, whose slot limits their number.
 #[derive(Default)]

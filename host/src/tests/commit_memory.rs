@@ -21,8 +21,8 @@ use super::test_host::{TestHost, deploy_revision, deploy_with, new_revision, soo
 use crate::requests::atomic_transactions::run_step;
 use crate::requests::invoke::invoke;
 use crate::requests::write_object::write_object;
+use crate::tests::guest;
 use crate::turn::TurnExecutor;
-use crate::wasm::tests::guest;
 
 /// The triggers turn a new value of this size into 7.8 MiB of messages, just below `write_kib`.
 const VALUE_BYTES: usize = 96_000;

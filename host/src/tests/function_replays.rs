@@ -15,15 +15,15 @@ use oprc_types::id::{ClassName, MethodName};
 use oprc_types::limits::WALL_MS;
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op, WaitingCaller};
+use oprc_wasm::bench::upload;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::test_host::{TestHost, deploy_revision, new_revision, soon};
 use crate::requests::invoke::invoke;
+use crate::tests::guest;
 use crate::turn::request::{Delivery, MethodCall, TurnSource};
 use crate::turn::stateless_function::run_function;
-use crate::wasm::bench::upload;
-use crate::wasm::tests::guest;
 
 /// Answers all calls, and keeps their ids.
 #[derive(Default)]

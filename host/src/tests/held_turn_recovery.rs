@@ -10,6 +10,7 @@ use oprc_types::catalog::{Class, ConfigEntry, ConfigValue, EncryptedSecret};
 use oprc_types::error::Code;
 use oprc_types::id::{ClassName, Digest, ObjectId};
 use oprc_types::wire::{AuditedOperation, ChangeConfig, Invoke, Transaction, WriteObject};
+use oprc_wasm::bench::upload;
 use prost::Message as _;
 use tokio::time::{Instant, sleep};
 
@@ -17,11 +18,10 @@ use super::held_turns::{StoredChange, StoredTurn, call, deployed, hold, partitio
 use super::nested_calls::CallHandler;
 use super::test_host::{COMPONENT, TestHost, deploy, soon};
 use crate::requests::invoke::invoke;
+use crate::tests::guest;
 use crate::turn::atomic::recovery::held_objects;
 use crate::turn::hold::unfinished_turns::HeldObjectKey;
 use crate::turn::request::TurnRequest;
-use crate::wasm::bench::upload;
-use crate::wasm::tests::guest;
 
 /// Its method `other` returns the environment.
 const ENVIRONMENT: &str = r#"(component

@@ -11,7 +11,7 @@ use oprc_types::wire::Invoke;
 use super::nested_calls::CallHandler;
 use super::test_host::{TestHost, deploy_with, soon};
 use crate::requests::invoke::invoke;
-use crate::wasm::tests::guest;
+use crate::tests::guest;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn turns_share_an_instance_unless_they_call_others_or_are_atomic() {

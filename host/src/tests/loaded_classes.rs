@@ -12,17 +12,17 @@ use oprc_types::error::Code;
 use oprc_types::id::{ClassName, Digest, ObjectId};
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{Invoke, WriteObject};
+use oprc_wasm::LoadPurpose;
+use oprc_wasm::bench::upload;
 use tokio::time::{sleep, timeout_at};
 
 use super::test_host::{COMPONENT, TestHost, deploy_revision, new_revision, soon};
-use crate::limits::test_class;
 use crate::requests::invoke::invoke;
+use crate::tests::test_class;
 use crate::turn::request::TurnRequest;
-use crate::wasm::LoadPurpose;
-use crate::wasm::bench::upload;
 
 /// Loads a component that no class uses.
-async fn load_other(host: &TestHost) -> Arc<crate::wasm::LoadedComponent> {
+async fn load_other(host: &TestHost) -> Arc<oprc_wasm::LoadedComponent> {
     let component = wat::parse_str(COMPONENT.replace("\"other\"", "\"third\"")).unwrap();
     let digest = upload(&host.runtime, &component).await.unwrap();
     let class = test_class("Other");

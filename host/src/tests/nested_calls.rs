@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep};
 
 use super::test_host::{TestHost, soon};
 use crate::requests::invoke::invoke;
+use crate::tests::guest;
 use crate::turn::TurnExecutor;
-use crate::wasm::tests::guest;
 
 /// Serves only calls.
 pub(super) struct CallHandler(pub(super) Arc<TurnExecutor>);

@@ -12,6 +12,8 @@ use oprc_types::wire::{
     AuditedOperation, CallListing, FieldWrite, HandleHttp, Invoke, ListCalls, ListObjects,
     ReadField, WriteObject,
 };
+use oprc_wasm::bench::call;
+use oprc_wasm::{BucketRead, BucketWrite, CallContext, Callee, ObjectAccess as _};
 
 use super::held_turns::partition_of;
 use super::test_host::{TestHost, deploy, soon};
@@ -24,8 +26,6 @@ use crate::requests::response_streams::ResponseStreams;
 use crate::requests::write_object::write_object;
 use crate::turn::request::TurnRequest;
 use crate::turn::transaction::function_access::FunctionAccess;
-use crate::wasm::bench::call;
-use crate::wasm::{BucketRead, BucketWrite, CallContext, Callee, ObjectAccess as _};
 
 fn name() -> ClassName {
     ClassName::parse("C").unwrap()

@@ -13,13 +13,13 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::WALL_MS;
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op, WithdrawnCall, WithdrawnState};
+use oprc_wasm::bench::upload;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::test_host::{TestHost, deploy_revision, new_revision, soon};
 use crate::requests::invoke::invoke;
-use crate::wasm::bench::upload;
-use crate::wasm::tests::guest;
+use crate::tests::guest;
 
 /// Gives no answers at first. Then it cannot load its class, but has the outcome of the call.
 #[derive(Default)]

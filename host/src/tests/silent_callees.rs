@@ -13,13 +13,13 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::limits::WALL_MS;
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op};
+use oprc_wasm::bench::upload;
 use tokio::time::Instant;
 
 use super::function_replays::run_for_message;
 use super::test_host::{TestHost, deploy_revision, deploy_with, new_revision, soon};
 use crate::requests::invoke::invoke;
-use crate::wasm::bench::upload;
-use crate::wasm::tests::guest;
+use crate::tests::guest;
 
 /// Answers only the method `echo` and the object `ok`, and no withdrawal.
 struct SilentCallee;

@@ -11,6 +11,9 @@ use oprc_types::access::ClassPatterns;
 use oprc_types::id::{ClassName, Digest};
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::AuditedOperation;
+use oprc_wasm::bench::{compiler_in_this_process, upload};
+use oprc_wasm::configuration::SecretKeys;
+use oprc_wasm::{Runtime, RuntimeConfig};
 use tempfile::TempDir;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -18,12 +21,9 @@ use tokio_util::task::TaskTracker;
 
 use crate::components::class_registry::ClassRegistry;
 use crate::components::fetch::ComponentFetcher;
-use crate::configuration::SecretKeys;
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::branch_watch;
 use crate::turn::hold::recovery;
-use crate::wasm::bench::{compiler_in_this_process, upload};
-use crate::wasm::{Runtime, RuntimeConfig};
 
 /// Two methods that write nothing. `value` is listed as read-only.
 pub(super) const COMPONENT: &str = r#"(component

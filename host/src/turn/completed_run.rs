@@ -7,6 +7,7 @@ use oprc_types::canary::CallTarget;
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{FieldWrite, WriteObject, Written};
+use oprc_wasm::{CallOutput, InstanceLease};
 
 use super::atomic::transaction_scope::TransactionScope;
 use super::external_write;
@@ -24,7 +25,6 @@ use super::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
 use super::transaction::write_buffer::ObjectChange;
 use super::write_set::WriteSet;
 use crate::components::class_registry::{LoadedClass, replaced};
-use crate::wasm::{CallOutput, InstanceLease};
 
 /// A body that has run.
 pub(super) struct CompletedRun {

@@ -9,7 +9,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use oprc_mesh::Mesh;
-use oprc_odgm::{Odgm, Rejection, failpoint};
+use oprc_odgm::{Odgm, Rejection};
+use oprc_telemetry::failpoint::failpoint;
 use oprc_telemetry::trace::Span;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::Class;

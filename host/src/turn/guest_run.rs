@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{Header, Invoke, Invoked};
+use oprc_wasm::logs::{GuestLogContext, GuestLogs};
+use oprc_wasm::{CallContext, CallOutput, HttpRequest, ObjectAccess, ScheduledCall};
 
 use super::request::{MethodCall, TurnSource};
 use super::transaction::remote_objects::ObjectClient;
 use crate::components::class_registry::LoadedClass;
-use crate::logs::{GuestLogContext, GuestLogs};
-use crate::wasm::{CallContext, CallOutput, HttpRequest, ObjectAccess, ScheduledCall};
 
 /// A timeout before this time uses no attempt, because a failover can cause it.
 const SLOW_RUN_MIN: Duration = Duration::from_millis(250);

@@ -4,9 +4,8 @@ use oprc_odgm::{Message, OutgoingMessage};
 use oprc_types::catalog::CatalogView;
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::PayloadForm;
-
-use crate::value::is_json;
-use crate::wasm::GuestMessage;
+use oprc_wasm::GuestMessage;
+use oprc_wasm::value::is_json;
 
 /// The object that sends.
 pub(super) struct MessageSender<'a> {

@@ -3,11 +3,11 @@
 use oprc_types::catalog::{Class, TriggerEvent};
 use oprc_types::error::{Execution, Problem};
 use oprc_types::text::truncated;
+use oprc_wasm::CallOutput;
 
 use super::request::MethodCall;
 use super::run_result::is_undecided;
 use super::triggers::TriggeringEvent;
-use crate::wasm::CallOutput;
 
 /// Bytes of a method's error that its triggers get.
 const ERROR_BYTES_MAX: usize = 64 * 1024;

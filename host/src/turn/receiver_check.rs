@@ -2,10 +2,10 @@
 
 use oprc_types::catalog::{Class, ClassAccess, ClassUse};
 use oprc_types::error::Problem;
+use oprc_wasm::GuestMessage;
 
 use super::problems::purged;
 use super::snapshot::TurnSnapshot;
-use crate::wasm::GuestMessage;
 
 /// Checks the messages that an object of `class` sends, against the rules of both the sender and each receiver.
 ///

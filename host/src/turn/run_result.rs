@@ -8,9 +8,9 @@ use bytes::Bytes;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::NESTED_RESULT_BYTES_MAX;
 use oprc_types::wire::Invoke;
+use oprc_wasm::{CallOutput, is_queue_timeout};
 
 use super::transaction::external_effects::ExternalEffects;
-use crate::wasm::{CallOutput, is_queue_timeout};
 
 /// Whether a run that failed with `problem` has no outcome.
 pub(super) fn is_undecided(problem: &Problem) -> bool {

@@ -10,6 +10,7 @@ use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::Invoked;
+use oprc_wasm::{CallContext, HttpRequest};
 use uuid::Uuid;
 
 use super::atomic::transaction_scope::TransactionScope;
@@ -19,7 +20,6 @@ use super::run_result::{checked, failed_attempt, final_failure, is_unfinished};
 use super::transaction::function_access::FunctionAccess;
 use super::transaction::remote_objects::ObjectClient;
 use crate::components::class_registry::LoadedClass;
-use crate::wasm::{CallContext, HttpRequest};
 
 /// Replaces the usual advice to retry.
 const REPEATED_CALLS_HINT: &str = "read the state before you retry: the function would repeat its calls, because the \

@@ -11,9 +11,8 @@ use oprc_types::catalog::{Class, Trigger, TriggerEvent};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::triggers::SAME_ID;
+use oprc_wasm::GuestMessage;
 use serde::Serialize;
-
-use crate::wasm::GuestMessage;
 
 /// Bytes of old and new value in one message. Larger values are left out, as if the trigger had `values = false`.
 pub(super) const VALUES_BYTES_MAX: usize = 512 * 1024;

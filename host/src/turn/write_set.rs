@@ -10,6 +10,7 @@ use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX};
 use oprc_types::wire::{Emitted, Tag};
+use oprc_wasm::{CallOutput, GuestMessage};
 
 use super::expiry_timer::FieldTimes;
 use super::field_events::{ReadBudget, field_events};
@@ -28,7 +29,6 @@ use super::transaction::write_buffer::ObjectChange;
 use super::triggers;
 use super::triggers::TriggeringEvent;
 use crate::components::class_registry::find_class;
-use crate::wasm::{CallOutput, GuestMessage};
 
 /// What a turn wants to commit.
 pub(super) struct WriteSet {

@@ -1,10 +1,10 @@
 //! Accepts messages that another partition delivers.
 
+use oprc_telemetry::failpoint::failpoint;
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{Deliver, Delivered};
 use prost::Message as _;
 
-use crate::failpoint::failpoint;
 use crate::partition::local_partitions::LocalPartitions;
 use crate::partition::problems::not_leader;
 use crate::state_machine::messaging::{AcceptMessages, Message};

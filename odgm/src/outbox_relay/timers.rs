@@ -5,9 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use oprc_telemetry::failpoint::failpoint;
+
 use crate::clock::Sleeper;
 use crate::error::OdgmError;
-use crate::failpoint::failpoint;
 use crate::partition::handle::Partition;
 use crate::state_machine::messaging::{FireTimers, MessageOperation, ReadyKey};
 use crate::storage::GroupState;

@@ -16,9 +16,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::cached_records::CachedRecords;
+use super::damaged_value::stored_value;
 use super::object_cache::{CachedObject, ObjectCache, ObjectKey, ObjectName};
 use crate::error::OdgmError;
-use crate::failpoint::stored_value;
 use crate::state_machine::StateWrite;
 
 /// The cached part of one state.

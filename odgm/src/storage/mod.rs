@@ -14,6 +14,7 @@ pub(crate) mod cluster_identity;
 pub(crate) mod commit_growth;
 pub(crate) mod compaction;
 pub(crate) mod counters;
+mod damaged_value;
 mod data_dir;
 mod data_dir_report;
 mod database_snapshot;

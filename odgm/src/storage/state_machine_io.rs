@@ -5,6 +5,7 @@ use std::sync::Arc;
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
+use super::damaged_value::stored_value;
 use super::group_state::{GroupState, StateView, decode, get};
 use super::index_keys::row_key;
 use super::indexes::CLASS_INDEXES;
@@ -13,7 +14,6 @@ use super::state_db::scan_through;
 use crate::catalog::{CatalogKey, CatalogWrite};
 use crate::commit::{Head, StoredOutcome};
 use crate::error::OdgmError;
-use crate::failpoint::stored_value;
 use crate::state_machine::{CommittedState, StateWrite};
 
 impl GroupState {

@@ -3,7 +3,8 @@
 use std::sync::{Arc, OnceLock};
 
 use futures::future::try_join_all;
-use oprc_odgm::{BeginHold, Commit, HoldChange, Odgm, Rejection, failpoint};
+use oprc_odgm::{BeginHold, Commit, HoldChange, Odgm, Rejection};
+use oprc_telemetry::failpoint::failpoint;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{NodeId, ObjectId};
 use oprc_types::wire::{

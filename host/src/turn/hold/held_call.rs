@@ -6,12 +6,12 @@ use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Invoke, Transaction, TurnAge};
+use oprc_wasm::CallContext;
+use oprc_wasm::journal::Journal;
 use prost::Message as _;
 use tokio::time::Instant;
 
-use crate::journal::Journal;
 use crate::turn::request::{Delivery, MethodCall, TurnSource};
-use crate::wasm::CallContext;
 
 /// The stored form of a turn.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -269,7 +269,7 @@ impl HeldDelivery {
 mod tests {
 
     use super::*;
-    use crate::wasm::bench::call;
+    use oprc_wasm::bench::call;
 
     #[test]
     fn source_of_a_turn_is_read_as_it_was_stored() {

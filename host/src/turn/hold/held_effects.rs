@@ -4,10 +4,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use oprc_odgm::{HeldTurn, Partition};
+use oprc_wasm::journal::{EffectList, stored_effects};
 use parking_lot::Mutex;
 
 use super::unfinished_turns::HeldObjectKey;
-use crate::journal::{EffectList, stored_effects};
 
 /// The lists of effects on this host.
 #[derive(Default)]

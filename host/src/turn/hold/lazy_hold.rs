@@ -3,15 +3,15 @@
 use std::sync::{Arc, OnceLock};
 
 use oprc_types::wire::TurnAge;
+use oprc_wasm::CallContext;
+use oprc_wasm::journal::Journal;
 use uuid::Uuid;
 
 use super::hold_context::HoldContext;
 use super::turn_hold::TurnHold;
 use crate::components::class_registry::LoadedClass;
-use crate::journal::Journal;
 use crate::turn::request::TurnSource;
 use crate::turn::snapshot::TurnSnapshot;
-use crate::wasm::CallContext;
 
 /// What a run needs to be finished by another one.
 pub(crate) struct TurnDurability {

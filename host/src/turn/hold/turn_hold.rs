@@ -13,6 +13,8 @@ use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{Tag, TurnAge};
+use oprc_wasm::CallContext;
+use oprc_wasm::journal::Journal;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
@@ -22,7 +24,6 @@ use super::held_call::HeldCall;
 use super::held_effects::HoldInTerm;
 use super::hold_context::{HoldContext, late, lost_inputs, new_hold_id, too_many_holds};
 use super::unfinished_turns::HeldObjectKey;
-use crate::journal::Journal;
 use crate::turn::commit::empty_commit;
 use crate::turn::commit_pipeline::InFlightCommit;
 use crate::turn::follow_commit::FollowedCommit;
@@ -30,7 +31,6 @@ use crate::turn::idempotency::planned_outcome;
 use crate::turn::output_gate::OutputGate;
 use crate::turn::request::TurnSource;
 use crate::turn::snapshot::TurnSnapshot;
-use crate::wasm::CallContext;
 
 /// The changes of a hold that are not known to be committed. A guest that gives up a request cancels their commit at any point.
 #[derive(Default)]

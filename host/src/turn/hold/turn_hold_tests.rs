@@ -4,11 +4,11 @@
 
 use futures::FutureExt as _;
 use oprc_types::id::ClassName;
+use oprc_wasm::journal::Clock;
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 
 use super::*;
-use crate::journal::Clock;
 use crate::tests::test_host::{TestHost, soon};
 
 /// The operations that tokio lets a task make in one poll.

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::DEADLINE_MS_MAX;
+use oprc_wasm::journal::EffectList;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-
-use crate::journal::EffectList;
 
 /// An object that a turn holds, or may hold.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

@@ -8,6 +8,7 @@ use oprc_types::wire::{
     Answer, CalledInTransaction, Invoke, Op, Transaction, TransactionRequest, TransactionResult,
     TransactionStep, TransactionStepResult,
 };
+use oprc_wasm::{CallOutcome, Callee};
 use tokio::time::{Instant, sleep};
 
 use super::callee_requests::send_to_callee;
@@ -15,7 +16,6 @@ use super::nested_calls::{OVERLOADED_PAUSE, OutgoingCall, failure, is_visible_to
 use super::remote_objects::ObjectClient;
 use super::request_task::receive_until;
 use crate::turn::atomic::transaction_scope::TransactionScope;
-use crate::wasm::{CallOutcome, Callee};
 
 /// Makes a call within the transaction.
 ///

@@ -6,6 +6,7 @@ use std::time::Duration;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::{Answer, Consistency, FieldPage, ListFields, Op, WriteMode, WriteObject};
+use oprc_wasm::{BucketRead, BucketWrite, CallOutcome};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -13,7 +14,6 @@ use super::callee_requests::send_to_callee;
 use super::nested_calls::{OVERLOADED_PAUSE, failure};
 use super::remote_objects::{ObjectClient, ReadTarget, no_class, unexpected_answer};
 use super::request_task::receive_until;
-use crate::wasm::{BucketRead, BucketWrite, CallOutcome};
 
 /// The pause between the attempts of a write doubles up to this.
 const PAUSE_MAX: Duration = Duration::from_millis(320);

@@ -15,17 +15,17 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::{
     Answer as Reply, EffectState, Invoked, Op, WithdrawCall, WithdrawnCall, WithdrawnState,
 };
+use oprc_wasm::journal::{Answer, Asked, Question};
+use oprc_wasm::{CallOutcome, Callee};
 use tokio::time::Instant;
 
 use super::nested_calls::{CallPlan, OutgoingCall, failure, send, withdrawn};
 use super::remote_objects::ObjectClient;
 use super::request_task::receive;
-use crate::journal::{Answer, Asked, Question};
 use crate::turn::hold::deadlock_prevention::{must_yield, name_busy_object};
 use crate::turn::hold::turn_hold::TurnHold;
 use crate::turn::idempotency::IdempotencyKey;
 use crate::turn::run_result::is_outcome;
-use crate::wasm::{CallOutcome, Callee};
 
 /// How long a turn tries to withdraw a call that gave no answer.
 const WITHDRAWAL_MAX: Duration = Duration::from_secs(5);
@@ -287,7 +287,7 @@ fn withdrawal_outcome(
 /// Records an outcome that no callee stores.
 ///
 /// # Errors
-/// Those of [`crate::journal::Journal::record`].
+/// Those of [`oprc_wasm::journal::Journal::record`].
 fn record(
     hold: &TurnHold,
     question: Question,

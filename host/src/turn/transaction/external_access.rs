@@ -9,10 +9,15 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use oprc_odgm::failpoint;
+use oprc_telemetry::failpoint::failpoint;
 use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, ObjectId};
+use oprc_wasm::journal::Journal;
+use oprc_wasm::{
+    CallContext, CallOutcome, Callee, EffectPermission, OutgoingContext, OutputGateCheck,
+    RemoteObjects, RequestEffect,
+};
 use tokio::time::Instant;
 
 use super::durable_calls::CallQuestion;
@@ -21,14 +26,9 @@ use super::guest_reads::GuestReads;
 use super::nested_calls::{CallPlan, CallingRun, OutgoingCall, arguments_digest, send};
 use super::remote_objects::ObjectClient;
 use super::{atomic_calls, durable_calls};
-use crate::journal::Journal;
 use crate::turn::atomic::transaction_scope::TransactionScope;
 use crate::turn::hold::turn_hold::TurnHold;
 use crate::turn::output_gate::OutputGate;
-use crate::wasm::{
-    CallContext, CallOutcome, Callee, EffectPermission, OutgoingContext, OutputGateCheck,
-    RemoteObjects, RequestEffect,
-};
 
 /// The way of one run to everything outside its own object.
 pub(crate) struct ExternalAccess {

@@ -7,6 +7,10 @@ use futures::future::BoxFuture;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::FieldPage;
+use oprc_wasm::{
+    BucketRead, BucketWrite, CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse,
+    ObjectAccess, OutgoingContext, RemoteObjects,
+};
 use tokio::time::Instant;
 
 use super::buckets;
@@ -15,10 +19,6 @@ use super::external_effects::ExternalEffects;
 use super::remote_objects::ObjectClient;
 use crate::turn::atomic::transaction_scope::TransactionScope;
 use crate::turn::external_write::{check_fields, check_size};
-use crate::wasm::{
-    BucketRead, BucketWrite, CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse,
-    ObjectAccess, OutgoingContext, RemoteObjects,
-};
 
 /// The grid as a function sees it.
 pub(crate) struct FunctionAccess {

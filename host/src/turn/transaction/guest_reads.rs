@@ -11,11 +11,11 @@ use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::wire::{ObjectEntry, ObjectPage, QueryPage};
+use oprc_wasm::journal::{Answer, Asked, Journal, OptionalBytes};
+use oprc_wasm::{CallContext, RemoteObjects};
 use tokio::time::Instant;
 
 use super::remote_objects::ObjectClient;
-use crate::journal::{Answer, Asked, Journal, OptionalBytes};
-use crate::wasm::{CallContext, RemoteObjects};
 
 /// Reads other objects for the guest of one run.
 pub(super) struct GuestReads {

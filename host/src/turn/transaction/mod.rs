@@ -1,6 +1,6 @@
 //! A run of a guest: what it reads, what it has changed so far, and what it does outside its own object.
 //!
-//! Guests reach the grid only through [`crate::wasm::ObjectAccess`]. [`turn_transaction`] implements it for methods and
+//! Guests reach the grid only through [`oprc_wasm::ObjectAccess`]. [`turn_transaction`] implements it for methods and
 //! [`function_access`] for functions. Every input that comes from outside the object, and every effect that leaves before
 //! the commit, passes [`external_access`].
 

@@ -16,14 +16,14 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::limits::KIB;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op, PayloadForm, WaitingCaller};
+use oprc_wasm::value::is_json;
+use oprc_wasm::{CallContext, CallOutcome, Callee, call_deadline};
 use tokio::time::{Instant, sleep};
 
 use super::callee_requests::send_to_callee;
 use super::remote_objects::ObjectClient;
 use super::request_task::receive_until;
 use crate::turn::idempotency::fingerprint;
-use crate::value::is_json;
-use crate::wasm::{CallContext, CallOutcome, Callee, call_deadline};
 
 /// The pause before an overloaded callee is called again.
 pub(super) const OVERLOADED_PAUSE: Duration = Duration::from_millis(20);

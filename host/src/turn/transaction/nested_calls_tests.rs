@@ -6,10 +6,10 @@ use bytes::Bytes;
 use oprc_types::access::{ClassPattern, ClassPatterns, ClassReach};
 use oprc_types::catalog::{Canary, ClassAccess, ClassSettings};
 use oprc_types::wire::Header;
+use oprc_wasm::bench::call as sample;
 
 use super::*;
 use crate::turn::run_result::is_undecided;
-use crate::wasm::bench::call as sample;
 
 fn object(id: &str) -> ObjectId {
     ObjectId::parse(id).unwrap()

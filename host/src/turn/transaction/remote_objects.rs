@@ -18,15 +18,15 @@ use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::wire::{
     Answer, Consistency, FieldRead, ListObjects, ObjectEntry, ObjectPage, Op, ReadField,
 };
+use oprc_wasm::Runtime;
+use oprc_wasm::limits::ClassPool;
 use tokio::time::Instant;
 
 use super::request_task::receive;
-use crate::limits::ClassPool;
 use crate::metrics::Metrics;
 use crate::turn::atomic::undecided_reads::StoredObject;
 use crate::turn::problems::purged;
 use crate::turn::read_consistency::confirm_object_read;
-use crate::wasm::Runtime;
 
 /// Queries without an index that a host runs at the same time. A class gets one of them.
 const SCANS_MAX: usize = 2;

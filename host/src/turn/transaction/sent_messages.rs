@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use oprc_types::catalog::ClassLimits;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
-
-use crate::wasm::GuestMessage;
+use oprc_wasm::GuestMessage;
 
 /// Counted for each message and each cancelled timer in addition to its texts and payload.
 const OVERHEAD_BYTES: usize = 64;

@@ -9,6 +9,11 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::limits::{PAGE_BYTES_MAX, PAGE_ITEMS_MAX};
 use oprc_types::wire::{Emitted, Field};
+use oprc_wasm::journal::Journal;
+use oprc_wasm::{
+    CallContext, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease, InstanceReuse,
+    ObjectAccess, OutgoingContext, RemoteObjects,
+};
 use tokio::time::Instant;
 
 use super::buffered_changes::BufferedChanges;
@@ -17,16 +22,11 @@ use super::external_effects::ExternalEffects;
 use super::field_expirations::FieldExpirations;
 use super::remote_objects::ObjectClient;
 use super::write_buffer::{Lookup, MergedPage};
-use crate::journal::Journal;
 use crate::turn::atomic::transaction_scope::TransactionScope;
 use crate::turn::hold::lazy_hold::TurnDurability;
 use crate::turn::hold::turn_hold::TurnHold;
 use crate::turn::output_gate::OutputGate;
 use crate::turn::snapshot::{SnapshotPage, TurnSnapshot};
-use crate::wasm::{
-    CallContext, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease, InstanceReuse,
-    ObjectAccess, OutgoingContext, RemoteObjects,
-};
 
 /// A method's run on its object.
 pub(crate) struct TurnTransaction {

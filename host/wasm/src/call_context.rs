@@ -1,0 +1,152 @@
+//! The call that a turn executes: its arguments, its caller and its limits.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use oprc_types::access::Team;
+use oprc_types::catalog::{ClassAccess, ClassLimits};
+use oprc_types::egress::EgressPolicy;
+use oprc_types::error::Problem;
+use oprc_types::id::{ClassName, MethodName};
+use oprc_types::limits::LIMIT_SETTINGS;
+use oprc_types::wire::{Header, PayloadForm, TurnAge, WaitingCaller};
+use tokio::time::Instant;
+
+use crate::configuration::ClassConfig;
+use crate::logs::GuestLogContext;
+
+/// The least time that a replay gets in addition to `wall_ms`.
+const REPLAY_EXTRA_MIN: Duration = Duration::from_millis(250);
+
+/// One call of a method or function.
+#[derive(Debug, Clone)]
+pub struct CallContext {
+    /// The class.
+    pub class: ClassName,
+    /// The number of the class, which the next class with its name does not share. 0 if no catalog has the class.
+    pub class_id: u64,
+    /// The team of the class, if it has one.
+    pub team: Option<Team>,
+    /// The state version of the class. 0 if it does not declare its state.
+    pub state_version: u32,
+    /// The method's or function's name.
+    pub method: MethodName,
+    /// The arguments. Empty for no arguments.
+    pub payload: Bytes,
+    /// The encoding of `payload`.
+    pub form: PayloadForm,
+    /// The encoding of a `list<u8>` result.
+    pub accept: PayloadForm,
+    /// The id of the invocation.
+    pub invocation: String,
+    /// A random id, if this run must not share the ids of its effects with other runs of the invocation.
+    pub run_id: Option<String>,
+    /// The authenticated caller. Empty without one.
+    pub caller: String,
+    /// Request headers that the guest may read.
+    pub headers: Vec<Header>,
+    /// The limits of the class.
+    pub limits: ClassLimits,
+    /// The deadline of the caller.
+    pub deadline: Instant,
+    /// The call has an idempotency key, so a retry may arrive hours later.
+    pub keyed: bool,
+    /// The attempt number if the call delivers a message. It stays unique if the message was a dead letter in between.
+    pub attempts: u64,
+    /// The run finishes a held turn.
+    pub is_replay: bool,
+    /// The callers that wait for this call, from the outermost to the direct one.
+    pub chain: Vec<WaitingCaller>,
+    /// The age of the outermost caller in `chain`. `None` if there is none.
+    pub age: Option<TurnAge>,
+    /// The class whose code made this call or sent this message. `None` if a client did.
+    pub calling_class: Option<String>,
+    /// The classes that the guest may use.
+    pub access: Arc<ClassAccess>,
+    /// The origins that the guest may send HTTP requests to.
+    pub egress: Arc<EgressPolicy>,
+    /// The configuration that the guest may read.
+    pub config: Arc<ClassConfig>,
+    /// The calls with which this one may share an instance. `None` if each gets a fresh one.
+    pub reuse: Option<Arc<ClassRevision>>,
+    /// Where the guest's log lines go.
+    pub log: GuestLogContext,
+}
+
+/// A class or its canary at one revision. Each change of code, settings, configuration or secrets makes another one.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub struct ClassRevision {
+    pub class: ClassName,
+    pub revision: u64,
+    pub version: u64,
+}
+
+impl CallContext {
+    /// Returns a call without arguments, caller and time, and with the default limits.
+    ///
+    /// # Errors
+    /// `invalid` if a name is not valid.
+    pub(crate) fn blank(class: &str, method: &str) -> Result<Self, Problem> {
+        Ok(Self {
+            class: ClassName::parse(class)?,
+            class_id: 0,
+            team: None,
+            state_version: 0,
+            method: MethodName::parse(method)?,
+            payload: Bytes::new(),
+            form: PayloadForm::Json,
+            accept: PayloadForm::Json,
+            invocation: String::new(),
+            run_id: None,
+            caller: String::new(),
+            headers: Vec::new(),
+            limits: ClassLimits::from_values(LIMIT_SETTINGS.map(|setting| setting.default)),
+            deadline: Instant::now(),
+            keyed: false,
+            attempts: 0,
+            is_replay: false,
+            chain: Vec::new(),
+            age: None,
+            calling_class: None,
+            access: Arc::default(),
+            egress: Arc::default(),
+            config: Arc::default(),
+            reuse: None,
+            log: GuestLogContext::default(),
+        })
+    }
+
+    /// Sets [`Self::is_replay`].
+    #[must_use]
+    pub fn replay_if(self, is_replay: bool) -> Self {
+        Self { is_replay, ..self }
+    }
+
+    /// Returns how long the run may take. A replay gets a quarter more than `wall_ms`, so that a turn near its limit can finish.
+    pub(crate) fn wall_time(&self) -> Duration {
+        let wall = Duration::from_millis(self.limits.wall_ms);
+        if !self.is_replay {
+            return wall;
+        }
+        wall + REPLAY_EXTRA_MIN.max(wall / 4)
+    }
+
+    /// Returns the id that the ids of nested calls and the keys of HTTP requests are derived from.
+    pub fn effects_id(&self) -> &str {
+        self.run_id.as_deref().unwrap_or(&self.invocation)
+    }
+
+    /// Returns the waiting callers, innermost first, up to the first one of another team. Such a team can repeat an id with other
+    /// arguments, like a client. Classes without a team are trusted.
+    pub fn trusted_callers(&self) -> impl Iterator<Item = &WaitingCaller> {
+        let trusted = [0, self.team.map_or(0, Team::number)];
+        let callers = self.chain.iter().rev();
+        callers.take_while(move |caller| trusted.contains(&caller.team))
+    }
+
+    /// Returns whether this run, or one that waits for it, finishes a held turn.
+    pub(crate) fn is_part_of_recovery(&self) -> bool {
+        self.is_replay || self.chain.iter().any(|caller| caller.is_replay)
+    }
+}

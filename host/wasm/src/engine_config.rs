@@ -1,0 +1,236 @@
+//! The configuration of the WebAssembly engines and their instance pools, with the limits on what one component may allocate.
+//!
+//! Support for the asynchronous component model slows down every small call. So only the async engine has it.
+
+use std::collections::hash_map::DefaultHasher;
+use std::hash::{Hash as _, Hasher as _};
+use std::num::NonZeroUsize;
+
+use oprc_types::limits::{KIB, MEMORY_MIB, MIB};
+use wasmtime::component::Component;
+use wasmtime::{
+    Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, WasmFeatures,
+};
+
+use crate::limits::SLOTS_PER_CALL_MAX;
+use crate::memory_limiter::TABLE_ELEMENTS_MAX;
+
+/// The features of WebAssembly that a component can use. The list is explicit, so that a new version of the engine adds none.
+///
+/// The engine is built without its garbage collector, but accepts parts of that proposal by default. A cast of a function then
+/// aborts the process. Typed function references are only needed for that proposal.
+const FEATURES: WasmFeatures = WasmFeatures::WASM2
+    .difference(WasmFeatures::GC_TYPES)
+    .union(WasmFeatures::EXTENDED_CONST)
+    .union(WasmFeatures::MEMORY64)
+    .union(WasmFeatures::MULTI_MEMORY)
+    .union(WasmFeatures::RELAXED_SIMD)
+    .union(WasmFeatures::TAIL_CALL)
+    .union(WasmFeatures::COMPONENT_MODEL)
+    .union(WasmFeatures::CM_ASYNC);
+
+/// Core module instances of one component.
+const CORE_INSTANCES_PER_COMPONENT_MAX: u32 = 128;
+/// Linear memories of one component; more than one is rare.
+const MEMORIES_PER_COMPONENT_MAX: u32 = 8;
+/// Tables of one component.
+const TABLES_PER_COMPONENT_MAX: u32 = 16;
+/// Linear memories that the pool has for each slot. Each takes 4 GiB of address space.
+const MEMORIES_PER_SLOT: u32 = 2;
+/// Tables that the pool has for each slot.
+const TABLES_PER_SLOT: u32 = 4;
+/// Stacks that the pool of the async engine has for each slot: that of a guest that waits, and one to pass it a result.
+const ASYNC_STACKS_PER_SLOT: u32 = 2;
+const _: () =
+    assert!(slots_for(MEMORIES_PER_COMPONENT_MAX, TABLES_PER_COMPONENT_MAX) == SLOTS_PER_CALL_MAX);
+/// Bytes of a stack that stay resident in a free slot. Overwriting them for the next turn is cheaper than returning them to the
+/// system and faulting them in again. No permit counts them, and each slot that was ever used keeps them.
+const STACK_RESIDENT_BYTES: usize = 32 * KIB;
+/// The same for a table.
+const TABLE_RESIDENT_BYTES: usize = 8 * KIB;
+/// The changed bytes of a linear memory that the main engine restores in place after a turn.
+const MEMORY_RESIDENT_BYTES: usize = 512 * KIB;
+/// With this many free slots, a component takes over the slot of another one instead of an unused slot. This frees no memory.
+const WARM_SLOTS_MAX: u32 = 64;
+
+/// Frames in the backtrace of a trap.
+const BACKTRACE_FRAMES_MAX: usize = 32;
+
+/// The compiler fills the gaps between data segments with zeros, so that a turn can map the result instead of copying the
+/// segments. Snapshots of interpreters need that. The result may be this many times as large as the component.
+const IMAGE_BYTES_PER_BYTE: usize = 8;
+/// A larger image is created only if data fills half of it.
+const SPARSE_IMAGE_BYTES_MAX: usize = 16 * MIB;
+/// Changes with what the compiler writes for the same engine.
+const CODE_FORMAT: u32 = 9;
+
+/// Creates the main engine for concurrent turns that have up to `slots` slots; see [`slots_of`].
+///
+/// # Errors
+/// If the address space is too small for the pool.
+pub(crate) fn new_engine(slots: u32) -> wasmtime::Result<Engine> {
+    let mut pool = pool(slots);
+    // Without the scan, the pool would restore the start of each memory, changed or not. It needs Linux 6.7.
+    if PoolingAllocationConfig::is_pagemap_scan_available() {
+        pool.linear_memory_keep_resident(MEMORY_RESIDENT_BYTES)
+            .pagemap_scan(Enabled::Auto);
+    }
+    Engine::new(&host_config(pool))
+}
+
+/// Creates an engine that only compiles a component of this size. The engine of [`new_engine`] runs its code.
+///
+/// # Errors
+/// If the processor is not supported.
+pub(crate) fn new_compiler_engine(component_bytes: usize) -> wasmtime::Result<Engine> {
+    Engine::new(&compiler_config(component_bytes))
+}
+
+/// Like [`new_engine`], for components with async functions or WASI 0.3. The turns of both engines share the slots, so each pool
+/// has room for all of them. A pool only reserves addresses.
+///
+/// # Errors
+/// If the address space is too small for the pool.
+pub(crate) fn new_async_engine(slots: u32) -> wasmtime::Result<Engine> {
+    let mut pool = pool(slots);
+    pool.total_stacks(slots.saturating_mul(ASYNC_STACKS_PER_SLOT));
+    Engine::new(host_config(pool).concurrency_support(true))
+}
+
+/// Like [`new_compiler_engine`], for the engine of [`new_async_engine`].
+///
+/// # Errors
+/// If the processor is not supported.
+pub(crate) fn new_async_compiler_engine(component_bytes: usize) -> wasmtime::Result<Engine> {
+    Engine::new(compiler_config(component_bytes).concurrency_support(true))
+}
+
+fn host_config(pool: PoolingAllocationConfig) -> Config {
+    let mut config = code_config();
+    config
+        .allocation_strategy(InstanceAllocationStrategy::Pooling(pool))
+        // otherwise the pool never returns the pages of a stack
+        .async_stack_zeroing(true);
+    config
+}
+
+fn compiler_config(component_bytes: usize) -> Config {
+    let image_bytes = (component_bytes * IMAGE_BYTES_PER_BYTE).min(SPARSE_IMAGE_BYTES_MAX);
+    let mut config = code_config();
+    config.memory_guaranteed_dense_image_size(image_bytes as u64);
+    config
+}
+
+/// Returns the slots that a turn of `component` takes. With them, the pool has all that the turn allocates.
+pub(crate) fn slots_of(component: &Component) -> u32 {
+    component
+        .resources_required()
+        .map_or(SLOTS_PER_CALL_MAX, |required| {
+            slots_for(required.num_memories, required.num_tables).max(1)
+        })
+}
+
+const fn slots_for(memories: u32, tables: u32) -> u32 {
+    let for_memories = memories.div_ceil(MEMORIES_PER_SLOT);
+    let for_tables = tables.div_ceil(TABLES_PER_SLOT);
+    if for_memories > for_tables {
+        for_memories
+    } else {
+        for_tables
+    }
+}
+
+/// Identifies the version and the settings of an engine. An engine runs only code of the same version.
+pub(crate) fn code_version(engine: &Engine) -> String {
+    let mut hasher = DefaultHasher::new();
+    engine.precompile_compatibility_hash().hash(&mut hasher);
+    CODE_FORMAT.hash(&mut hasher);
+    format!("{:016x}", hasher.finish())
+}
+
+/// The settings that host and compiler share, because machine code depends on them.
+fn code_config() -> Config {
+    let mut config = Config::new();
+    config
+        .wasm_features(FEATURES.complement(), false)
+        .epoch_interruption(true)
+        .concurrency_support(false)
+        .wasm_backtrace_max_frames(NonZeroUsize::new(BACKTRACE_FRAMES_MAX));
+    config
+}
+
+fn pool(slots: u32) -> PoolingAllocationConfig {
+    let memory_bytes_max = usize::try_from(MEMORY_MIB.cap)
+        .unwrap_or(usize::MAX)
+        .saturating_mul(1024 * 1024);
+    let mut pool = PoolingAllocationConfig::new();
+    pool.total_component_instances(slots)
+        .total_stacks(slots)
+        .total_memories(slots.saturating_mul(MEMORIES_PER_SLOT))
+        .total_tables(slots.saturating_mul(TABLES_PER_SLOT))
+        // only a counter: nothing is reserved for core instances
+        .total_core_instances(slots.saturating_mul(CORE_INSTANCES_PER_COMPONENT_MAX))
+        .max_core_instances_per_component(CORE_INSTANCES_PER_COMPONENT_MAX)
+        .max_memories_per_component(MEMORIES_PER_COMPONENT_MAX)
+        .max_tables_per_component(TABLES_PER_COMPONENT_MAX)
+        .max_memories_per_module(MEMORIES_PER_COMPONENT_MAX)
+        .max_tables_per_module(TABLES_PER_COMPONENT_MAX)
+        .max_memory_size(memory_bytes_max)
+        .table_elements(TABLE_ELEMENTS_MAX)
+        .max_unused_warm_slots(WARM_SLOTS_MAX)
+        .async_stack_keep_resident(STACK_RESIDENT_BYTES)
+        .table_keep_resident(TABLE_RESIDENT_BYTES)
+        .pagemap_scan(Enabled::No);
+    pool
+}
+
+#[cfg(test)]
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod tests {
+    use std::fs::File;
+    use std::os::unix::fs::FileExt as _;
+
+    use wasmtime::{Caller, Func, Instance, Module, Store};
+
+    use super::*;
+
+    /// Its start function writes to its memory, and calls the host from a deep recursion.
+    const DEEP_GUEST: &str = r#"(module
+        (import "" "bottom" (func $bottom))
+        (memory (export "memory") 1)
+        (func $descend (param $n i32)
+            (if (local.get $n)
+                (then (call $descend (i32.sub (local.get $n) (i32.const 1))))
+                (else (call $bottom)))
+            (i32.store (i32.const 0) (local.get $n)))
+        (func $start (call $descend (i32.const 4000)))
+        (start $start))"#;
+
+    /// Reads the bit "present" of a page; see `proc_pid_pagemap(5)`.
+    fn is_resident(address: usize) -> bool {
+        let mut entry = [0; 8];
+        let offset = address / (4 * KIB) * entry.len();
+        let pages = File::open("/proc/self/pagemap").unwrap();
+        pages.read_exact_at(&mut entry, offset as u64).unwrap();
+        u64::from_le_bytes(entry) >> 63 == 1
+    }
+
+    #[tokio::test]
+    async fn free_slot_does_not_keep_a_deep_stack() {
+        let engine = new_engine(1).unwrap();
+        let module = Module::new(&engine, wat::parse_str(DEEP_GUEST).unwrap()).unwrap();
+        let mut store = Store::new(&engine, 0_usize);
+        store.set_epoch_deadline(1);
+        let bottom = Func::wrap(&mut store, |mut caller: Caller<'_, usize>| {
+            let on_stack = std::hint::black_box(1_u8);
+            *caller.data_mut() = std::ptr::from_ref(&on_stack).addr();
+        });
+        Instance::new_async(&mut store, &module, &[bottom.into()])
+            .await
+            .unwrap();
+        let address = *store.data();
+        assert!(is_resident(address));
+        drop(store);
+        assert!(!is_resident(address));
+    }
+}

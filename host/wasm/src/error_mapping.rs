@@ -1,0 +1,71 @@
+//! Maps errors of the engine to problems for the caller.
+
+use oprc_types::error::{Code, Problem};
+use wasmtime::component::ResourceTableError;
+use wasmtime::{PoolConcurrencyLimitError, Trap, WasmBacktrace};
+use wasmtime_wasi::I32Exit;
+
+use crate::backtrace::format_backtrace;
+use crate::memory_limiter::MemoryLimiter;
+use crate::overload::busy;
+
+/// The engine's message if one call passed too much data between guest and host. The error has no type of its own.
+const HOSTCALL_FUEL_TEXT: &str = "fuel allocated for hostcalls has been exhausted";
+
+/// Returns the problem of a failed run. Problems from limits and imports are returned unchanged.
+pub(crate) fn to_problem(error: &wasmtime::Error, memory: &MemoryLimiter) -> Problem {
+    if let Some(problem) = error.downcast_ref::<Problem>() {
+        return problem.clone();
+    }
+    if memory.denied {
+        let detail = format!(
+            "the function exceeded its memory limit of {} MiB",
+            memory.mib_max()
+        );
+        return Problem::new(Code::MemoryLimit, detail)
+            .hint("raise memory_mib in the manifest, or use less");
+    }
+    if error.is::<PoolConcurrencyLimitError>() {
+        return busy("too many functions run at the same time");
+    }
+    if matches!(error.downcast_ref(), Some(ResourceTableError::Full)) {
+        let detail = "the function has too many resources, tasks, streams or futures at once";
+        return Problem::new(Code::Trap, detail).hint("drop or finish some before it creates more");
+    }
+    let cause = error.root_cause().to_string();
+    if cause.contains(HOSTCALL_FUEL_TEXT) {
+        let detail = "the function passed too much data in one call to or from the host";
+        return Problem::new(Code::PayloadTooLarge, detail)
+            .hint("pass less at once, or raise payload_kib for a larger result");
+    }
+    let detail = match (
+        error.downcast_ref::<I32Exit>(),
+        error.downcast_ref::<Trap>(),
+    ) {
+        (Some(I32Exit(status)), _) => format!("the function called exit with status {status}"),
+        (None, Some(trap)) => {
+            format!(
+                "the function trapped: {}",
+                trap.to_string().trim_start_matches("wasm trap: ")
+            )
+        }
+        (None, None) => format!("the function trapped: {cause}"),
+    };
+    let mut problem = Problem::new(Code::Trap, detail).hint(
+        "the host's log has the function's standard error output, under the id of the invocation",
+    );
+    problem.backtrace = error
+        .downcast_ref::<WasmBacktrace>()
+        .map(format_backtrace)
+        .unwrap_or_default();
+    problem
+}
+
+/// Formats an error with all its causes on one line. An error with a backtrace shows only its root cause; see
+/// [`super::backtrace`].
+pub(crate) fn error_chain(error: &wasmtime::Error) -> String {
+    if error.is::<WasmBacktrace>() {
+        return error.root_cause().to_string();
+    }
+    format!("{error:#}")
+}

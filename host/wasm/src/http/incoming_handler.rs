@@ -1,0 +1,367 @@
+//! Serves HTTP requests with the `wasi:http/incoming-handler` of a component, or with its `wasi:http/handler` of WASI 0.3.
+//!
+//! The request has a [`RequestBody`], which may still arrive. The response goes to a [`ReceivedResponse`] as the handler sends it.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::{Either, select};
+use http_body_util::{BodyExt as _, Full};
+use hyper::header::{HeaderMap, HeaderName, HeaderValue, TE, TRAILER};
+use hyper::{Request, Response, Uri};
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::limits::{CLASS_HTTP_HEADERS_BYTES_MAX, CLASS_HTTP_HEADERS_MAX, MIB};
+use oprc_types::wire::{HandleHttp, HttpHeader, HttpResponse};
+use tokio::sync::oneshot;
+use wasmtime::Store;
+use wasmtime::component::{Resource, ResourceTable};
+use wasmtime_wasi_http::p2::bindings::http::types::{ErrorCode, Scheme};
+use wasmtime_wasi_http::p2::types::{HostIncomingRequest, HostResponseOutparam};
+use wasmtime_wasi_http::{DEFAULT_FORBIDDEN_HEADERS, WasiBody, WasiHttpView as _};
+
+use super::async_handler;
+use super::outgoing_handler::headers_bytes;
+use super::received_response::ReceivedResponse;
+use super::request_body::{RequestBody, UploadBody};
+use super::spin_headers::add_spin_headers;
+use crate::backtrace::truncated;
+use crate::call_context::CallContext;
+use crate::component::{LoadedComponent, subject, unbox};
+use crate::component_interface::HttpHandler;
+use crate::cpu_time_and_deadline;
+use crate::grid_access::ObjectAccess;
+use crate::instance_run::{InstanceRun, check_request, payload_bytes_max};
+use crate::store_data::StoreData;
+use crate::value::too_large;
+
+/// A request for the handler of a class.
+#[derive(Debug)]
+pub struct HttpRequest {
+    request: Request<RequestBody>,
+    scheme: Scheme,
+    body_bytes: usize,
+    /// Receives the response.
+    response: Arc<ReceivedResponse>,
+}
+
+/// The parameters of the exported function `handle`.
+type HandlerParams = (
+    Resource<HostIncomingRequest>,
+    Resource<HostResponseOutparam>,
+);
+
+/// The response that a handler has set, or the problem for its error.
+type HandlerResponse = Result<Response<WasiBody>, Problem>;
+
+impl HttpRequest {
+    /// Converts a request from its wire format. Its response goes to `response`.
+    ///
+    /// # Errors
+    /// `invalid` if its method, URI or headers are not valid HTTP.
+    pub fn from_wire(wire: HandleHttp, response: Arc<ReceivedResponse>) -> Result<Self, Problem> {
+        let invalid =
+            |part: &str| Problem::new(Code::Invalid, format!("the request's {part} is invalid"));
+        let scheme = if wire.secure {
+            Scheme::Https
+        } else {
+            Scheme::Http
+        };
+        let scheme_name = if wire.secure { "https" } else { "http" };
+        let uri = Uri::builder()
+            .scheme(scheme_name)
+            .authority(wire.authority)
+            .path_and_query(wire.path);
+        let uri = uri.build().map_err(|_| invalid("host or path"))?;
+        let body_bytes = wire.body.len();
+        let request = Request::builder()
+            .method(wire.method.as_str())
+            .uri(uri)
+            .body(RequestBody::Whole(Full::new(wire.body)));
+        let mut request = request.map_err(|_| invalid("method"))?;
+        for HttpHeader { name, value } in wire.headers {
+            let name = HeaderName::try_from(name).map_err(|_| invalid("header"))?;
+            let value = HeaderValue::from_maybe_shared(value).map_err(|_| invalid("header"))?;
+            request
+                .headers_mut()
+                .try_append(name, value)
+                .map_err(|_| invalid("number of headers"))?;
+        }
+        add_spin_headers(&mut request).map_err(|_| invalid("number of headers"))?;
+        Ok(Self {
+            request,
+            scheme,
+            body_bytes,
+            response,
+        })
+    }
+
+    /// Replaces the body by one that arrives in pieces. The gateway limits its size.
+    pub fn set_upload(&mut self, body: UploadBody) {
+        *self.request.body_mut() = RequestBody::Upload(body);
+    }
+
+    /// Returns the limit on the body of the response.
+    fn response_bytes_max(&self, call: &CallContext) -> usize {
+        let upload_mib = match self.request.body() {
+            RequestBody::Upload(_) => usize::try_from(call.limits.upload_mib).unwrap_or(usize::MAX),
+            RequestBody::Whole(_) => 0,
+        };
+        payload_bytes_max(call).max(upload_mib.saturating_mul(MIB))
+    }
+}
+
+impl LoadedComponent {
+    /// Serves a request with the component's handler, in a fresh instance. Also returns `access`.
+    ///
+    /// # Errors
+    /// `not-found` if the component has no handler, `trap` if the handler fails or sets no response, and the errors of
+    /// [`LoadedComponent::call`] for limits.
+    pub async fn serve<A: ObjectAccess>(
+        &self,
+        call: CallContext,
+        access: A,
+        request: HttpRequest,
+    ) -> (Result<(), Problem>, A) {
+        let subject = subject(&call, &access);
+        let handler = check_request(&call, request.body_bytes)
+            .and_then(|()| self.http_handler.as_ref().ok_or_else(|| no_handler(&call)));
+        let (result, access) = match handler {
+            Ok(handler) => {
+                let (result, access) = self
+                    .run_handler(handler, Arc::new(call), Box::new(access), request)
+                    .await;
+                (result, unbox(access))
+            }
+            Err(problem) => (Err(problem.with_execution(Execution::NotRun)), access),
+        };
+        (
+            result.map_err(|problem| problem.on("serve", subject())),
+            access,
+        )
+    }
+
+    async fn run_handler(
+        &self,
+        handler: &HttpHandler,
+        call: Arc<CallContext>,
+        access: Box<dyn ObjectAccess>,
+        request: HttpRequest,
+    ) -> (Result<(), Problem>, Box<dyn ObjectAccess>) {
+        let permit = match self.limits.permit(&call, self.slots) {
+            Ok(permit) => permit,
+            Err(problem) => return (Err(problem), access),
+        };
+        let bytes_max = request.response_bytes_max(&call);
+        let mut run = InstanceRun::begin(&self.limits, permit, &self.engine, &call, access);
+        let response = {
+            let work = pin!(self.handle(&mut run.store, handler, request, bytes_max));
+            cpu_time_and_deadline::run(work, &run.execution_time, run.deadline).await
+        };
+        run.end(response)
+    }
+
+    async fn handle(
+        &self,
+        store: &mut Store<StoreData>,
+        handler: &HttpHandler,
+        request: HttpRequest,
+        bytes_max: usize,
+    ) -> wasmtime::Result<()> {
+        store.data_mut().http_method = Some(request.request.method().clone());
+        store.data_mut().memory.count_input(request.body_bytes)?;
+        let instance = self.pre.instantiate_async(&mut *store).await?;
+        let HttpRequest {
+            request,
+            scheme,
+            response: target,
+            ..
+        } = request;
+        if handler.is_async {
+            let read =
+                move |response| async move { copy_response(response, bytes_max, &target).await };
+            let serve = async_handler::serve(store, instance, &handler.index, request, read);
+            return Box::pin(serve).await;
+        }
+        let (sender, receiver) = oneshot::channel();
+        let func = instance.get_typed_func::<HandlerParams, ()>(&mut *store, &handler.index)?;
+        let request = store
+            .data_mut()
+            .http()
+            .new_incoming_request(scheme, request)?;
+        let outparam = store
+            .data_mut()
+            .http()
+            .new_response_outparam_from_callback(move |value| send_response(sender, value))?;
+        // the handler blocks while it writes its response, so the host reads the response meanwhile
+        let response = Box::pin(read_response(receiver, bytes_max, &target));
+        let call = Box::pin(func.call_async(&mut *store, (request, outparam)));
+        let response = match select(response, call).await {
+            Either::Left((response, call)) => {
+                response?;
+                return call.await;
+            }
+            Either::Right((returned, response)) => {
+                returned?;
+                response
+            }
+        };
+        // drops the streams of the handler, which ends a body that it did not finish
+        store.data_mut().table = ResourceTable::new();
+        response.await?;
+        Ok(())
+    }
+}
+
+/// Passes on the value of `response-outparam.set`. The text of an error is truncated.
+fn send_response(
+    sender: oneshot::Sender<HandlerResponse>,
+    value: Result<Response<WasiBody>, ErrorCode>,
+) {
+    let response = value.map_err(|code| {
+        let code = truncated(format_args!("{code:?}"));
+        handler_failed(&format!(
+            "the HTTP handler set an error as its response: {code}"
+        ))
+    });
+    drop(sender.send(response)); // the request may have been dropped
+}
+
+/// Waits until a handler of WASI 0.2 sets its response, and reads it with [`copy_response`].
+async fn read_response(
+    receiver: oneshot::Receiver<HandlerResponse>,
+    bytes_max: usize,
+    target: &ReceivedResponse,
+) -> Result<(), Problem> {
+    let response = receiver
+        .await
+        .map_err(|_| handler_failed("the HTTP handler returned without a response"))??;
+    copy_response(response, bytes_max, target).await
+}
+
+/// Reads the whole response of a handler into `target`. The handler may go on for long after it.
+async fn copy_response(
+    response: Response<WasiBody>,
+    bytes_max: usize,
+    target: &ReceivedResponse,
+) -> Result<(), Problem> {
+    let (parts, mut body) = response.into_parts();
+    let status = parts.status.as_u16();
+    if !(200..600).contains(&status) {
+        return Err(handler_failed(&format!(
+            "the HTTP handler set the invalid status {status}"
+        )));
+    }
+    let headers = end_to_end_headers(&parts.headers)?;
+    target.begin(HttpResponse {
+        status: status.into(),
+        headers,
+        ..HttpResponse::default()
+    });
+    let mut bytes = 0;
+    while let Some(frame) = body.frame().await {
+        let incomplete = |error| {
+            handler_failed(&format!(
+                "the HTTP handler did not finish the response body: {error}"
+            ))
+        };
+        if let Ok(data) = frame.map_err(incomplete)?.into_data() {
+            bytes += data.len();
+            if bytes > bytes_max {
+                return Err(too_large(
+                    "the response of the HTTP handler is too large",
+                    bytes_max,
+                ));
+            }
+            target.has_room().await;
+            target.append(&data);
+        }
+    }
+    target.complete();
+    Ok(())
+}
+
+/// Returns the headers of the response, without those that the gateway sets for its connection to the client. It needs
+/// `Content-Length` for the response to HEAD.
+fn end_to_end_headers(headers: &HeaderMap) -> Result<Vec<HttpHeader>, Problem> {
+    if headers.len() > CLASS_HTTP_HEADERS_MAX
+        || headers_bytes(headers) > CLASS_HTTP_HEADERS_BYTES_MAX
+    {
+        let detail = format!(
+            "the response of the HTTP handler has too many or too large headers; the limit is \
+             {CLASS_HTTP_HEADERS_MAX} headers and {CLASS_HTTP_HEADERS_BYTES_MAX} bytes together"
+        );
+        return Err(Problem::new(Code::PayloadTooLarge, detail)
+            .hint("send fewer headers, or put the data in the body"));
+    }
+    let end_to_end = headers.iter().filter(|(name, _)| {
+        !DEFAULT_FORBIDDEN_HEADERS.contains(name) && ![TE, TRAILER].contains(name)
+    });
+    let to_wire = |(name, value): (&HeaderName, &HeaderValue)| HttpHeader {
+        name: name.as_str().to_owned(),
+        value: Bytes::copy_from_slice(value.as_bytes()),
+    };
+    Ok(end_to_end.map(to_wire).collect())
+}
+
+fn handler_failed(detail: &str) -> Problem {
+    Problem::new(Code::Trap, detail).hint(
+        "the handler must return a response, or set its response-outparam to one, and finish the response's body",
+    )
+}
+
+fn no_handler(call: &CallContext) -> Problem {
+    Problem::new(
+        Code::NotFound,
+        format!("class {} has no HTTP handler", call.class),
+    )
+    .hint("export wasi:http/incoming-handler@0.2.0 from its component, or call a method with POST")
+}
+
+#[cfg(test)]
+mod fuzz_tests;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn text_of_an_error_response_is_truncated_before_it_waits() {
+        let (sender, mut receiver) = oneshot::channel::<HandlerResponse>();
+        let error = ErrorCode::InternalError(Some("x".repeat(100_000)));
+        send_response(sender, Err(error));
+        let detail = receiver.try_recv().unwrap().map(drop).unwrap_err().detail;
+        assert!(detail.len() < 400 && detail.ends_with("xx..."), "{detail}");
+    }
+
+    #[test]
+    fn request_with_more_headers_than_a_map_can_hold_is_rejected() {
+        let convert = |count| {
+            let header = |number| HttpHeader {
+                name: format!("x-{number}"),
+                value: Bytes::new(),
+            };
+            let headers = (0..count).map(header).collect();
+            let method = "GET".into();
+            let authority = "localhost".into();
+            let path = "/".into();
+            let wire = HandleHttp {
+                method,
+                authority,
+                path,
+                headers,
+                ..HandleHttp::default()
+            };
+            HttpRequest::from_wire(wire, Arc::default())
+        };
+        assert!(convert(CLASS_HTTP_HEADERS_MAX).is_ok());
+        assert_eq!(
+            convert(40_000)
+                .map(|_| ())
+                .map_err(|problem| problem.kind()),
+            Err(Code::Invalid)
+        );
+    }
+}

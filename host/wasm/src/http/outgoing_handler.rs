@@ -1,0 +1,440 @@
+//! Implements `wasi:http/outgoing-handler`: checks a turn's requests, adds headers, and sends them after the output gate.
+//!
+//! A turn may run again after a crash or a rejected commit. Then its journal answers the requests whose responses are stored,
+//! and the others are sent again. The host gives each request the same `Idempotency-Key` in every run, so that the server can
+//! detect the repetition. If such a request fails, the guest must not conclude that the server has not got it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures::TryFutureExt as _;
+use futures::future::OptionFuture;
+use hyper::header::{CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue};
+use hyper::http::uri::{PathAndQuery, Scheme as UriScheme};
+use hyper::{Method, Request, Uri};
+use oprc_telemetry::failpoint::failpoint;
+use oprc_telemetry::trace::TRACEPARENT;
+use oprc_types::egress::{Destination, Scheme};
+use oprc_types::error::{Code, Problem};
+use oprc_types::limits::{
+    HTTP_BODY_BYTES_MAX, HTTP_HEADERS_BYTES_MAX, HTTP_PATH_BYTES_MAX, HTTP_REQUESTS_PER_TURN_MAX,
+};
+use oprc_types::wire::EffectState;
+use sha2::{Digest as _, Sha256};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
+
+use super::repeatable_request;
+use super::response_recording::ResponseRecording;
+use super::response_replay::{BodySink, fail_run, replay};
+use crate::call_context::CallContext;
+use crate::grid_access::{EffectPermission, ObjectAccess, OutgoingContext, RequestEffect};
+use crate::journal::{Journal, NextRequest, PendingEffect};
+use crate::outgoing_http::{HttpClient, ResponseHead, SendOptions, Timeouts};
+use crate::overload::busy;
+
+/// The header that identifies a repeated request.
+const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+/// Bytes that a guest can write into the stream of a body at once.
+pub(super) const BODY_CHUNK_BYTES: usize = 64 * 1024;
+/// Length of a method's name.
+pub(super) const METHOD_BYTES_MAX: usize = 64;
+/// Bytes of the path and the query. The same as for requests to a class's own handler.
+const PATH_BYTES_MAX: usize = HTTP_PATH_BYTES_MAX;
+
+/// The HTTP requests of one turn.
+pub(crate) struct OutgoingRequests {
+    client: HttpClient,
+    call: Arc<CallContext>,
+    /// The id of the turn's object; empty for a function.
+    object: String,
+    context: OutgoingContext,
+    /// Records the responses. `None` if the run is never repeated.
+    journal: Option<Arc<Journal>>,
+    /// The bodies of requests that the journal answers.
+    unsent_bodies: BodySink,
+    /// The latest end of the turn.
+    turn_end: Instant,
+    /// One permit for each request in flight.
+    permits: Arc<Semaphore>,
+    /// The problem of a forbidden request. It ends the turn.
+    misuse: Option<Problem>,
+    /// The common part of the turn's idempotency keys. Computed at its first use.
+    key_hash: Option<Sha256>,
+}
+
+/// A checked request with the host's headers.
+struct PreparedRequest {
+    request: Request<WasiBody>,
+    destination: Destination,
+    timeouts: Timeouts,
+    /// The host's key, also if the guest has set another one. `None` if the request only reads, or no other run repeats it.
+    repeatable_key: Option<HeaderValue>,
+}
+
+impl PreparedRequest {
+    /// Lists the request as an effect of its turn. The query is left out, because it may contain credentials.
+    fn list_in(&self, journal: &Journal) -> PendingEffect {
+        let Self {
+            request,
+            destination: Destination { scheme, host, port },
+            ..
+        } = self;
+        let target = format!(
+            "{} {}://{host}:{port}{}",
+            request.method(),
+            scheme.as_str(),
+            request.uri().path()
+        );
+        let key = request
+            .headers()
+            .get(IDEMPOTENCY_KEY)
+            .map_or(&[][..], HeaderValue::as_bytes);
+        journal
+            .effects()
+            .begin(&target, &String::from_utf8_lossy(key))
+    }
+}
+
+/// The future that [`WasiHttpHooks::send_request`] returns.
+pub(super) type PendingResponse = Box<dyn Future<Output = Result<ResponseHead, Error>> + Send>;
+
+impl OutgoingRequests {
+    /// Creates the state of a turn without requests.
+    pub(super) fn new(
+        client: HttpClient,
+        call: Arc<CallContext>,
+        access: &dyn ObjectAccess,
+        turn_end: Instant,
+    ) -> Self {
+        Self {
+            client,
+            object: access
+                .object()
+                .map(|(_, id)| id.to_string())
+                .unwrap_or_default(),
+            context: access.outgoing_http(&call),
+            journal: access.journal(),
+            unsent_bodies: BodySink::default(),
+            call,
+            turn_end,
+            permits: Arc::new(Semaphore::new(HTTP_REQUESTS_PER_TURN_MAX)),
+            misuse: None,
+            key_hash: None,
+        }
+    }
+
+    /// Takes the problem of a forbidden request, or of a run that is not the same turn as an earlier one.
+    pub(crate) fn take_misuse(&mut self) -> Option<Problem> {
+        self.misuse
+            .take()
+            .or_else(|| self.journal.as_ref()?.responses().failure())
+    }
+
+    /// Checks a request, and adds the host's headers.
+    fn prepare(
+        &mut self,
+        mut request: Request<WasiBody>,
+        options: Option<RequestOptions>,
+    ) -> Result<PreparedRequest, Error> {
+        let destination = parse_destination(request.uri())?;
+        if !self.call.egress.allows(&destination) {
+            let CallContext {
+                class, invocation, ..
+            } = &*self.call;
+            let Destination { host, port, .. } = &destination;
+            let bytes = host.to_string().len() + invocation.len();
+            let log = &self.call.log;
+            if log.admit_to_process_log(class.as_str(), bytes) {
+                tracing::warn!(%class, %host, port, invocation, "rejected a request to an origin that the manifest does not allow");
+            }
+            return Err(Error::HttpRequestDenied);
+        }
+        self.check_method(request.method())?;
+        check_size(&request)?;
+        let number = self.context.requests_sent.fetch_add(1, Ordering::Relaxed);
+        self.add_headers(&mut request, number);
+        let may_run_again = self.journal.is_some() || self.context.may_be_replayed;
+        let repeatable_key =
+            (may_run_again && !request.method().is_safe()).then(|| self.idempotency_key(number));
+        *request.uri_mut() = origin_form(request.uri())?;
+        let timeouts = Timeouts::from_options(options, self.turn_end);
+        Ok(PreparedRequest {
+            request,
+            destination,
+            timeouts,
+            repeatable_key,
+        })
+    }
+
+    /// Takes the permit of the next request.
+    fn permit(&self) -> Result<OwnedSemaphorePermit, Error> {
+        self.permits
+            .clone()
+            .try_acquire_owned()
+            .map_err(|_| Error::ConnectionLimitReached)
+    }
+
+    /// Sends a request once it passes the output gate.
+    fn send(
+        &self,
+        prepared: PreparedRequest,
+        effect: RequestEffect,
+    ) -> impl Future<Output = Result<ResponseHead, Error>> + Send + use<> {
+        let permit = self.permit();
+        let may_change = effect == RequestEffect::Changes && permit.is_ok();
+        let listed = self
+            .journal
+            .as_ref()
+            .filter(|_| may_change)
+            .map(|journal| prepared.list_in(journal));
+        let PreparedRequest {
+            request,
+            destination,
+            timeouts,
+            repeatable_key,
+        } = prepared;
+        let egress = self.call.egress.clone();
+        let class = self.call.class.clone();
+        let gate = (self.context.gate)(effect, self.turn_end);
+        let client = self.client.clone();
+        let may_be_resent = effect == RequestEffect::Changes && self.context.may_be_replayed;
+        let replay_journal = self.journal.clone().filter(|_| may_be_resent);
+        let response = async move {
+            let options = SendOptions {
+                class,
+                destination,
+                egress,
+                timeouts,
+                permit: permit?,
+            };
+            let lock = OptionFuture::from(repeatable_key.map(|key| client.lock_key(key))).await;
+            // If the gate fails, the state that the turn read was not committed. The turn then runs again, whatever the guest
+            // does with this error.
+            gate.await
+                .map_err(|problem| Error::InternalError(Some(problem.detail)))?;
+            let response = match lock {
+                Some(lock) => repeatable_request::send(client, request, options, lock).await,
+                None => client.send(request, options).await,
+            };
+            failpoint("after-request");
+            // Other calls use the slots, so a client could choose this failure. A later run gets the server's response.
+            if let (Some(journal), Err(Error::ConnectionLimitReached)) = (replay_journal, &response)
+            {
+                let detail =
+                    "the class uses its quota of the HTTP requests or DNS lookups on this host";
+                journal.responses().fail_run(busy(detail));
+            }
+            // Any other status does not tell whether the server has changed something.
+            if let (Some(listed), Ok((head, _))) = (listed, &response)
+                && head.status().is_success()
+            {
+                listed.set_state(EffectState::Done);
+            }
+            response
+        };
+        response.map_err(move |error| {
+            if may_be_resent {
+                as_possibly_sent(error)
+            } else {
+                error
+            }
+        })
+    }
+
+    fn check_method(&mut self, method: &Method) -> Result<(), Error> {
+        // CONNECT opens a tunnel, and TRACE returns the headers that proxies added
+        if matches!(*method, Method::CONNECT | Method::TRACE)
+            || method.as_str().len() > METHOD_BYTES_MAX
+        {
+            return Err(Error::HttpRequestMethodInvalid);
+        }
+        let key = match self.context.permission {
+            _ if method.is_safe() => return Ok(()),
+            EffectPermission::All => return Ok(()),
+            EffectPermission::ReadOnlyMethod => "readonly",
+            EffectPermission::AtomicMethod => "atomic",
+        };
+        let detail = format!(
+            "a method listed as {key}, or one that it called, sent a {method} request, which may change something"
+        );
+        let hint = format!(
+            "remove the method from `{key}` in the manifest, or send only GET, HEAD and OPTIONS"
+        );
+        self.misuse = Some(Problem::new(Code::Invalid, detail).hint(hint));
+        Err(Error::HttpRequestMethodInvalid)
+    }
+
+    /// Adds the headers `Idempotency-Key` and `traceparent`, unless the guest set them.
+    fn add_headers(&mut self, request: &mut Request<WasiBody>, number: u64) {
+        let is_safe = request.method().is_safe();
+        let headers = request.headers_mut();
+        if !is_safe && !headers.contains_key(IDEMPOTENCY_KEY) {
+            headers.insert(IDEMPOTENCY_KEY, self.idempotency_key(number));
+        }
+        let traceparent = self.call.log.span.traceparent();
+        let traceparent = traceparent.and_then(|value| HeaderValue::try_from(value).ok());
+        if let Some(value) = traceparent.filter(|_| !headers.contains_key(TRACEPARENT)) {
+            headers.insert(TRACEPARENT, value);
+        }
+    }
+
+    /// Returns the key of the turn's request `number`: the same in every run, and different for every other request.
+    fn idempotency_key(&mut self, number: u64) -> HeaderValue {
+        let key_hash = self.key_hash.get_or_insert_with(|| {
+            hash_call(&self.call, &self.object).chain_update(&self.context.key_salt)
+        });
+        let prefix = key_hash
+            .clone()
+            .chain_update(number.to_le_bytes())
+            .finalize()
+            .first_chunk::<16>()
+            .copied()
+            .unwrap_or_default(); // a SHA-256 has 32 bytes
+        let text = format!("oprc-{:032x}", u128::from_be_bytes(prefix));
+        // the default is never used: letters and digits are a valid header value
+        HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static("oprc"))
+    }
+}
+
+impl WasiHttpHooks for OutgoingRequests {
+    fn send_request(
+        &mut self,
+        request: Request<WasiBody>,
+        options: Option<RequestOptions>,
+        _: Box<dyn Future<Output = Result<(), Error>> + Send>,
+    ) -> PendingResponse {
+        let effect = if request.method().is_safe() {
+            RequestEffect::Reads
+        } else {
+            RequestEffect::Changes
+        };
+        let method = request.method().clone();
+        let uri = request.uri().to_string();
+        let mut prepared = match self.prepare(request, options) {
+            Ok(prepared) => prepared,
+            Err(error) => return Box::new(std::future::ready(Err(error))),
+        };
+        let Some(journal) = &self.journal else {
+            return Box::new(self.send(prepared, effect));
+        };
+        let exchange = match journal.request(&[method.as_str().as_bytes(), uri.as_bytes()]) {
+            Ok(NextRequest::New(exchange)) => exchange,
+            Ok(NextRequest::Recorded(recorded)) => {
+                let body = prepared.request.into_body();
+                return Box::new(replay(
+                    body,
+                    recorded,
+                    journal.responses().clone(),
+                    self.unsent_bodies.clone(),
+                ));
+            }
+            Err(problem) => {
+                let error = fail_run(journal.responses(), problem);
+                return Box::new(std::future::ready(Err(error)));
+            }
+        };
+        let recording = ResponseRecording::new(exchange);
+        prepared.request = recording.request(prepared.request);
+        let response = self.send(prepared, effect);
+        Box::new(async move { recording.response(response.await) })
+    }
+
+    fn p2_outgoing_body_chunk_size(&mut self) -> usize {
+        BODY_CHUNK_BYTES
+    }
+}
+
+impl Drop for OutgoingRequests {
+    fn drop(&mut self) {
+        // The requests themselves are dropped later.
+        if let Some(journal) = &self.journal {
+            journal.responses().end_run();
+        }
+    }
+}
+
+/// Replaces an error that implies an unsent request, for a request that an earlier run may have sent.
+fn as_possibly_sent(error: Error) -> Error {
+    match error {
+        Error::ConnectionReadTimeout
+        | Error::HttpRequestBodySize(_)
+        | Error::HttpResponseIncomplete
+        | Error::HttpResponseHeaderSectionSize(_)
+        | Error::HttpResponseBodySize(_)
+        | Error::HttpUpgradeFailed
+        | Error::HttpProtocolError => error,
+        _ => Error::ConnectionTerminated,
+    }
+}
+
+/// Hashes what identifies a call. Callers of a function may use one invocation id for different calls, so the hash includes the
+/// caller and the payload.
+fn hash_call(call: &CallContext, object: &str) -> Sha256 {
+    let mut hash = Sha256::new();
+    let names = [
+        call.class.as_str(),
+        object,
+        call.method.as_str(),
+        call.effects_id(),
+        &call.caller,
+    ];
+    for part in names.map(str::as_bytes).into_iter().chain([&*call.payload]) {
+        hash.update((part.len() as u64).to_le_bytes());
+        hash.update(part);
+    }
+    hash
+}
+
+fn parse_destination(uri: &Uri) -> Result<Destination, Error> {
+    let scheme = match uri.scheme() {
+        Some(scheme) if *scheme == UriScheme::HTTP => Scheme::Http,
+        Some(scheme) if *scheme == UriScheme::HTTPS => Scheme::Https,
+        _ => return Err(Error::HttpRequestUriInvalid),
+    };
+    let authority = uri.authority().ok_or(Error::HttpRequestUriInvalid)?;
+    Destination::parse(scheme, authority.as_str()).map_err(|_| Error::HttpRequestUriInvalid)
+}
+
+/// Returns the request target in origin form (RFC 9112, section 3.2.1): the path and the query.
+fn origin_form(uri: &Uri) -> Result<Uri, Error> {
+    let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
+    let path = if path.starts_with('/') {
+        path.to_owned()
+    } else {
+        format!("/{path}")
+    };
+    if path.len() > PATH_BYTES_MAX {
+        return Err(Error::HttpRequestUriTooLong);
+    }
+    Uri::try_from(path).map_err(|_| Error::HttpRequestUriInvalid)
+}
+
+fn check_size(request: &Request<WasiBody>) -> Result<(), Error> {
+    let headers = request.headers();
+    if headers_bytes(headers) > HTTP_HEADERS_BYTES_MAX {
+        return Err(Error::HttpRequestHeaderSectionSize(
+            u32::try_from(HTTP_HEADERS_BYTES_MAX).ok(),
+        ));
+    }
+    let content_length = headers
+        .get(CONTENT_LENGTH)
+        .and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
+    if content_length.is_some_and(|bytes| bytes > HTTP_BODY_BYTES_MAX) {
+        return Err(Error::HttpRequestBodySize(Some(HTTP_BODY_BYTES_MAX)));
+    }
+    Ok(())
+}
+
+/// Returns the size of all names and values.
+pub(super) fn headers_bytes(headers: &HeaderMap) -> usize {
+    headers
+        .iter()
+        .map(|(name, value)| name.as_str().len() + value.len())
+        .sum()
+}
+
+#[cfg(test)]
+#[path = "outgoing_handler_tests.rs"]
+mod tests;

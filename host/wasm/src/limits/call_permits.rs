@@ -1,0 +1,255 @@
+//! The permit of a call: its slot in the engine's pool of instances, and its bytes of the host's memory.
+//!
+//! A call never waits for a permit: it fails with `overloaded`. It keeps the permit while it waits for a nested call, so callers
+//! could use up the permits that their callees need. Therefore nested calls have a reserve beyond the cap of their class. Each
+//! level of nesting may use more slots of it than the one before, so the deepest call always gets a slot. The recovery of an
+//! unfinished turn counts as [`RECOVERY_LEVELS`] deeper, so that new calls do not keep it out.
+
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::ClassName;
+use oprc_types::limits::{CALL_DEPTH, KIB, MIB};
+
+use super::class_pool::{ClassPool, LimitReached, PoolSize, PoolUsage, Reservation};
+
+/// The slots of a component with the most linear memories and tables. Nearly all components need one.
+pub(crate) const SLOTS_PER_CALL_MAX: u32 = 4;
+/// More than the levels of a chain of calls with the default limits.
+const RECOVERY_LEVELS: usize = CALL_DEPTH.default as usize + 1;
+const LEVELS_MAX: usize = CALL_DEPTH.cap as usize + RECOVERY_LEVELS;
+/// One part in this many of the memory is the reserve.
+const RESERVE_DIVISOR: usize = 8;
+/// One class alone can use three quarters of the other memory; see [`PoolSize::factor`].
+const MEMORY_FACTOR: usize = 3;
+/// The bytes of a permit are a multiple of this, so that small growth does not lock the pool.
+const GRANULE_BYTES: usize = 256 * KIB;
+/// When a rejected caller may retry.
+const RETRY_AFTER_MS: u64 = 50;
+
+/// The slots and the memory for the calls of a host. Clones refer to the same ones.
+#[derive(Debug, Clone)]
+pub(crate) struct CallPermits {
+    slots: ClassPool,
+    memory: ClassPool,
+    reserve_bytes: usize,
+    /// Counts the calls of classes that have the limit `concurrency`. It has no total of its own.
+    limited_calls: ClassPool,
+}
+
+/// The call that asks for a permit.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PermitRequest<'c> {
+    pub class: &'c ClassName,
+    pub slots: u32,
+    /// The number of callers that wait for it.
+    pub depth: usize,
+    /// The call, or one of its callers, finishes an unfinished turn.
+    pub(crate) is_recovery: bool,
+    /// The limit `concurrency` of the class; 0 for none. It applies neither to nested calls nor to recovery.
+    pub(crate) concurrency: u64,
+}
+
+/// What one call holds. Dropping it returns all.
+#[derive(Debug)]
+pub(crate) struct CallPermit {
+    _slots: Reservation,
+    memory: Reservation,
+    limited_call: Option<Reservation>,
+}
+
+impl CallPermits {
+    /// One class can use half of `slots`, to which the reserve is added. `bytes` include their reserve.
+    pub(crate) fn new(slots: u32, bytes: usize) -> Self {
+        let reserve_bytes = bytes / RESERVE_DIVISOR;
+        Self {
+            slots: ClassPool::new(slots as usize),
+            memory: ClassPool::with_size(PoolSize {
+                shared: bytes - reserve_bytes,
+                factor: MEMORY_FACTOR,
+            }),
+            reserve_bytes,
+            limited_calls: ClassPool::new(usize::MAX),
+        }
+    }
+
+    /// Returns a permit that has no bytes yet.
+    ///
+    /// # Errors
+    /// `overloaded` if the class has its quota of the slots, or is at its limit `concurrency`.
+    pub(crate) fn acquire(&self, request: PermitRequest<'_>) -> Result<CallPermit, Problem> {
+        let (level, reserve_bytes) = match request.depth {
+            depth if request.is_recovery => (depth + RECOVERY_LEVELS, self.reserve_bytes),
+            0 => (0, 0),
+            depth => (depth, self.reserve_bytes / 2),
+        };
+        let is_limited = level == 0 && request.concurrency > 0;
+        let limited_call = is_limited.then(|| self.count_call(request)).transpose()?;
+        let slots = self.slots.reservation(request.class);
+        let mut slots = slots.with_reserve(reserve_slots(level));
+        slots.grow(request.slots as usize).map_err(|reached| {
+            let problem = reached.problem("running functions");
+            problem.retry_after_ms(RETRY_AFTER_MS)
+        })?;
+        let memory = self.memory.reservation(request.class);
+        Ok(CallPermit {
+            _slots: slots,
+            memory: memory.with_reserve(reserve_bytes),
+            limited_call,
+        })
+    }
+
+    fn count_call(&self, request: PermitRequest<'_>) -> Result<Reservation, Problem> {
+        let mut call = self.limited_calls.reservation(request.class);
+        match call.grow_within(1, request.concurrency as usize) {
+            Ok(()) => Ok(call),
+            Err(LimitReached { class, held, .. }) => Err(overloaded(format!(
+                "class {class} runs {held} calls on this host, and so has reached its limit concurrency"
+            ))),
+        }
+    }
+
+    /// The slots, with their reserve.
+    pub(crate) fn slot_usage(&self) -> PoolUsage {
+        let mut usage = self.slots.usage();
+        usage.max += reserve_slots(LEVELS_MAX);
+        usage
+    }
+
+    /// The bytes, with their reserve.
+    pub(crate) fn memory_usage(&self) -> PoolUsage {
+        let mut usage = self.memory.usage();
+        usage.max += self.reserve_bytes;
+        usage
+    }
+
+    /// Whether more than half of the slots or of the bytes are in use.
+    pub(crate) fn are_half_used(&self) -> bool {
+        let usages = [self.slots.usage(), self.memory.usage()];
+        usages.iter().any(|usage| usage.in_use > usage.max / 2)
+    }
+}
+
+impl CallPermit {
+    /// Grows the permit to at least this many bytes.
+    ///
+    /// # Errors
+    /// `overloaded` if other calls use the memory. `memory-limit` if the call would not fit even into an idle host.
+    pub(crate) fn grow_to(&mut self, bytes: usize) -> Result<(), Problem> {
+        if bytes <= self.memory.units() {
+            return Ok(());
+        }
+        let bytes = bytes.next_multiple_of(GRANULE_BYTES);
+        let grown = self.memory.grow(bytes - self.memory.units());
+        grown.map_err(|reached| no_memory(&reached, bytes))
+    }
+
+    /// Ends the call. Its instance keeps the slots and the bytes while it is idle.
+    pub(crate) fn end_call(&mut self) {
+        self.limited_call = None;
+    }
+}
+
+/// The slots of the reserve that calls up to this level may use together.
+fn reserve_slots(level: usize) -> usize {
+    level.min(LEVELS_MAX) * SLOTS_PER_CALL_MAX as usize
+}
+
+fn no_memory(reached: &LimitReached, bytes: usize) -> Problem {
+    let LimitReached { class, held, max } = reached;
+    let class_max = max / (MEMORY_FACTOR + 1) * MEMORY_FACTOR;
+    if bytes > class_max {
+        let mib = class_max / MIB;
+        let detail =
+            format!("the function exceeded the {mib} MiB that this host has for one class");
+        return Problem::new(Code::MemoryLimit, detail)
+            .hint("give the host more memory, or use less");
+    }
+    overloaded(format!(
+        "class {class} uses its quota of the memory for running functions on this host: {} of {} MiB",
+        held / MIB,
+        max / MIB
+    ))
+}
+
+fn overloaded(detail: String) -> Problem {
+    Problem::new(Code::Overloaded, detail)
+        .with_execution(Execution::NotRun)
+        .retry_after_ms(RETRY_AFTER_MS)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::limits::test_class;
+
+    fn request(class: &ClassName, depth: usize, is_recovery: bool) -> PermitRequest<'_> {
+        PermitRequest {
+            class,
+            slots: 1,
+            depth,
+            is_recovery,
+            concurrency: 0,
+        }
+    }
+
+    /// Takes permits of one MiB until there are no more.
+    fn take_all(permits: &CallPermits, request: PermitRequest<'_>) -> Vec<CallPermit> {
+        let take = || {
+            let mut permit = permits.acquire(request).ok()?;
+            permit.grow_to(MIB).is_ok().then_some(permit)
+        };
+        std::iter::from_fn(take).collect()
+    }
+
+    #[test]
+    fn deeper_calls_and_recovery_get_slots_in_a_full_class() {
+        let permits = CallPermits::new(8, 1_024 * MIB);
+        let class = test_class("A");
+        let levels = [(0, false), (1, false), (16, false), (0, true), (1, true)];
+        let taken = levels
+            .map(|(depth, is_recovery)| take_all(&permits, request(&class, depth, is_recovery)));
+        assert_eq!(taken.each_ref().map(Vec::len), [4, 4, 60, 4, 4]);
+    }
+
+    #[test]
+    fn full_class_leaves_memory_for_nested_calls_recovery_and_other_classes() {
+        let permits = CallPermits::new(1_000, 64 * MIB);
+        let [full, other] = ["A", "B"].map(test_class);
+        let requests = [
+            request(&full, 0, false),
+            request(&full, 1, false),
+            request(&full, 0, true),
+            request(&other, 0, false),
+        ];
+        let taken = requests.map(|request| take_all(&permits, request));
+        assert_eq!(taken.each_ref().map(Vec::len), [42, 4, 4, 10]);
+        drop(taken);
+        assert_eq!(permits.memory_usage().in_use, 0);
+    }
+
+    #[test]
+    fn call_is_overloaded_only_if_a_retry_can_succeed() {
+        let permits = CallPermits::new(1_000, 64 * MIB);
+        let class = test_class("A");
+        let _others = take_all(&permits, request(&class, 0, false));
+        let mut permit = permits.acquire(request(&class, 0, false)).unwrap();
+        let codes = [42, 43].map(|mib| permit.grow_to(mib * MIB).unwrap_err().kind());
+        assert_eq!(codes, [Code::Overloaded, Code::MemoryLimit]);
+    }
+
+    #[test]
+    fn concurrency_limits_only_new_outermost_calls() {
+        let permits = CallPermits::new(1_000, 64 * MIB);
+        let class = test_class("A");
+        let limited = |depth, is_recovery| PermitRequest {
+            concurrency: 3,
+            ..request(&class, depth, is_recovery)
+        };
+        let mut running = take_all(&permits, limited(0, false));
+        assert_eq!(running.len(), 3);
+        let _nested = permits.acquire(limited(1, false)).unwrap();
+        let _recovery = permits.acquire(limited(0, true)).unwrap();
+        running[0].end_call();
+        permits.acquire(limited(0, false)).unwrap();
+    }
+}

@@ -1,0 +1,137 @@
+//! Limits the memory of one guest to `memory_mib`, and counts it in the permit of its call.
+
+use oprc_types::error::Problem;
+use oprc_types::limits::{KIB, MIB};
+use wasmtime::ResourceLimiter;
+
+use crate::limits::CallPermit;
+
+/// Elements of one table.
+pub(crate) const TABLE_ELEMENTS_MAX: usize = 128 * 1024;
+/// An element of a table is a pointer.
+const TABLE_ELEMENT_BYTES: usize = size_of::<usize>();
+/// Tables up to this size do not count, so that the linear memory of an ordinary guest can reach `memory_mib` exactly.
+const FREE_TABLE_BYTES: usize = 64 * KIB;
+/// What a permit counts for the stack of a call, and for the small allocations of the host.
+const CALL_OVERHEAD_BYTES: usize = 256 * KIB;
+
+/// The memory of one instance.
+///
+/// A growth beyond `memory_mib` fails, and the guest may handle that. A growth beyond the quota of the class ends the run, because
+/// the result of a call must not depend on the load of the host.
+#[derive(Debug, Default)]
+pub(crate) struct MemoryLimiter {
+    bytes_max: usize,
+    linear_bytes: usize,
+    table_bytes: usize,
+    /// The request and its decoded arguments.
+    input_bytes: usize,
+    /// What the run has written, sent and recorded.
+    buffered_bytes: usize,
+    /// `None` until [`Self::begin_call`].
+    permit: Option<CallPermit>,
+    /// The guest requested more than its own limit, or the system had none left.
+    pub(crate) denied: bool,
+}
+
+impl MemoryLimiter {
+    /// Gives the instance to a call, and returns the permit of the previous one to the host. [`Self::count_input`] must follow.
+    pub(crate) fn begin_call(&mut self, permit: CallPermit, bytes_max: usize) {
+        *self = Self {
+            bytes_max,
+            linear_bytes: self.linear_bytes,
+            table_bytes: self.table_bytes,
+            permit: Some(permit),
+            ..Self::default()
+        };
+    }
+
+    /// Notes that the instance is idle.
+    pub(crate) fn end_call(&mut self) {
+        if let Some(permit) = &mut self.permit {
+            permit.end_call();
+        }
+    }
+
+    /// The size of the linear memories and tables. It never shrinks.
+    pub(crate) fn bytes(&self) -> usize {
+        guest_bytes(self.linear_bytes, self.table_bytes)
+    }
+
+    /// The memory limit of the call in MiB.
+    pub(crate) fn mib_max(&self) -> usize {
+        self.bytes_max / MIB
+    }
+
+    /// Returns whether another call in this instance could still allocate half of its limit.
+    pub(crate) fn has_room_for_reuse(&self) -> bool {
+        self.bytes() <= self.bytes_max / 2
+    }
+
+    /// Counts the request for the class, but not towards `memory_mib`. Fails like [`CallPermit::grow_to`].
+    pub(crate) fn count_input(&mut self, bytes: usize) -> Result<(), Problem> {
+        self.input_bytes = bytes;
+        self.grow_permit()
+    }
+
+    /// The same for all that the run has buffered so far.
+    pub(crate) fn count_buffered(&mut self, bytes: usize) -> Result<(), Problem> {
+        self.buffered_bytes = bytes;
+        self.grow_permit()
+    }
+
+    fn grow_permit(&mut self) -> Result<(), Problem> {
+        let bytes = CALL_OVERHEAD_BYTES + self.bytes() + self.input_bytes + self.buffered_bytes;
+        let permit = self.permit.as_mut();
+        permit.map_or(Ok(()), |permit| permit.grow_to(bytes))
+    }
+
+    /// Returns whether the guest may have these sizes.
+    fn resize(&mut self, linear_bytes: usize, table_bytes: usize) -> wasmtime::Result<bool> {
+        if guest_bytes(linear_bytes, table_bytes) > self.bytes_max {
+            self.denied = true;
+            return Ok(false);
+        }
+        self.linear_bytes = linear_bytes;
+        self.table_bytes = table_bytes;
+        self.grow_permit()?;
+        Ok(true)
+    }
+}
+
+fn guest_bytes(linear_bytes: usize, table_bytes: usize) -> usize {
+    linear_bytes.saturating_add(table_bytes.saturating_sub(FREE_TABLE_BYTES))
+}
+
+/// The engine also calls this for the initial size of each memory and table.
+impl ResourceLimiter for MemoryLimiter {
+    fn memory_growing(
+        &mut self,
+        current: usize,
+        desired: usize,
+        _maximum: Option<usize>,
+    ) -> wasmtime::Result<bool> {
+        let growth = desired.saturating_sub(current);
+        self.resize(self.linear_bytes.saturating_add(growth), self.table_bytes)
+    }
+
+    /// Called if the growth was granted, but exceeds the memory's own maximum or fails in the system.
+    fn memory_grow_failed(&mut self, _: wasmtime::Error) -> wasmtime::Result<()> {
+        self.denied = true;
+        Ok(())
+    }
+
+    fn table_growing(
+        &mut self,
+        current: usize,
+        desired: usize,
+        maximum: Option<usize>,
+    ) -> wasmtime::Result<bool> {
+        // a growth that fails anyway must not be counted
+        if desired > maximum.unwrap_or(usize::MAX).min(TABLE_ELEMENTS_MAX) {
+            return Ok(false);
+        }
+        let growth = desired.saturating_sub(current) * TABLE_ELEMENT_BYTES;
+        self.resize(self.linear_bytes, self.table_bytes + growth)
+    }
+}

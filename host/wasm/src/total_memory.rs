@@ -1,0 +1,97 @@
+//! Divides the memory of a host: a third for calls, a third for compilers, and a third for the databases and all queues.
+//!
+//! The code of loaded components is mapped from files, so the kernel can reclaim it. It has a limit beside these parts.
+
+use std::path::{Path, PathBuf};
+
+use oprc_types::limits::{KIB, MIB};
+
+/// The memory of a host on a system that does not tell its size.
+const DEFAULT_BYTES: usize = 4_096 * MIB;
+
+/// The memory of a host, in bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct TotalMemory(usize);
+
+impl TotalMemory {
+    /// This many MiB, or else all that the machine and the control groups allow.
+    pub fn new(mib: Option<u32>) -> Self {
+        let bytes = mib.map(|mib| mib as usize * MIB);
+        Self(bytes.or_else(machine_bytes).unwrap_or(DEFAULT_BYTES))
+    }
+
+    /// The bytes for the permits of calls.
+    pub(crate) fn call_bytes(self) -> usize {
+        self.0 / 3
+    }
+
+    /// The MiB for all compilations together.
+    pub(crate) fn compiler_mib(self) -> u64 {
+        (self.0 / 3 / MIB) as u64
+    }
+
+    /// The bytes for loaded components.
+    pub(crate) fn code_bytes(self) -> usize {
+        self.0 / 4
+    }
+}
+
+/// The memory of this machine, or the lowest limit of the control groups of this process. `None` without `/proc`.
+fn machine_bytes() -> Option<usize> {
+    let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let limits = limit_files(&groups).into_iter().filter_map(|file| {
+        // without a limit the file contains `max`
+        let limit = std::fs::read_to_string(file).ok()?;
+        limit.trim().parse::<usize>().ok()
+    });
+    limits.chain(physical_bytes()).min()
+}
+
+/// Returns the files that can have a memory limit for a process in these `groups`; see cgroups(7). The limits of all ancestors
+/// apply too, and a container sees its own group as the root.
+fn limit_files(groups: &str) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for (controller, root, name) in [
+        ("::", "/sys/fs/cgroup", "memory.max"),
+        (":memory:", "/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+    ] {
+        let line = groups.lines().find_map(|line| line.split_once(controller));
+        let group = line.map_or("", |(_, group)| group.trim_start_matches('/'));
+        let ancestors = Path::new(group).ancestors();
+        files.extend(ancestors.map(|group| Path::new(root).join(group).join(name)));
+    }
+    files
+}
+
+/// `MemTotal` of proc(5), in bytes.
+fn physical_bytes() -> Option<usize> {
+    let info = std::fs::read_to_string("/proc/meminfo").ok()?;
+    let value = info
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let kib: usize = value.trim().strip_suffix("kB")?.trim().parse().ok()?;
+    kib.checked_mul(KIB)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn machine_memory_is_read_from_proc() {
+        assert!(machine_bytes().is_some_and(|bytes| bytes > 64 * MIB));
+    }
+
+    #[test]
+    fn limits_of_the_own_control_group_and_its_ancestors_apply() {
+        let expected = [
+            "/sys/fs/cgroup/system.slice/oprc.service/memory.max",
+            "/sys/fs/cgroup/system.slice/memory.max",
+            "/sys/fs/cgroup/memory.max",
+            "/sys/fs/cgroup/memory/pod/memory.limit_in_bytes",
+            "/sys/fs/cgroup/memory/memory.limit_in_bytes",
+        ];
+        let files = limit_files("4:memory:/pod\n0::/system.slice/oprc.service\n");
+        assert_eq!(files, expected.map(PathBuf::from));
+    }
+}

@@ -1,0 +1,37 @@
+//! Converts the JSON body of a call to WIT values, and the result back to JSON. None of it does I/O.
+//!
+//! [`convert_type`] converts the types of a component when it is loaded. [`Signature`] decodes arguments and encodes results by
+//! them. Values are never coerced or rounded: an error has the path, the expected type and the value that was found.
+//!
+//! | WIT | JSON |
+//! | --- | --- |
+//! | `bool`, `string`, `char` | boolean, string, string of one character |
+//! | `u8` to `s32` | number without fraction or exponent |
+//! | `u64`, `s64` | the same, or a string of decimal digits; always a number on the way out |
+//! | `f32`, `f64` | number; NaN and infinities are errors both ways |
+//! | `list<u8>` | base64 (standard alphabet, padded); as the only argument or the result also the bytes themselves |
+//! | `list`, `tuple` | array |
+//! | `record` | object; fields of an option type may be absent |
+//! | `option<T>` | the value or `null`; if `T` is itself an option, `{"some": ...}` or `null` |
+//! | `variant` | `{"case": value}`; without a payload `"case"` (arguments: also `{"case": null}`) |
+//! | `enum`, `flags` | string, array of strings |
+//! | `result<T, E>` | `{"ok": ...}` or `{"err": ...}`, `null` without a payload; as the result of a call: T, or the problem `function-error` with E |
+
+mod argument_memory;
+mod error;
+mod json_reader;
+mod json_to_wit;
+mod json_to_wit_scalar;
+mod path;
+mod signature;
+#[cfg(test)]
+mod tests;
+mod wit_to_json;
+mod wit_types;
+
+pub(crate) use argument_memory::ArgumentMemory;
+pub use json_reader::is_json;
+pub use signature::{CallOutput, too_large};
+pub(crate) use signature::{Signature, bytes_output, handler_error};
+pub(crate) use wit_to_json::list_bytes;
+pub(crate) use wit_types::{NAMES_BYTES_MAX, TypeBudget, UnsupportedType, WitType, convert_type};

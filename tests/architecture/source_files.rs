@@ -55,7 +55,10 @@ fn only_listed_files_may_use_unsafe() {
         .into_iter()
         .filter(|path| is_in_workspace(path) && fs::read_to_string(path).unwrap().contains(&lint))
         .collect();
-    let expected = ["cli/src/main.rs", "host/wasm/src/compiled_cache.rs"];
+    let expected = [
+        "cli/src/main.rs",
+        "host/wasm/src/compiler/compiled_cache.rs",
+    ];
     assert_eq!(allowed, expected.map(|path| root().join(path)));
 }
 

@@ -14,15 +14,15 @@ use oprc_types::limits::COMPONENT_CHUNK_BYTES;
 use oprc_types::wire::{Emitted, Field, ObjectEntry, PayloadForm, PutChunk, QueryPage};
 use tokio::time::Instant;
 
-use crate::call_context::CallContext;
-use crate::compiler::{CompilerConfig, CompilerProgram, LoadPurpose};
-use crate::component::LoadedComponent;
-use crate::grid_access::{
+use crate::call::context::CallContext;
+use crate::call::object_access::{
     CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease, InstanceReuse,
     ObjectAccess, OutgoingContext, OutputGateCheck, RemoteObjects, TurnError,
 };
-use crate::runtime::Runtime;
-use crate::runtime_config::RuntimeConfig;
+use crate::compiler::{CompilerConfig, CompilerProgram, LoadPurpose};
+use crate::runtime::component::LoadedComponent;
+use crate::runtime::config::RuntimeConfig;
+use crate::runtime::loader::Runtime;
 
 /// A loaded component for repeated calls.
 pub struct Bench {

@@ -17,7 +17,7 @@ use wasmtime::Engine;
 use super::config::CompileLimits;
 use crate::engine_config;
 use crate::error_mapping::error_chain;
-use crate::memory_footprint::Footprint;
+use crate::limits::memory_footprint::Footprint;
 
 /// The first argument of a compiler process. The second one is the [`CompileRequest`] in JSON.
 pub(super) const COMMAND: &str = "compile-component";
@@ -186,7 +186,7 @@ mod tests {
     use oprc_types::id::Digest;
 
     use super::*;
-    use crate::compiled_cache::CompiledCache;
+    use crate::compiler::compiled_cache::CompiledCache;
 
     #[test]
     fn other_commands_are_left_to_the_program() {

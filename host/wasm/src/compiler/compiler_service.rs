@@ -22,13 +22,13 @@ use super::config::{CompileLimits, CompilerConfig, CompilerProgram, LoadPurpose,
 use super::failure_cache::Refusals;
 use super::invalid_component::does_not_compile;
 use super::process;
-use crate::compiled_cache::{CompiledCache, CompiledCode};
-use crate::component_interface::check_header;
-use crate::component_store::ComponentStore;
+use crate::compiler::compiled_cache::{CompiledCache, CompiledCode};
+use crate::compiler::component_store::ComponentStore;
+use crate::compiler::new_code::NewCode;
 use crate::engine_config;
 use crate::error_mapping::error_chain;
+use crate::exports::interface::check_header;
 use crate::limits::ClassPool;
-use crate::new_code::NewCode;
 
 /// Components that are being compiled or wait for it; half of them can be of one class. The host rejects further ones with
 /// `overloaded`.

@@ -6,10 +6,13 @@
 
 mod compile_component;
 mod compile_error;
+pub(crate) mod compiled_cache;
 mod compiler_service;
+pub(crate) mod component_store;
 mod config;
 mod failure_cache;
 mod invalid_component;
+pub(crate) mod new_code;
 mod process;
 
 pub use compile_component::run_as_compiler;

@@ -20,7 +20,7 @@ use super::compile_component::{COMMAND, CompileRequest, EXIT_INVALID};
 use super::compile_error::{CompileError, GiveUpReason};
 use super::config::code_bytes_max;
 use super::invalid_component::does_not_compile;
-use crate::new_code::NewCode;
+use crate::compiler::new_code::NewCode;
 
 /// The host reads this much of a compiler's output at a time.
 const CHUNK_BYTES: usize = 1024 * 1024;

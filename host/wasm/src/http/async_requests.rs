@@ -16,7 +16,7 @@ use wasmtime_wasi::runtime::spawn;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
 use super::outgoing_handler::{BODY_CHUNK_BYTES, OutgoingRequests, PendingResponse};
-use crate::event_order::{Event, EventOrder};
+use crate::instance::event_order::{Event, EventOrder};
 use crate::outgoing_http::ResponseHead;
 
 /// The HTTP requests of one turn, as WASI 0.3 sends them.

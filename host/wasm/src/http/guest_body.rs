@@ -1,7 +1,7 @@
 //! The body of a response, as the guest of a turn that may run again reads it.
 //!
 //! Such a guest must see the same in each run. A poll or a blocking read waits for the next part of a body, so its result
-//! does not depend on time, or the journal records it ([`crate::recorded_poll`]). A read that does not block finds
+//! does not depend on time, or the journal records it ([`crate::instance::recorded_poll`]). A read that does not block finds
 //! only what an earlier poll has fetched.
 
 use std::pin::Pin;

@@ -7,8 +7,8 @@ use wasmtime_wasi_http::WasiHttpCtx;
 
 use super::async_requests::AsyncRequests;
 use super::outgoing_handler::OutgoingRequests;
-use crate::call_context::CallContext;
-use crate::grid_access::ObjectAccess;
+use crate::call::context::CallContext;
+use crate::call::object_access::ObjectAccess;
 use crate::outgoing_http::HttpClient;
 
 /// The context of `wasi:http`, and the requests that the turn sends.

@@ -26,13 +26,13 @@ use super::received_response::ReceivedResponse;
 use super::request_body::{RequestBody, UploadBody};
 use super::spin_headers::add_spin_headers;
 use crate::backtrace::truncated;
-use crate::call_context::CallContext;
-use crate::component::{LoadedComponent, subject, unbox};
-use crate::component_interface::HttpHandler;
-use crate::cpu_time_and_deadline;
-use crate::grid_access::ObjectAccess;
-use crate::instance_run::{InstanceRun, check_request, payload_bytes_max};
-use crate::store_data::StoreData;
+use crate::call::context::CallContext;
+use crate::call::object_access::ObjectAccess;
+use crate::exports::interface::HttpHandler;
+use crate::instance::run::{InstanceRun, check_request, payload_bytes_max};
+use crate::instance::store_data::StoreData;
+use crate::limits::cpu_time;
+use crate::runtime::component::{LoadedComponent, subject, unbox};
 use crate::value::too_large;
 
 /// A request for the handler of a class.
@@ -156,7 +156,7 @@ impl LoadedComponent {
         let mut run = InstanceRun::begin(&self.limits, permit, &self.engine, &call, access);
         let response = {
             let work = pin!(self.handle(&mut run.store, handler, request, bytes_max));
-            cpu_time_and_deadline::run(work, &run.execution_time, run.deadline).await
+            cpu_time::run(work, &run.execution_time, run.deadline).await
         };
         run.end(response)
     }

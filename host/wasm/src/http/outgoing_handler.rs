@@ -28,11 +28,11 @@ use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 use super::repeatable_request;
 use super::response_recording::ResponseRecording;
 use super::response_replay::{BodySink, fail_run, replay};
-use crate::call_context::CallContext;
-use crate::grid_access::{EffectPermission, ObjectAccess, OutgoingContext, RequestEffect};
+use crate::call::context::CallContext;
+use crate::call::object_access::{EffectPermission, ObjectAccess, OutgoingContext, RequestEffect};
 use crate::journal::{Journal, NextRequest, PendingEffect};
+use crate::limits::overload::busy;
 use crate::outgoing_http::{HttpClient, ResponseHead, SendOptions, Timeouts};
-use crate::overload::busy;
 
 /// The header that identifies a repeated request.
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");

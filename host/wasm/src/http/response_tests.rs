@@ -25,8 +25,8 @@ use wasmtime_wasi_http::{Error, WasiHttpHooks as _};
 
 use super::outgoing_handler::OutgoingRequests;
 use crate::bench::{MapObject, call};
-use crate::call_context::CallContext;
-use crate::grid_access::{
+use crate::call::context::CallContext;
+use crate::call::object_access::{
     CallOutcome, Callee, ObjectAccess, OutgoingContext, RemoteObjects, TurnError,
 };
 use crate::journal::Journal;

@@ -6,7 +6,14 @@
 mod call_permits;
 mod class_pool;
 mod class_semaphores;
+pub(crate) mod cpu_time;
+pub(crate) mod epoch_ticker;
+pub(crate) mod memory_footprint;
+pub(crate) mod memory_limiter;
+pub(crate) mod overload;
+pub(crate) mod scheduler;
 mod threads;
+pub(crate) mod total_memory;
 
 pub(crate) use call_permits::{CallPermit, CallPermits, PermitRequest, SLOTS_PER_CALL_MAX};
 pub use class_pool::{ClassPool, LimitReached, Reservation};

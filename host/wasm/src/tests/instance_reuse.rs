@@ -10,7 +10,7 @@ use oprc_types::id::{ClassName, Digest};
 use super::logs::CollectedEvents;
 use super::{Fixture, call_error, guest, json};
 use crate::bench::{MapObject, compiler_in_this_process};
-use crate::idle_instances::{IDLE_INSTANCES_MAX, IDLE_TIME_MAX};
+use crate::instance::idle::{IDLE_INSTANCES_MAX, IDLE_TIME_MAX};
 use crate::{
     CallContext, ClassRevision, InstanceLease, InstanceReuse, LoadedComponent, Runtime,
     RuntimeConfig,

@@ -10,7 +10,7 @@ use oprc_types::id::Digest;
 use oprc_types::limits::{KIB, MIB};
 
 use super::{Fixture, call_json, class, fixture, upload};
-use crate::component_interface::NAME_BYTES_MAX;
+use crate::exports::interface::NAME_BYTES_MAX;
 use crate::{LoadPurpose, LoadedComponent};
 
 /// A component whose method `last` returns the byte at `address`, which is `value`. It has `items` besides.

@@ -5,7 +5,7 @@ use oprc_types::error::Code;
 use super::deploy::rejection;
 use super::hostile::unlimited;
 use super::{Fixture, call_error, call_json};
-use crate::spin_imports::SPIN_ITEMS_MAX;
+use crate::imports::spin::SPIN_ITEMS_MAX;
 
 /// A component that imports this many functions and types of Spin, and calls none of them.
 fn importing(items: usize) -> String {

@@ -1,0 +1,399 @@
+//! The interface between a run and the grid: [`ObjectAccess`] and the types of its operations.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use oprc_types::clock;
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
+use oprc_types::indexes::ObjectQuery;
+use oprc_types::wire;
+use tokio::time::Instant;
+
+use crate::call::context::CallContext;
+use crate::journal::Journal;
+
+/// The error of an access. It ends the turn, and the caller gets it unchanged.
+pub(crate) type TurnError = Problem;
+
+/// The grid as one run of a guest sees it: its own object with the run's buffered writes, other objects, messages and HTTP.
+///
+/// The imports check keys, ids, value sizes and page limits. The implementation checks the rest: a write in a read-only
+/// method is `invalid`, too many writes are `write-limit`. The default methods are those of a function, which has no object.
+pub trait ObjectAccess: Any + Send {
+    /// The object that the method is called on. `None` for a function.
+    fn object(&self) -> Option<(&ClassName, &ObjectId)> {
+        None
+    }
+    /// The version that the turn started from. 0 if the object does not exist.
+    fn version(&self) -> u64 {
+        0
+    }
+    /// Whether the object exists, with the writes of this run.
+    fn exists(&self) -> bool {
+        false
+    }
+
+    /// Begins or ends the upgrade of the object's state. Meanwhile a read-only method can write too; it commits nothing.
+    fn set_upgrading(&mut self, _is_upgrading: bool) {}
+
+    /// A field's value.
+    fn get(&mut self, _key: &FieldKey) -> Result<Option<Bytes>, TurnError> {
+        Err(no_object())
+    }
+    /// Sets a field.
+    fn set(&mut self, _key: FieldKey, _value: Bytes) -> Result<(), TurnError> {
+        Err(no_object())
+    }
+    /// Deletes a field. Returns whether it existed.
+    fn delete(&mut self, _key: &FieldKey) -> Result<bool, TurnError> {
+        Err(no_object())
+    }
+    /// Fields in key order whose keys are greater than `after`, and whether more follow. A page may have fewer than `limit`
+    /// fields, but has at least one if more follow.
+    fn list<'a>(
+        &'a mut self,
+        _prefix: &'a str,
+        _after: &'a str,
+        _limit: usize,
+    ) -> BoxFuture<'a, Result<(Vec<wire::Field>, bool), TurnError>> {
+        Box::pin(std::future::ready(Err(no_object())))
+    }
+    /// Deletes the object.
+    fn clear(&mut self) -> Result<(), TurnError> {
+        Err(no_object())
+    }
+    /// Sets the time after which a field is deleted, if the turn commits. `None` if the field is to remain.
+    fn expire(&mut self, _key: FieldKey, _after_ms: Option<u64>) -> Result<(), TurnError> {
+        Err(no_object())
+    }
+    /// Emits an event if the turn commits.
+    fn emit(&mut self, _emitted: wire::Emitted) -> Result<(), TurnError> {
+        Err(no_object())
+    }
+    /// The time from which delays of messages are counted, in milliseconds since the Unix epoch.
+    fn now_ms(&self) -> u64 {
+        clock::now_ms()
+    }
+    /// Sends a message if the turn commits.
+    fn send(&mut self, _message: GuestMessage) -> Result<(), TurnError> {
+        Err(no_object())
+    }
+    /// Cancels the object's timer of that name. Returns whether there was one that was not due.
+    fn cancel(&mut self, _key: &FieldKey) -> Result<bool, TurnError> {
+        Err(no_object())
+    }
+
+    /// Reads committed fields of an object of the class of `call`, for a function. `None` if the object does not exist.
+    fn read_bucket(
+        &self,
+        _call: &CallContext,
+        _read: BucketRead,
+        _deadline: Instant,
+    ) -> BoxFuture<'static, Result<Option<wire::FieldPage>, TurnError>> {
+        Box::pin(std::future::ready(Err(no_object())))
+    }
+    /// Commits fields of an object of the class of `call`, for a function. Returns `false` if the precondition fails.
+    fn write_bucket(
+        &mut self,
+        _call: &CallContext,
+        _write: BucketWrite,
+        _deadline: Instant,
+    ) -> BoxFuture<'static, Result<bool, TurnError>> {
+        Box::pin(std::future::ready(Err(no_object())))
+    }
+
+    /// Makes the next nested call of the run of `call`. It ends by `deadline`. An error ends the run.
+    /// If the deadline of `call` ends the wait earlier, the result is an error.
+    fn call(
+        &mut self,
+        call: &CallContext,
+        callee: Callee,
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<CallOutcome, TurnError>>;
+
+    /// How the HTTP requests of the run of `call` leave the cluster.
+    fn outgoing_http(&self, call: &CallContext) -> OutgoingContext;
+
+    /// Records what the run is given from outside its object. `None` if the run is never repeated.
+    fn journal(&self) -> Option<Arc<Journal>> {
+        None
+    }
+
+    /// Waits until the state that the turn started from is committed, so that a committed read of its own object is not
+    /// older.
+    ///
+    /// # Errors
+    /// If the commit fails or `deadline` passes. The error ends the run.
+    fn wait_committed(&self, _deadline: Instant) -> BoxFuture<'static, Result<(), Problem>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// Size of what the run has written and sent so far, and of what others have told it, as far as the host stores it.
+    fn buffered_bytes(&self) -> usize {
+        0
+    }
+
+    /// Records the peak memory of the run, at its end.
+    fn record_memory(&self, _class: &ClassName, _bytes: usize) {}
+
+    /// Whether the run may use an instance that earlier turns have used, if its class allows that.
+    fn instance_reuse(&self) -> InstanceReuse {
+        InstanceReuse::Never
+    }
+
+    /// Forgets what the run has written and recorded, so that it can begin again; see [`InstanceReuse::UntilEffect`].
+    fn restart(&mut self) {}
+
+    /// Takes over the lease of the instance, at the end of a successful run.
+    fn keep_instance(&mut self, lease: InstanceLease) {
+        lease.release();
+    }
+
+    /// Committed reads of other objects, as far as the run of `call` may read them.
+    fn remote_objects(&self, call: &CallContext) -> Arc<dyn RemoteObjects>;
+}
+
+/// Whether a run may use an instance that earlier turns have used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum InstanceReuse {
+    Never,
+    /// Only until it calls others or uses HTTP. Then its turn may be held, and a replay must do the same, which the memory of
+    /// earlier turns would prevent. So the run is abandoned before that, and begins again in a fresh instance.
+    UntilEffect,
+    Always,
+}
+
+/// Keeps other turns out of an instance until its last turn has taken effect. If the lease is dropped first, so is the instance.
+#[derive(Debug, Clone, Default)]
+pub struct InstanceLease(Arc<AtomicBool>);
+
+impl InstanceLease {
+    /// Lets other turns use the instance.
+    pub fn release(self) {
+        self.0.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_released(&self) -> bool {
+        self.0.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the other clones were dropped without a release.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        Arc::strong_count(&self.0) == 1 && !self.is_released()
+    }
+}
+
+/// The access of an instance that runs no call: it is idle, or describes its state to a deployment.
+pub(crate) struct NoAccess;
+
+impl ObjectAccess for NoAccess {
+    fn call(
+        &mut self,
+        _: &CallContext,
+        _: Callee,
+        _: Instant,
+    ) -> BoxFuture<'static, Result<CallOutcome, TurnError>> {
+        no_access()
+    }
+
+    fn outgoing_http(&self, _: &CallContext) -> OutgoingContext {
+        OutgoingContext {
+            permission: EffectPermission::ReadOnlyMethod,
+            requests_sent: Arc::default(),
+            key_salt: Bytes::new(),
+            may_be_replayed: false,
+            gate: Box::new(|_, _| no_access()),
+        }
+    }
+
+    fn remote_objects(&self, _: &CallContext) -> Arc<dyn RemoteObjects> {
+        Arc::new(Self)
+    }
+}
+
+impl RemoteObjects for NoAccess {
+    fn read<'a>(
+        &'a self,
+        _: &'a ClassName,
+        _: &'a ObjectId,
+        _: &'a FieldKey,
+        _: Instant,
+    ) -> BoxFuture<'a, Result<Option<Bytes>, TurnError>> {
+        no_access()
+    }
+
+    fn list<'a>(
+        &'a self,
+        _: &'a ClassName,
+        _: &'a str,
+        _: &'a str,
+        _: usize,
+        _: Instant,
+    ) -> BoxFuture<'a, Result<(Vec<wire::ObjectEntry>, bool), TurnError>> {
+        no_access()
+    }
+
+    fn find<'a>(
+        &'a self,
+        _: &'a ClassName,
+        _: ObjectQuery,
+        _: usize,
+        _: Instant,
+    ) -> BoxFuture<'a, Result<wire::QueryPage, TurnError>> {
+        no_access()
+    }
+}
+
+fn no_access<T>() -> BoxFuture<'static, Result<T, TurnError>> {
+    let detail = "the component used other objects or HTTP while it described its state";
+    Box::pin(async move { Err(Problem::new(Code::InvalidComponent, detail)) })
+}
+
+fn no_object() -> Problem {
+    Problem::new(
+        Code::Invalid,
+        "no object is bound: this is a function, called without an object",
+    )
+    .hint("call it as a method of an object, or address another object with `objects`")
+}
+
+/// What must be certain before a request leaves a turn, or until the given deadline; see [`OutgoingContext`].
+pub type OutputGateCheck =
+    Box<dyn Fn(RequestEffect, Instant) -> BoxFuture<'static, Result<(), TurnError>> + Send>;
+
+/// Whether a request may change something at its receiver.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequestEffect {
+    /// GET, HEAD and OPTIONS.
+    Reads,
+    Changes,
+}
+
+/// Whether a run may change something outside its own object that stands if the run fails.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EffectPermission {
+    All,
+    /// A read-only method may not.
+    ReadOnlyMethod,
+    /// What an atomic method calls is part of its transaction. It may have no other effects.
+    AtomicMethod,
+}
+
+/// How a run's HTTP requests leave the cluster.
+pub struct OutgoingContext {
+    /// Without it, the run may only send requests that read.
+    pub permission: EffectPermission,
+    /// Number of requests that the run has sent.
+    pub requests_sent: Arc<AtomicU64>,
+    /// Distinguishes the turn's idempotency keys from those of other turns with its invocation id. Can be empty.
+    pub key_salt: Bytes,
+    /// An earlier run may have sent this run's requests, with the same keys.
+    pub may_be_replayed: bool,
+    /// Every request passes this before it leaves.
+    pub gate: OutputGateCheck,
+}
+
+/// A read of up to `limit` fields whose keys begin with `prefix` and are greater than `after`.
+pub struct BucketRead {
+    pub object: ObjectId,
+    pub prefix: String,
+    pub after: String,
+    pub limit: usize,
+}
+
+/// An atomic write of fields. The object's other fields remain.
+pub struct BucketWrite {
+    pub object: ObjectId,
+    pub fields: Vec<wire::FieldWrite>,
+    pub precondition: Option<wire::Precondition>,
+}
+
+/// A message that a guest sends, with checked names.
+#[derive(Debug, Clone, PartialEq)]
+pub struct GuestMessage {
+    /// The receiver's class.
+    pub class: ClassName,
+    /// The receiver. `None` for a function.
+    pub object: Option<ObjectId>,
+    /// The method or function.
+    pub method: MethodName,
+    /// Its arguments.
+    pub payload: Bytes,
+    /// When it is due, in milliseconds since the Unix epoch; 0 for at once.
+    pub due_ms: u64,
+    /// The name of the timer within the sender.
+    pub key: Option<FieldKey>,
+}
+
+/// The callee and the arguments of a nested call, with checked names.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Callee {
+    /// The class.
+    pub class: ClassName,
+    /// The object. `None` for a function.
+    pub object: Option<ObjectId>,
+    /// The method or function.
+    pub method: MethodName,
+    /// Its arguments.
+    pub payload: Bytes,
+}
+
+impl fmt::Display for Callee {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.object {
+            Some(object) => write!(f, "{}/{object}.{}", self.class, self.method),
+            None => write!(f, "{}.{}", self.class, self.method),
+        }
+    }
+}
+
+/// The result of a nested call for the guest.
+#[derive(Debug)]
+pub enum CallOutcome {
+    /// The result of the method.
+    Returned(Bytes),
+    /// The method's own error, or why it did not run to its end.
+    Failed(Problem),
+}
+
+/// Committed reads of any object. The object may be on another host, so a read takes up to its `deadline`.
+pub trait RemoteObjects: Send + Sync + 'static {
+    /// The signature of a method in WIT; see `objects.signature`.
+    fn signature(&self, _class: &ClassName, _method: &str) -> Option<String> {
+        None
+    }
+
+    /// Reads a field of an object.
+    fn read<'a>(
+        &'a self,
+        class: &'a ClassName,
+        object: &'a ObjectId,
+        key: &'a FieldKey,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Option<Bytes>, TurnError>>;
+
+    /// Lists the objects of a class in id order, starting after `after`. Also returns whether more follow.
+    fn list<'a>(
+        &'a self,
+        class: &'a ClassName,
+        prefix: &'a str,
+        after: &'a str,
+        limit: usize,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<(Vec<wire::ObjectEntry>, bool), TurnError>>;
+
+    /// Finds objects of a class by the values of their fields. The page may have fewer than `limit` objects, but has at least
+    /// one if more follow.
+    fn find<'a>(
+        &'a self,
+        class: &'a ClassName,
+        query: ObjectQuery,
+        limit: usize,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<wire::QueryPage, TurnError>>;
+}

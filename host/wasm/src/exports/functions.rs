@@ -1,0 +1,296 @@
+//! Makes methods of the exported functions of a component, and checks their names and types.
+//!
+//! A handle cannot outlive its turn, because each turn has its own instance. So each call of a resource's method also creates the
+//! resource: see [`crate::exports::resource_call`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use oprc_types::error::Problem;
+use oprc_types::id::MethodName;
+use wasmtime::component::types::{ComponentFunc, Type};
+use wasmtime::component::{Component, ComponentExportIndex};
+
+use crate::error::{export_is_a_type, invalid};
+use crate::value::{
+    NAMES_BYTES_MAX, Signature, TypeBudget, UnsupportedType, WitType, convert_type,
+};
+
+/// Methods of one component.
+const METHODS_MAX: usize = 500;
+/// Text of all signatures of one component. The catalog stores them.
+const SIGNATURES_BYTES_MAX: usize = 256 * 1024;
+const _: () = assert!(
+    NAMES_BYTES_MAX >= SIGNATURES_BYTES_MAX,
+    "no signature is rejected that could be stored"
+);
+
+/// One exported function.
+pub(crate) struct ExportedFunction {
+    /// What callers see. For a method of a resource, it includes the parameters and the error of the constructor.
+    pub(crate) signature: Signature,
+    /// The signature in WIT, for `context.signature`.
+    pub(crate) signature_text: Arc<str>,
+    pub(crate) index: ComponentExportIndex,
+    /// The type is `func(list<u8>) -> list<u8>`. Such a call needs no `Val` for each byte.
+    pub(crate) bytes_to_bytes: bool,
+    /// The type is an `async func`.
+    pub(crate) is_async: bool,
+    /// `None` unless the function is a method of a resource.
+    pub(crate) constructor: Option<Constructor>,
+}
+
+/// The constructor that runs before a method of its resource.
+pub(crate) struct Constructor {
+    pub(crate) index: ComponentExportIndex,
+    /// The number of its parameters. They are the first ones of the signature.
+    pub(crate) params: usize,
+    /// Only the constructor can fail. The method returns the `ok` value of the signature's `result`.
+    pub(crate) wraps_result: bool,
+}
+
+/// An exported function, as the component declares it.
+pub(crate) struct FunctionExport<'a> {
+    /// The interface, such as `acme:shop/stock@1.0.0`. `None` if the world exports the function itself.
+    pub(crate) interface: Option<&'a str>,
+    /// The index of the interface. Its name can be long, so its functions neither copy it nor look it up.
+    pub(crate) parent: Option<ComponentExportIndex>,
+    pub(crate) name: String,
+    pub(crate) func: ComponentFunc,
+}
+
+impl FunctionExport<'_> {
+    /// The name of the method with its interface, such as `stock.get`.
+    fn qualified_name(&self) -> String {
+        let Some(interface) = self.interface else {
+            return self.name.clone();
+        };
+        let interface = interface.rsplit('/').next().unwrap_or(interface);
+        let interface = interface.split('@').next().unwrap_or(interface);
+        format!("{interface}.{}", self.name)
+    }
+}
+
+/// Appends a function, unless there are too many.
+pub(crate) fn push_function<'a>(
+    functions: &mut Vec<FunctionExport<'a>>,
+    function: FunctionExport<'a>,
+) -> Result<(), Problem> {
+    if functions.len() == METHODS_MAX {
+        return Err(invalid(format!(
+            "the component exports more than {METHODS_MAX} functions"
+        ))
+        .hint("split it into several classes"));
+    }
+    functions.push(function);
+    Ok(())
+}
+
+/// Collects the methods of a component, and checks their names, types and total size.
+pub(crate) struct MethodCollector<'a> {
+    component: &'a Component,
+    functions: &'a [FunctionExport<'a>],
+    methods: BTreeMap<String, ExportedFunction>,
+    signature_bytes: usize,
+}
+
+impl<'a> MethodCollector<'a> {
+    /// A method has the name of its function. If there are several functions with this name, those of interfaces have their
+    /// qualified names. The functions of a resource always have its name before theirs, as in `account.deposit`.
+    pub(crate) fn collect(
+        component: &'a Component,
+        functions: &'a [FunctionExport<'a>],
+    ) -> Result<BTreeMap<String, ExportedFunction>, Problem> {
+        let mut collector = Self {
+            component,
+            functions,
+            methods: BTreeMap::new(),
+            signature_bytes: 0,
+        };
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        for function in functions {
+            *counts.entry(&function.name).or_default() += 1;
+        }
+        for function in functions {
+            match function.name.split_once(']') {
+                Some(("[constructor", _)) => {}
+                Some(("[method", name)) => collector.add_resource_method(name, function)?,
+                Some((_, name)) => collector.add_function(name, function)?,
+                None if counts[function.name.as_str()] == 1 => {
+                    collector.add_function(&function.name, function)?;
+                }
+                None => collector.add_function(&function.qualified_name(), function)?,
+            }
+        }
+        Ok(collector.methods)
+    }
+
+    fn add_function(&mut self, name: &str, function: &FunctionExport<'_>) -> Result<(), Problem> {
+        let signature = convert_signature(name, &function.func)?;
+        let bytes_to_bytes =
+            signature.accepts_raw_body() && signature.result == Some(WitType::Bytes);
+        let export = ExportedFunction {
+            signature_text: signature.describe(name, false).signature().into(),
+            signature,
+            index: self.index_of(function)?,
+            bytes_to_bytes,
+            is_async: function.func.async_(),
+            constructor: None,
+        };
+        self.add(name, export)
+    }
+
+    fn add_resource_method(
+        &mut self,
+        name: &str,
+        method: &FunctionExport<'_>,
+    ) -> Result<(), Problem> {
+        if method.func.async_() {
+            let detail =
+                format!("the method `{name}` of a resource is async, which is not supported");
+            return Err(
+                invalid(detail).hint("remove `async`, or make it a function without a resource")
+            );
+        }
+        let constructor = self.constructor_of(name, method)?;
+        // the first parameter of the method is the handle
+        let params = (constructor.func.params()).chain(method.func.params().skip(1));
+        let mut signature = convert_types(name, params, method.func.results().next())?;
+        let count = constructor.func.params().len();
+        check_parameter_names(name, &signature, count)?;
+        let wraps_result = match constructor.func.results().next() {
+            Some(Type::Result(result)) => {
+                let error = convert_types(name, std::iter::empty(), result.err())?.result;
+                add_constructor_error(name, &mut signature, error)?
+            }
+            _ => false,
+        };
+        let export = ExportedFunction {
+            signature_text: signature.describe(name, false).signature().into(),
+            signature,
+            index: self.index_of(method)?,
+            bytes_to_bytes: false,
+            is_async: false,
+            constructor: Some(Constructor {
+                index: self.index_of(constructor)?,
+                params: count,
+                wraps_result,
+            }),
+        };
+        self.add(name, export)
+    }
+
+    fn constructor_of(
+        &self,
+        name: &str,
+        method: &FunctionExport<'_>,
+    ) -> Result<&'a FunctionExport<'a>, Problem> {
+        let resource = name.split('.').next().unwrap_or(name);
+        let wanted = format!("[constructor]{resource}");
+        let mut functions = self.functions.iter();
+        let found = functions.find(|it| it.parent == method.parent && it.name == wanted);
+        found.ok_or_else(|| {
+            invalid(format!(
+                "the resource `{resource}` has no constructor, so no call could reach `{name}`"
+            ))
+            .hint("add a constructor; each call of a method runs it first")
+        })
+    }
+
+    fn index_of(&self, function: &FunctionExport<'_>) -> Result<ComponentExportIndex, Problem> {
+        let parent = function.parent.as_ref();
+        let name = &function.name;
+        let index = self.component.get_export_index(parent, name);
+        index.ok_or_else(export_is_a_type)
+    }
+
+    fn add(&mut self, name: &str, export: ExportedFunction) -> Result<(), Problem> {
+        MethodName::parse(name).map_err(|error| {
+            invalid(format!("an exported function has an invalid name: {error}"))
+                .hint("rename it in the WIT of the component")
+        })?;
+        self.signature_bytes += export.signature_text.len();
+        if self.signature_bytes > SIGNATURES_BYTES_MAX {
+            return Err(invalid(format!(
+                "the signatures together take more than {SIGNATURES_BYTES_MAX} bytes"
+            ))
+            .hint("use types with fewer names, or split the component into several classes"));
+        }
+        if self.methods.insert(name.to_owned(), export).is_some() {
+            let detail = format!("the component exports two functions with the name `{name}`");
+            let hint = "rename one of them, or its interface or resource";
+            return Err(invalid(detail).hint(hint));
+        }
+        Ok(())
+    }
+}
+
+/// Checks that a call can name each parameter. The first `count` ones are those of the constructor.
+fn check_parameter_names(name: &str, signature: &Signature, count: usize) -> Result<(), Problem> {
+    let (of_constructor, of_method) = signature.params.split_at(count);
+    let mut names = of_method.iter().map(|(param, _)| param);
+    match names.find(|param| of_constructor.iter().any(|(other, _)| other == *param)) {
+        Some(param) => Err(invalid(format!(
+            "the method `{name}` and its constructor both have a parameter `{param}`"
+        ))
+        .hint("rename one of them; a call passes the arguments of both")),
+        None => Ok(()),
+    }
+}
+
+/// Makes the result of a method a `result` with the `error` of its constructor. Returns whether it was none before.
+fn add_constructor_error(
+    name: &str,
+    signature: &mut Signature,
+    error: Option<WitType>,
+) -> Result<bool, Problem> {
+    let error = error.map(Box::new);
+    if let Some(WitType::Result(_, own_error)) = &signature.result {
+        if *own_error == error {
+            return Ok(false);
+        }
+        let detail = format!("the method `{name}` and its constructor have different error types");
+        return Err(invalid(detail).hint("use one type for both; a call returns either error"));
+    }
+    let result = WitType::Result(signature.result.take().map(Box::new), error);
+    // gateways parse this text, and the type has one more level now
+    WitType::parse(&result.to_string())
+        .map_err(|_| unsupported_type(name, &UnsupportedType::TooDeep))?;
+    signature.result = Some(result);
+    Ok(true)
+}
+
+/// Converts the type of the function `name`.
+///
+/// # Errors
+/// `invalid-component` if a part has no JSON form or is too large.
+pub(crate) fn convert_signature(name: &str, func: &ComponentFunc) -> Result<Signature, Problem> {
+    convert_types(name, func.params(), func.results().next())
+}
+
+fn convert_types<'p>(
+    name: &str,
+    params: impl Iterator<Item = (&'p str, Type)>,
+    result: Option<Type>,
+) -> Result<Signature, Problem> {
+    let mut budget = TypeBudget::default();
+    let mut wit =
+        |ty: &_| convert_type(ty, &mut budget).map_err(|error| unsupported_type(name, &error));
+    let params = params.map(|(name, ty)| Ok((name.to_owned(), wit(&ty)?)));
+    let params = params.collect::<Result<_, Problem>>()?;
+    let result = result.map(|ty| wit(&ty)).transpose()?;
+    Ok(Signature { params, result })
+}
+
+fn unsupported_type(name: &str, error: &UnsupportedType) -> Problem {
+    let hint = match error {
+        UnsupportedType::Resource => {
+            "pass plain values such as ids instead, and keep the state in the fields of an object"
+        }
+        UnsupportedType::Kind("a stream" | "a future") => {
+            "a call passes whole values: use a list or the value itself, or stream with an HTTP handler"
+        }
+        _ => "use types with a JSON form, such as numbers, texts, lists and records",
+    };
+    invalid(format!("the function `{name}` takes or returns {error}")).hint(hint)
+}

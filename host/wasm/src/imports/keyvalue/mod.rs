@@ -1,0 +1,88 @@
+//! Implements `wasi:keyvalue` and Spin's key-value store. A bucket is an object, and each key is the key of a field.
+//!
+//! The package has two versions with different types, and components use both. An interface has only the conversion of its types;
+//! [`open_bucket`] does the work.
+
+mod draft;
+mod draft2;
+mod open_bucket;
+mod spin;
+
+use oprc_types::error::{Code, Problem};
+use wasmtime::component::{HasSelf, Linker};
+
+use super::bindings::keyvalue::wasi::keyvalue as draft2_imports;
+use super::bindings::keyvalue_draft::wasi::keyvalue as draft_imports;
+use super::bindings::spin_key_value::fermyon::spin::key_value as spin_imports;
+use crate::instance::store_data::StoreData;
+
+/// The result of an import. The outer one fails if the call ends the turn.
+type ImportResult<T, E> = wasmtime::Result<Result<T, E>>;
+
+/// Why the host rejected an operation. The guest gets it as the error type of its version.
+struct RejectedOperation(String);
+
+/// Adds the interfaces of both versions, and Spin's.
+pub(crate) fn add_to_linker(linker: &mut Linker<StoreData>) -> wasmtime::Result<()> {
+    spin_imports::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
+    draft_imports::store::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
+    draft_imports::atomics::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
+    draft_imports::batch::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
+    draft2_imports::store::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
+    draft2_imports::atomics::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
+    draft2_imports::batch::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)
+}
+
+/// Converts the result of an operation. The guest can handle the errors that it has caused; others end the turn.
+fn for_guest<T, E: From<RejectedOperation>>(result: Result<T, Problem>) -> ImportResult<T, E> {
+    match result {
+        Ok(value) => Ok(Ok(value)),
+        Err(problem) => Ok(Err(RejectedOperation::of(problem)?.into())),
+    }
+}
+
+impl RejectedOperation {
+    /// Describes an operation that changed nothing, because the guest may not do it.
+    ///
+    /// # Errors
+    /// Returns any other problem.
+    fn of(problem: Problem) -> Result<Self, Problem> {
+        if !matches!(
+            problem.kind(),
+            Code::Invalid
+                | Code::PayloadTooLarge
+                | Code::WriteLimit
+                | Code::Suspended
+                | Code::DiskFull
+        ) {
+            return Err(problem);
+        }
+        let Problem { detail, hint, .. } = problem;
+        Ok(Self(if hint.is_empty() {
+            detail
+        } else {
+            format!("{detail}; {hint}")
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn guest_gets_its_own_mistakes_and_no_failures_of_the_host() {
+        let rejected = |code| {
+            RejectedOperation::of(Problem::new(code, "what").hint("why")).map(|rejected| rejected.0)
+        };
+        for code in [Code::Invalid, Code::PayloadTooLarge, Code::WriteLimit] {
+            assert_eq!(rejected(code).ok().as_deref(), Some("what; why"));
+        }
+        for code in [Code::Internal, Code::Overloaded, Code::Conflict] {
+            assert_eq!(
+                rejected(code).err().map(|problem| problem.kind()),
+                Some(code)
+            );
+        }
+    }
+}

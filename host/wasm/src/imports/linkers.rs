@@ -1,0 +1,129 @@
+//! The linkers of the two engines, with all that guests may import. The async engine starts at its first use.
+
+use std::sync::OnceLock;
+
+use oprc_types::error::{Code, Problem};
+use parking_lot::Mutex;
+use wasmtime::component::{HasSelf, Linker, Resource};
+use wasmtime::{Engine, StoreContextMut};
+use wasmtime_wasi::p2::bindings::cli::environment;
+use wasmtime_wasi::p2::bindings::io::poll;
+
+use crate::backtrace::truncated;
+use crate::engine_config;
+use crate::error_mapping::error_chain;
+use crate::http::add_head_responses;
+use crate::imports::bindings::Generic;
+use crate::imports::config;
+use crate::imports::keyvalue;
+use crate::imports::logging;
+use crate::imports::wasi_p3;
+use crate::instance::recorded_poll::HasRecordedPoll;
+use crate::instance::store_data::StoreData;
+use crate::limits::epoch_ticker::EpochTicker;
+
+/// The linkers of a runtime. Each one has its engine.
+pub(crate) struct Linkers {
+    /// For components without async functions and without WASI 0.3.
+    main: Linker<StoreData>,
+    for_async: OnceLock<Linker<StoreData>>,
+    /// Held while the async engine starts, which can fail.
+    start: Mutex<()>,
+    slots: u32,
+}
+
+impl Linkers {
+    /// `engine` is the main engine, whose pool has these `slots`.
+    ///
+    /// # Errors
+    /// If an interface is defined twice.
+    pub(crate) fn new(engine: &Engine, slots: u32) -> wasmtime::Result<Self> {
+        Ok(Self {
+            main: linker(engine)?,
+            for_async: OnceLock::new(),
+            start: Mutex::default(),
+            slots,
+        })
+    }
+
+    /// Returns the linker for a component. The first call for the async engine starts it, and blocks meanwhile.
+    ///
+    /// # Errors
+    /// `internal` if the address space is too small for another engine. The next call tries again.
+    pub(crate) fn select(
+        &self,
+        is_async: bool,
+        ticker: &EpochTicker,
+    ) -> Result<&Linker<StoreData>, Problem> {
+        if !is_async {
+            return Ok(&self.main);
+        }
+        let _start = self.start.lock();
+        if let Some(linker) = self.for_async.get() {
+            return Ok(linker);
+        }
+        let started =
+            engine_config::new_async_engine(self.slots).and_then(|engine| linker(&engine));
+        let linker = started.map_err(|error| {
+            let reason = error_chain(&error);
+            let detail = format!("the async engine does not start: {reason}");
+            Problem::new(Code::Internal, detail)
+        })?;
+        ticker.set_async_engine(linker.engine());
+        Ok(self.for_async.get_or_init(|| linker))
+    }
+}
+
+/// Returns a linker with the interfaces that the guests of `engine` may import.
+fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
+    let mut linker = Linker::new(engine);
+    wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
+    wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
+    Generic::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
+    config::add_to_linker(&mut linker)?;
+    logging::add_to_linker(&mut linker)?;
+    keyvalue::add_to_linker(&mut linker)?;
+    // replaces implementations of `wasmtime_wasi` and `wasmtime_wasi_http`
+    linker.allow_shadowing(true);
+    poll::add_to_linker::<StoreData, HasRecordedPoll>(&mut linker, StoreData::recorded_poll)?;
+    environment::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
+    add_head_responses(&mut linker)?;
+    linker
+        .instance("wasi:io/error@0.2.12")?
+        .func_wrap("[method]error.to-debug-string", describe_error)?;
+    linker.allow_shadowing(false);
+    if engine.get_concurrency_support() {
+        wasi_p3::add_to_linker(&mut linker)?;
+    }
+    Ok(linker)
+}
+
+/// Returns the messages of a stream's error. Its debug form would contain a backtrace of the host if `RUST_BACKTRACE` is set.
+#[allow(
+    clippy::needless_pass_by_value,
+    reason = "the signature of a host function"
+)]
+fn describe_error(
+    store: StoreContextMut<'_, StoreData>,
+    (error,): (Resource<wasmtime::Error>,),
+) -> wasmtime::Result<(String,)> {
+    let error = store.data().table.get(&error)?;
+    Ok((messages(error),))
+}
+
+fn messages(error: &wasmtime::Error) -> String {
+    truncated(format_args!("{error:#}"))
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn guest_gets_only_the_messages_of_an_error() {
+        let error = wasmtime::Error::msg("reset").context("read");
+        assert_eq!(messages(&error), "read: reset");
+        assert!(messages(&wasmtime::Error::msg("x".repeat(1_000))).ends_with("x..."));
+    }
+}

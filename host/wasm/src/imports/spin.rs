@@ -1,0 +1,133 @@
+//! Links the interfaces of Spin, another host for components.
+//!
+//! Spin's variables are the configuration of the class. [`crate::imports::keyvalue`] has its key-value store. Its databases and other
+//! services do not exist here. A component may still import them, because toolchains such as componentize-py import a whole
+//! world. Only a call fails.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use oprc_types::error::{Code, Problem};
+use wasmtime::component::types::ComponentItem;
+use wasmtime::component::{Component, ComponentType, Linker, LinkerInstance, Lower, ResourceType};
+
+use crate::backtrace::truncated;
+use crate::imports::bindings::config::wasi::config::store;
+use crate::instance::store_data::StoreData;
+
+/// Functions and types that one component may import from Spin. Each takes memory while the component is loaded.
+pub(crate) const SPIN_ITEMS_MAX: usize = 1_000;
+/// The interfaces for variables, without their versions.
+const VARIABLES: [&str; 2] = ["fermyon:spin/variables@", "spin:variables/variables@"];
+
+/// The interface that every linker has.
+const KEY_VALUE: &str = "fermyon:spin/key-value@2.0.0";
+
+/// The type `error` of Spin's variables.
+#[derive(ComponentType, Lower)]
+#[component(variant)]
+#[allow(dead_code, reason = "the type of the guest has all these cases")]
+enum VariableError {
+    #[component(name = "invalid-name")]
+    InvalidName(String),
+    #[component(name = "undefined")]
+    Undefined(String),
+    #[component(name = "provider")]
+    Provider(String),
+    #[component(name = "other")]
+    Other(String),
+}
+
+/// Returns whether an import with this name is one of Spin's.
+pub(crate) fn is_spin_interface(name: &str) -> bool {
+    name.starts_with("fermyon:spin/") || name.starts_with("spin:")
+}
+
+/// Returns `linker` with the interfaces of Spin that `component` imports.
+///
+/// # Errors
+/// If the component imports more than [`SPIN_ITEMS_MAX`] functions and types of them.
+pub(crate) fn with_spin_imports<'l>(
+    linker: &'l Linker<StoreData>,
+    component: &Component,
+) -> wasmtime::Result<Cow<'l, Linker<StoreData>>> {
+    let engine = linker.engine();
+    let mut extended = Cow::Borrowed(linker);
+    let mut items = 0;
+    let ty = component.component_type();
+    for (name, import) in ty.imports(engine) {
+        let ComponentItem::ComponentInstance(interface) = import.ty else {
+            continue;
+        };
+        if !is_spin_interface(name) || name == KEY_VALUE {
+            continue;
+        }
+        items += interface.exports(engine).len();
+        if items > SPIN_ITEMS_MAX {
+            wasmtime::bail!("Spin has no more than {SPIN_ITEMS_MAX} functions and types");
+        }
+        let has_variables = VARIABLES.iter().any(|prefix| name.starts_with(prefix));
+        let missing = Arc::new(missing_service(name));
+        let mut instance = extended.to_mut().instance(name)?;
+        for (item, export) in interface.exports(engine) {
+            match export.ty {
+                ComponentItem::ComponentFunc(func) if has_variables && item == "get" => {
+                    define_variables(&mut instance, func.async_())?;
+                }
+                ComponentItem::ComponentFunc(func) => {
+                    define_failure(&mut instance, item, func.async_(), Arc::clone(&missing))?;
+                }
+                // no function returns a handle, so one type serves for all
+                ComponentItem::Resource(_) => {
+                    instance.resource(item, ResourceType::host::<()>(), |_, _| Ok(()))?;
+                }
+                _ => {}
+            }
+        }
+    }
+    Ok(extended)
+}
+
+fn define_variables(
+    instance: &mut LinkerInstance<'_, StoreData>,
+    is_async: bool,
+) -> wasmtime::Result<()> {
+    if is_async {
+        return instance.func_wrap_concurrent("get", |accessor, (name,): (String,)| {
+            Box::pin(async move { accessor.with(|mut store| variable(store.data_mut(), name)) })
+        });
+    }
+    instance.func_wrap("get", |mut store, (name,): (String,)| {
+        variable(store.data_mut(), name)
+    })
+}
+
+fn variable(
+    data: &mut StoreData,
+    name: String,
+) -> wasmtime::Result<(Result<String, VariableError>,)> {
+    let undefined = VariableError::Undefined(truncated(&name));
+    Ok((store::Host::get(data, name)??.ok_or(undefined),))
+}
+
+/// Defines a function that ends the turn with `problem`.
+fn define_failure(
+    instance: &mut LinkerInstance<'_, StoreData>,
+    name: &str,
+    is_async: bool,
+    problem: Arc<Problem>,
+) -> wasmtime::Result<()> {
+    let fail = move || Err(Problem::clone(&problem).into());
+    if is_async {
+        return instance
+            .func_new_concurrent(name, move |_, _, _, _| Box::pin(std::future::ready(fail())));
+    }
+    instance.func_new(name, move |_, _, _, _| fail())
+}
+
+fn missing_service(interface: &str) -> Problem {
+    let interface = truncated(interface);
+    let detail = format!("the function called `{interface}`, which only Spin provides");
+    Problem::new(Code::Trap, detail)
+        .hint("keep data in the fields of objects, and reach other services with wasi:http")
+}

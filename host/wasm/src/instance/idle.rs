@@ -1,0 +1,157 @@
+//! The instances that wait for another turn of a class with `instances = "reused"`.
+//!
+//! An idle instance keeps the permit of its last turn. Idle instances are evicted beyond half of the slots or bytes, so that
+//! running calls have the other half. Instances are always dropped outside the lock, because that takes time and locks the pools.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use oprc_types::id::MethodName;
+use parking_lot::Mutex;
+use wasmtime::Store;
+use wasmtime::component::Instance;
+
+use crate::call::context::ClassRevision;
+use crate::call::object_access::InstanceLease;
+use crate::instance::store_data::StoreData;
+use crate::limits::CallPermits;
+
+/// Idle instances of one revision of a class, with those whose turn waits for its commit.
+pub(crate) const IDLE_INSTANCES_MAX: usize = 64;
+/// An instance expires after this time without a turn.
+pub(crate) const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
+/// Methods of one revision that are known to need a fresh instance. A generic handler has any number of methods.
+const FRESH_METHODS_MAX: usize = 1_024;
+
+/// An instance between two turns.
+pub struct IdleInstance {
+    pub(crate) store: Store<StoreData>,
+    pub(crate) instance: Instance,
+    lease: InstanceLease,
+    since: Instant,
+}
+
+impl IdleInstance {
+    pub(crate) fn new(store: Store<StoreData>, instance: Instance) -> Self {
+        Self {
+            store,
+            instance,
+            lease: InstanceLease::default(),
+            since: Instant::now(),
+        }
+    }
+}
+
+/// Identifies the turns that may share instances.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) struct InstanceKey {
+    /// Identifies the loaded component. An instance does not fit the same code after it was loaded again.
+    pub(crate) component: usize,
+    pub(crate) class: Arc<ClassRevision>,
+}
+
+#[derive(Default)]
+struct ClassInstances {
+    /// The oldest first.
+    idle: Vec<IdleInstance>,
+    fresh_methods: HashSet<MethodName>,
+}
+
+/// The idle instances of all classes.
+pub(crate) struct IdleInstances {
+    classes: Mutex<HashMap<InstanceKey, ClassInstances>>,
+    permits: CallPermits,
+}
+
+impl IdleInstances {
+    /// Creates an empty cache.
+    pub(crate) fn new(permits: CallPermits) -> Self {
+        Self {
+            classes: Mutex::default(),
+            permits,
+        }
+    }
+
+    /// Takes the instance that was used last. So those that only a burst has needed expire.
+    pub(crate) fn take(&self, key: &InstanceKey) -> Option<IdleInstance> {
+        let mut classes = self.classes.lock();
+        let idle = &mut classes.get_mut(key)?.idle;
+        let index = idle.iter().rposition(|idle| idle.lease.is_released())?;
+        Some(idle.remove(index))
+    }
+
+    /// Adds an instance if there is room. No turn gets it until the returned lease is released.
+    pub(crate) fn put(&self, key: InstanceKey, instance: IdleInstance) -> InstanceLease {
+        let lease = instance.lease.clone();
+        let mut classes = self.classes.lock();
+        let idle = &mut classes.entry(key).or_default().idle;
+        let mut dropped: Vec<_> = idle
+            .extract_if(.., |idle| idle.lease.is_abandoned())
+            .collect();
+        if idle.len() < IDLE_INSTANCES_MAX {
+            idle.push(instance);
+        } else {
+            dropped.push(instance);
+        }
+        drop(classes);
+        drop(dropped);
+        while self.permits.are_half_used() && self.evict() {}
+        lease
+    }
+
+    /// Returns whether a run of the method had to begin again in a fresh instance.
+    pub(crate) fn needs_fresh(&self, key: &InstanceKey, method: &MethodName) -> bool {
+        let classes = self.classes.lock();
+        classes
+            .get(key)
+            .is_some_and(|class| class.fresh_methods.contains(method))
+    }
+
+    /// Records that a run of the method has to begin again in a fresh instance.
+    pub(crate) fn add_fresh_method(&self, key: InstanceKey, method: &MethodName) {
+        let mut classes = self.classes.lock();
+        let methods = &mut classes.entry(key).or_default().fresh_methods;
+        if methods.len() < FRESH_METHODS_MAX {
+            methods.insert(method.clone());
+        }
+    }
+
+    /// Drops all instances with the keys for which `is_obsolete` is true.
+    pub(crate) fn remove(&self, is_obsolete: impl Fn(&InstanceKey) -> bool) {
+        let mut classes = self.classes.lock();
+        let dropped: Vec<_> = classes.extract_if(|key, _| is_obsolete(key)).collect();
+        drop(classes);
+        drop(dropped);
+    }
+
+    /// Takes the instances that have expired at `now`, whose last turn has not taken effect, or whose key is obsolete.
+    pub(crate) fn take_expired(
+        &self,
+        now: Instant,
+        is_obsolete: impl Fn(&InstanceKey) -> bool,
+    ) -> Vec<IdleInstance> {
+        let has_ended = |idle: &mut IdleInstance| {
+            now >= idle.since + IDLE_TIME_MAX || idle.lease.is_abandoned()
+        };
+        let mut classes = self.classes.lock();
+        let obsolete = classes.extract_if(|key, _| is_obsolete(key));
+        let mut expired: Vec<_> = obsolete.flat_map(|(_, class)| class.idle).collect();
+        for class in classes.values_mut() {
+            expired.extend(class.idle.extract_if(.., has_ended));
+        }
+        expired
+    }
+
+    /// Drops the instance that has been idle for the longest time.
+    fn evict(&self) -> bool {
+        let mut classes = self.classes.lock();
+        let lists = classes.values_mut().map(|class| &mut class.idle);
+        let oldest = lists
+            .filter(|idle| !idle.is_empty())
+            .min_by_key(|idle| idle[0].since);
+        let evicted = oldest.map(|idle| idle.remove(0));
+        drop(classes);
+        evicted.is_some()
+    }
+}

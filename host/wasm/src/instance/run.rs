@@ -1,0 +1,285 @@
+//! The run of one turn in an instance: its permit, its store, and its result.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use oprc_types::error::{Code, Execution, Problem};
+use tokio::time::Instant;
+use wasmtime::component::Instance;
+use wasmtime::{Engine, Store};
+
+use crate::call::context::CallContext;
+use crate::call::object_access::ObjectAccess;
+use crate::error_mapping;
+use crate::instance::idle::{IdleInstance, IdleInstances};
+use crate::instance::stdio;
+use crate::instance::store_data::{StoreData, begin_call, new_store};
+use crate::limits::cpu_time::ExecutionTime;
+use crate::limits::epoch_ticker::{EpochTicker, TickerGuard};
+use crate::limits::scheduler::queued_time;
+use crate::limits::{CallPermit, CallPermits, PermitRequest};
+use crate::outgoing_http::HttpClient;
+use crate::value::too_large;
+
+/// A late run is not at fault if it was queued for more than this part of its time. The extra time of a replay covers a shorter wait.
+const QUEUED_TIME_DIVISOR: u32 = 10;
+/// The detail of the problem of such a run.
+const QUEUE_TIMEOUT: &str =
+    "the call has waited too long for a processor, behind other calls of its class";
+/// When such a call should be tried again.
+const RETRY_AFTER_MS: u64 = 1_000;
+
+/// Limits and services that the turns of all components share.
+#[derive(Clone)]
+pub(crate) struct RuntimeLimits {
+    pub(crate) ticker: Arc<EpochTicker>,
+    pub(crate) permits: CallPermits,
+    pub(crate) idle: Arc<IdleInstances>,
+    pub(crate) http_client: HttpClient,
+}
+
+impl RuntimeLimits {
+    /// Takes the permit of a call whose component needs these `slots`. Fails like [`CallPermits::acquire`].
+    pub(crate) fn permit(&self, call: &CallContext, slots: u32) -> Result<CallPermit, Problem> {
+        self.permits.acquire(PermitRequest {
+            class: &call.class,
+            slots,
+            depth: call.chain.len(),
+            is_recovery: call.is_part_of_recovery(),
+            concurrency: call.limits.concurrency,
+        })
+    }
+}
+
+/// One run. The caller polls its work with [`crate::limits::cpu_time::run`] until `deadline`, and then calls [`Self::end`].
+pub(crate) struct InstanceRun<'p> {
+    _ticker_guard: TickerGuard<'p>,
+    pub(crate) store: Store<StoreData>,
+    pub(crate) execution_time: Arc<ExecutionTime>,
+    /// The earlier of `wall_deadline` and the caller's deadline. The guest never sees it.
+    pub(crate) deadline: Instant,
+    /// The end of [`CallContext::wall_time`].
+    wall_deadline: Instant,
+    call: Arc<CallContext>,
+}
+
+/// The result of a run, and the access that it was started with.
+pub(crate) type RunResult<T> = (Result<T, Problem>, Box<dyn ObjectAccess>);
+
+impl<'p> InstanceRun<'p> {
+    /// Creates the store of a turn that has its permit.
+    pub(crate) fn begin(
+        limits: &'p RuntimeLimits,
+        permit: CallPermit,
+        engine: &Engine,
+        call: &Arc<CallContext>,
+        access: Box<dyn ObjectAccess>,
+    ) -> Self {
+        Self::with_store(limits, permit, call, access, |data| new_store(engine, data))
+    }
+
+    /// Like [`Self::begin`], in the store of an idle instance.
+    pub(crate) fn resume(
+        limits: &'p RuntimeLimits,
+        permit: CallPermit,
+        mut store: Store<StoreData>,
+        call: &Arc<CallContext>,
+        access: Box<dyn ObjectAccess>,
+    ) -> Self {
+        Self::with_store(limits, permit, call, access, |data| {
+            store.data_mut().replace_turn(data);
+            store
+        })
+    }
+
+    fn with_store(
+        limits: &'p RuntimeLimits,
+        permit: CallPermit,
+        call: &Arc<CallContext>,
+        access: Box<dyn ObjectAccess>,
+        store: impl FnOnce(StoreData) -> Store<StoreData>,
+    ) -> Self {
+        let ticker_guard = limits.ticker.begin_turn();
+        let wall_deadline = Instant::now() + call.wall_time();
+        let deadline = wall_deadline.min(call.deadline);
+        let execution_time = Arc::new(ExecutionTime::new());
+        let call = Arc::clone(call);
+        let data = StoreData::new(
+            &limits.http_client,
+            Arc::clone(&call),
+            access,
+            wall_deadline,
+            &execution_time,
+        );
+        let mut store = store(data);
+        begin_call(&mut store, permit);
+        Self {
+            _ticker_guard: ticker_guard,
+            store,
+            execution_time,
+            deadline,
+            wall_deadline,
+            call,
+        }
+    }
+
+    /// Ends the run. `output` is what the guest returned, or `None` if the deadline passed first.
+    pub(crate) fn end<T>(mut self, output: Option<wasmtime::Result<T>>) -> RunResult<T> {
+        let data = self.store.data_mut();
+        let result = match (data.take_http_misuse(), output) {
+            (Some(misuse), _) => Err(misuse),
+            (None, Some(Ok(value))) => Ok(value),
+            (None, Some(Err(error))) => Err(limit_error_size(
+                error_mapping::to_problem(&error, &data.memory),
+                &self.call,
+            )),
+            (None, None) => Err(timeout_problem(
+                &self.call,
+                self.wall_deadline,
+                data.pending_callee.as_deref(),
+                data.has_waited(),
+                queued_time(),
+            )),
+        };
+        let memory_bytes = data.memory.bytes();
+        let StoreData { access, .. } = self.store.into_data();
+        if let Err(problem) = &result {
+            stdio::log_interruption(problem, &self.call, &*access);
+        }
+        // a call with wrong arguments has no instance
+        if memory_bytes > 0 {
+            access.record_memory(&self.call.class, memory_bytes);
+        }
+        (result, access)
+    }
+
+    /// Ends a successful run, and keeps its instance. [`StoreData::is_reusable`] must be true.
+    pub(crate) fn suspend(mut self, instance: Instance) -> (IdleInstance, Box<dyn ObjectAccess>) {
+        let idle = self.store.data().without_turn();
+        let StoreData { access, .. } = self.store.data_mut().replace_turn(idle);
+        self.store.data_mut().memory.end_call();
+        access.record_memory(&self.call.class, self.store.data().memory.bytes());
+        (IdleInstance::new(self.store, instance), access)
+    }
+}
+
+/// Returns the limit on the request and, separately, on the result.
+pub(crate) fn payload_bytes_max(call: &CallContext) -> usize {
+    usize::try_from(call.limits.payload_kib)
+        .unwrap_or(usize::MAX)
+        .saturating_mul(1024)
+}
+
+/// Checks a request before it runs.
+///
+/// # Errors
+/// `payload-too-large` past the class's limit, `deadline` if the caller's deadline has passed.
+pub(crate) fn check_request(call: &CallContext, request_bytes: usize) -> Result<(), Problem> {
+    let bytes_max = payload_bytes_max(call);
+    if request_bytes > bytes_max {
+        let detail =
+            format!("the request has {request_bytes} bytes; the limit of the class is {bytes_max}");
+        return Err(Problem::new(Code::PayloadTooLarge, detail));
+    }
+    if call.deadline <= Instant::now() {
+        return Err(Problem::new(
+            Code::Deadline,
+            "the deadline passed before the function started",
+        ));
+    }
+    Ok(())
+}
+
+/// Applies the limit on results to the function's own error.
+fn limit_error_size(problem: Problem, call: &CallContext) -> Problem {
+    let bytes = problem.error.len();
+    let bytes_max = payload_bytes_max(call);
+    if bytes <= bytes_max {
+        return problem;
+    }
+    too_large(
+        &format!("the function's error has {bytes} bytes"),
+        bytes_max,
+    )
+}
+
+/// The problem of a run that reached its deadline. `pending_callee` is the nested call that it waited for.
+/// See [`StoreData::has_waited`] for `has_waited`.
+fn timeout_problem(
+    call: &CallContext,
+    wall_deadline: Instant,
+    pending_callee: Option<&str>,
+    has_waited: bool,
+    queued: Duration,
+) -> Problem {
+    if let Some(callee) = pending_callee {
+        let limit = if wall_deadline <= call.deadline {
+            format!("wall_ms = {}", call.limits.wall_ms)
+        } else {
+            "the caller's deadline".to_owned()
+        };
+        return Problem::new(
+            Code::CallTimeout,
+            format!("{callee} did not respond within {limit}"),
+        );
+    }
+    // `wall-limit` uses an attempt of a replay, and the last attempt drops the turn's writes. Load must not cause that. A guest
+    // that waits for no timer or server is only late because of load, since `cpu_ms` limits its own work.
+    if call.is_replay && !has_waited {
+        let detail = "the replay has waited too long for a processor or for other objects";
+        return Problem::new(Code::CallTimeout, detail);
+    }
+    if wall_deadline <= call.deadline {
+        if queued > call.wall_time() / QUEUED_TIME_DIVISOR {
+            return queue_timeout(call);
+        }
+        let detail = format!("the function took longer than {} ms", call.limits.wall_ms);
+        Problem::new(Code::WallLimit, detail)
+            .hint("raise wall_ms in the manifest, or do less in one call")
+    } else {
+        Problem::new(
+            Code::Deadline,
+            "the caller's deadline passed while the function ran",
+        )
+    }
+}
+
+fn queue_timeout(call: &CallContext) -> Problem {
+    if call.is_replay {
+        return Problem::new(Code::CallTimeout, QUEUE_TIMEOUT);
+    }
+    Problem::new(Code::Overloaded, QUEUE_TIMEOUT)
+        .with_execution(Execution::NotRun)
+        .retry_after_ms(RETRY_AFTER_MS)
+}
+
+/// Whether a first run was late because it was queued.
+pub fn is_queue_timeout(problem: &Problem) -> bool {
+    problem.kind() == Code::Overloaded && problem.detail == QUEUE_TIMEOUT
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::bench::call;
+
+    #[test]
+    fn run_that_was_queued_for_long_does_not_exceed_its_wall_limit() {
+        let late = |is_replay, queued_ms| {
+            let mut call = call("C", "m").unwrap().replay_if(is_replay);
+            call.limits.wall_ms = 5_000;
+            timeout_problem(
+                &call,
+                call.deadline,
+                None,
+                true,
+                Duration::from_millis(queued_ms),
+            )
+        };
+        assert!(is_queue_timeout(&late(false, 1_000)));
+        assert_eq!(late(true, 1_000).kind(), Code::CallTimeout);
+        assert_eq!(late(false, 100).kind(), Code::WallLimit);
+        assert_eq!(late(true, 100).kind(), Code::WallLimit);
+    }
+}

@@ -1,0 +1,382 @@
+//! The data of a turn's `Store`: its access to the grid, the call, the limits, and the WASI contexts.
+
+use std::mem;
+use std::sync::{Arc, LazyLock};
+
+use chacha20::ChaCha20Rng;
+use chacha20::rand_core::SeedableRng as _;
+use hyper::Method;
+use oprc_types::catalog::ClassLimits;
+use oprc_types::error::Problem;
+use oprc_types::limits::{KIB, MIB};
+use oprc_types::wire::LogStream;
+use tokio::time::Instant;
+use wasmtime::component::{ResourceTable, Val};
+use wasmtime::{CallHook, Engine, Store, UpdateDeadline};
+use wasmtime_wasi::p2::{DynInputStream, DynOutputStream, DynPollable};
+use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
+use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView};
+
+use crate::call::context::CallContext;
+use crate::call::object_access::{NoAccess, ObjectAccess};
+use crate::http::HttpState;
+use crate::instance::event_order::EventOrder;
+use crate::instance::stdio::{GuestOutput, guest_logger};
+use crate::journal::{MonotonicClock, WallClock};
+use crate::limits::CallPermit;
+use crate::limits::cpu_time::ExecutionTime;
+use crate::limits::epoch_ticker::TICK;
+use crate::limits::memory_footprint::{ASYNC_ITEMS_MAX, HANDLES_MAX};
+use crate::limits::memory_limiter::MemoryLimiter;
+use crate::limits::scheduler::mark_preempted;
+use crate::outgoing_http::HttpClient;
+
+/// Host resources (streams, pollables, clocks) that one turn may hold.
+const RESOURCES_MAX: usize = 1_024;
+/// Resources that an instance may keep between turns: its three standard streams, each with a pollable.
+const KEPT_RESOURCES_MAX: usize = 6;
+/// Random bytes that one call of a guest may return.
+const RANDOM_BYTES_MAX: u64 = 64 * 1024;
+/// Bytes that a guest may pass to the host at once, besides a payload. It is enough for the largest write.
+const COPY_BYTES: usize = 40 * MIB;
+
+/// Replaces the call of the last turn in an instance, which so keeps neither its payload nor its caller.
+#[expect(clippy::expect_used, reason = "the names are constants")]
+static IDLE_CALL: LazyLock<Arc<CallContext>> =
+    LazyLock::new(|| Arc::new(CallContext::blank("Idle", "idle").expect("the names are valid")));
+
+/// Ends a run in a reused instance before its first effect; see [`crate::InstanceReuse::UntilEffect`].
+#[derive(Debug, thiserror::Error)]
+#[error("the turn needs a fresh instance")]
+pub(crate) struct FreshInstanceNeeded;
+
+/// The data of one turn's store.
+pub(crate) struct StoreData {
+    /// The grid as the turn sees it.
+    pub(crate) access: Box<dyn ObjectAccess>,
+    pub(crate) call: Arc<CallContext>,
+    /// The end of [`CallContext::wall_time`]. The guest's timeouts depend only on this: a caller must not choose what fails.
+    pub(crate) deadline: Instant,
+    pub(crate) memory: MemoryLimiter,
+    /// The signature of the called method in WIT. `None` in a handler.
+    pub(crate) signature: Option<Arc<str>>,
+    /// The nested call that the turn waits for.
+    pub(crate) pending_callee: Option<String>,
+    /// The guest has used a pollable, or a timer of WASI 0.3.
+    pub(crate) has_polled: bool,
+    pub(crate) execution_time: Arc<ExecutionTime>,
+    /// The first interrupt can come right after the start of a call. So its first time slice ends with a later one.
+    was_interrupted: bool,
+    /// The names and values of the configuration. `None` until the guest reads it.
+    pub(crate) config: Option<Vec<(String, String)>>,
+    /// The method of the request that the turn answers. `None` unless it runs the HTTP handler.
+    pub(crate) http_method: Option<Method>,
+    /// `None` unless the turn runs an `async func` and may run again.
+    pub(crate) event_order: Option<Arc<EventOrder>>,
+    /// A nested call or the use of HTTP ends the run with [`FreshInstanceNeeded`].
+    pub(crate) ends_before_effect: bool,
+    /// Standard output and error. Created with `wasi`.
+    output: Option<[GuestOutput; 2]>,
+    /// Created at its first use, because seeding the random generators costs more than a small turn.
+    wasi: Option<Box<WasiCtx>>,
+    /// Created at its first use.
+    http: Option<Box<HttpState>>,
+    http_client: HttpClient,
+    /// The last field, because it has the guest's requests: `http` must know before they are dropped that the run has ended.
+    pub(crate) table: ResourceTable,
+}
+
+/// Returns the limit on the host memory of a call's arguments: the memory of the turn, and a payload of bytes.
+pub(crate) fn arguments_bytes_max(limits: &ClassLimits) -> usize {
+    memory_bytes_max(limits).saturating_add(payload_value_bytes(limits))
+}
+
+fn memory_bytes_max(limits: &ClassLimits) -> usize {
+    usize_of(limits.memory_mib).saturating_mul(MIB)
+}
+
+/// The size of the largest payload as a `list<u8>`, for which the engine has one [`Val`] per byte.
+fn payload_value_bytes(limits: &ClassLimits) -> usize {
+    usize_of(limits.payload_kib).saturating_mul(KIB * size_of::<Val>())
+}
+
+/// Sets the limits of the call in a new or reused store.
+pub(crate) fn begin_call(store: &mut Store<StoreData>, permit: CallPermit) {
+    let limits = store.data().call.limits;
+    store
+        .data_mut()
+        .memory
+        .begin_call(permit, memory_bytes_max(&limits));
+    store.set_hostcall_fuel(COPY_BYTES.saturating_add(payload_value_bytes(&limits)));
+    store.set_epoch_deadline(1);
+}
+
+/// Creates the store of a fresh instance. [`begin_call`] must follow.
+pub(crate) fn new_store(engine: &Engine, data: StoreData) -> Store<StoreData> {
+    let mut store = Store::new(engine, data);
+    store.limiter(|data| &mut data.memory);
+    store.set_max_component_handles(HANDLES_MAX);
+    if let Some(items) = store.concurrent_resource_table() {
+        items.set_max_capacity(ASYNC_ITEMS_MAX);
+    }
+    store.call_hook(|mut store, hook| store.data_mut().on_transition(hook));
+    store.epoch_deadline_callback(|mut store| {
+        store.data_mut().on_interrupt()?;
+        Ok(UpdateDeadline::Yield(1))
+    });
+    store
+}
+
+fn usize_of(n: u64) -> usize {
+    usize::try_from(n).unwrap_or(usize::MAX)
+}
+
+impl WasiView for StoreData {
+    fn ctx(&mut self) -> WasiCtxView<'_> {
+        let Self {
+            wasi,
+            table,
+            call,
+            access,
+            output,
+            ..
+        } = self;
+        let ctx = wasi.get_or_insert_with(|| {
+            let output = output.get_or_insert_with(|| {
+                let logger = guest_logger(call, &**access);
+                [LogStream::Stdout, LogStream::Stderr]
+                    .map(|stream| GuestOutput::new(logger.clone(), stream))
+            });
+            Box::new(wasi_ctx(output.clone(), &**access))
+        });
+        WasiCtxView { ctx, table }
+    }
+}
+
+impl WasiHttpView for StoreData {
+    fn http(&mut self) -> WasiHttpCtxView<'_> {
+        let (HttpState { ctx, outgoing }, table) = self.http_state();
+        let hooks = &mut outgoing.requests;
+        WasiHttpCtxView { hooks, table, ctx }
+    }
+}
+
+impl StoreData {
+    /// Whether the guest may have waited for a timer or an HTTP server.
+    pub(crate) fn has_waited(&self) -> bool {
+        self.has_polled || self.http.is_some()
+    }
+
+    /// Creates the data of one turn.
+    pub(crate) fn new(
+        http_client: &HttpClient,
+        call: Arc<CallContext>,
+        access: Box<dyn ObjectAccess>,
+        deadline: Instant,
+        execution_time: &Arc<ExecutionTime>,
+    ) -> Self {
+        let mut table = ResourceTable::new();
+        table.set_max_capacity(RESOURCES_MAX);
+        Self {
+            access,
+            call,
+            deadline,
+            memory: MemoryLimiter::default(),
+            signature: None,
+            pending_callee: None,
+            has_polled: false,
+            execution_time: Arc::clone(execution_time),
+            was_interrupted: false,
+            config: None,
+            http_method: None,
+            event_order: None,
+            ends_before_effect: false,
+            output: None,
+            wasi: None,
+            http: None,
+            http_client: http_client.clone(),
+            table,
+        }
+    }
+
+    /// Creates empty data for the instance after its turn.
+    pub(crate) fn without_turn(&self) -> Self {
+        Self::new(
+            &self.http_client,
+            Arc::clone(&IDLE_CALL),
+            Box::new(NoAccess),
+            self.deadline,
+            &self.execution_time,
+        )
+    }
+
+    /// Gives the instance to the turn of `next`, and returns the data of the previous one. Only what belongs to the instance
+    /// stays: its memory and its standard streams.
+    pub(crate) fn replace_turn(&mut self, mut next: Self) -> Self {
+        mem::swap(&mut self.memory, &mut next.memory);
+        mem::swap(&mut self.table, &mut next.table);
+        next.output = self.output.take();
+        if let Some([stdout, stderr]) = &next.output {
+            let logger = guest_logger(&next.call, &*next.access);
+            stdout.begin_turn(logger.clone());
+            stderr.begin_turn(logger);
+        }
+        mem::replace(self, next)
+    }
+
+    /// Returns whether the instance may run another turn after this successful one.
+    ///
+    /// Standard libraries never close their standard streams, so those may remain. All other streams come from HTTP.
+    pub(crate) fn is_reusable(&mut self) -> bool {
+        let resources_max = if self.http.is_some() {
+            0
+        } else {
+            KEPT_RESOURCES_MAX
+        };
+        let has_only_standard_streams =
+            self.table.iter_mut().enumerate().all(|(index, resource)| {
+                let is_stream = resource.is::<DynOutputStream>() || resource.is::<DynInputStream>();
+                index < resources_max && (is_stream || resource.is::<DynPollable>())
+            });
+        has_only_standard_streams && self.memory.has_room_for_reuse()
+    }
+
+    /// Checks that the run may do something outside its object.
+    pub(crate) fn check_effect(&self) -> Result<(), FreshInstanceNeeded> {
+        if self.ends_before_effect {
+            return Err(FreshInstanceNeeded);
+        }
+        Ok(())
+    }
+
+    /// Like [`WasiHttpView::http`], for the bodies and the requests that a guest sends with WASI 0.3.
+    pub(crate) fn async_http(&mut self) -> WasiHttpCtxView<'_> {
+        let order = self.event_order.clone();
+        let (HttpState { ctx, outgoing }, table) = self.http_state();
+        outgoing.order = order;
+        WasiHttpCtxView {
+            hooks: outgoing,
+            table,
+            ctx,
+        }
+    }
+
+    fn http_state(&mut self) -> (&mut HttpState, &mut ResourceTable) {
+        let Self {
+            http,
+            table,
+            call,
+            access,
+            http_client,
+            deadline,
+            ..
+        } = self;
+        let state = http.get_or_insert_with(|| {
+            Box::new(HttpState::new(
+                http_client.clone(),
+                Arc::clone(call),
+                &**access,
+                *deadline,
+            ))
+        });
+        (state, table)
+    }
+
+    /// Prepares the guest to yield at an interrupt.
+    ///
+    /// # Errors
+    /// `cpu-limit` if the turn has used its processor time.
+    fn on_interrupt(&mut self) -> Result<(), Problem> {
+        self.execution_time.check(self.call.limits.cpu_ms)?;
+        // a guest is also interrupted after each wait that has spanned a tick, however little it has computed
+        if mem::replace(&mut self.was_interrupted, true) && self.execution_time.used() >= TICK {
+            mark_preempted();
+        }
+        Ok(())
+    }
+
+    /// Runs at each transition between guest and host. An error ends the run.
+    fn on_transition(&mut self, hook: CallHook) -> wasmtime::Result<()> {
+        // The guest can be interrupted after each transition, also before its first call of the host.
+        if let Some(order) = &self.event_order {
+            order.set_guest_idle(false);
+        }
+        if matches!(hook, CallHook::ReturningFromHost) {
+            // One import creates a request and a later one sends it, so none has left yet.
+            if self.http.is_some() {
+                self.check_effect()?;
+            }
+            self.memory.count_buffered(self.access.buffered_bytes())?;
+        }
+        Ok(())
+    }
+
+    /// Takes the problem of a forbidden HTTP request. It ends the turn even if the guest handled the error it got.
+    pub(crate) fn take_http_misuse(&mut self) -> Option<Problem> {
+        self.http
+            .as_mut()
+            .and_then(|state| state.outgoing.requests.take_misuse())
+    }
+}
+
+/// Creates a context with clocks, random numbers and output; without arguments, files or network. A turn that may have to run
+/// again gets its clocks and random numbers from its journal. [`crate::imports::config`] has the environment.
+fn wasi_ctx([stdout, stderr]: [GuestOutput; 2], access: &dyn ObjectAccess) -> WasiCtx {
+    let mut wasi = WasiCtx::builder();
+    wasi.stdout(stdout)
+        .stderr(stderr)
+        .max_random_size(RANDOM_BYTES_MAX)
+        .allow_tcp(false)
+        .allow_udp(false)
+        .allow_ip_name_lookup(false);
+    if let Some(journal) = access.journal() {
+        let seed = journal.seed();
+        // `insecure-seed` leaves half of `seed` unknown. Another derivation needs a flag in the held turn: it changes the
+        // order of a guest's hash maps, so a replay after an upgrade could make other calls.
+        let other_seed = seed.map(|byte| !byte);
+        wasi.secure_random(ChaCha20Rng::from_seed(seed))
+            .insecure_random(ChaCha20Rng::from_seed(other_seed))
+            .insecure_random_seed(u128::from_le_bytes(std::array::from_fn(|n| {
+                other_seed[n] ^ other_seed[n + 16]
+            })))
+            .wall_clock(WallClock(journal.clone()))
+            .monotonic_clock(MonotonicClock::new(journal));
+    }
+    wasi.build()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::task::{Context, Waker};
+
+    use super::*;
+    use crate::bench::{MapObject, call};
+    use crate::engine_config::new_async_compiler_engine;
+    use crate::journal::Journal;
+
+    #[tokio::test]
+    async fn guest_that_is_interrupted_after_any_transition_gets_no_event() {
+        let call = Arc::new(call("Bench", "run").unwrap());
+        let data = StoreData::new(
+            &HttpClient::new(),
+            Arc::clone(&call),
+            Box::new(MapObject::default()),
+            call.deadline,
+            &Arc::new(ExecutionTime::new()),
+        );
+        let mut store = new_store(&new_async_compiler_engine(0).unwrap(), data);
+        let order = Arc::new(EventOrder::new(Arc::new(Journal::new([0; 32]))));
+        store.data_mut().event_order = Some(Arc::clone(&order));
+        let mut event = order.event();
+        let cx = Context::from_waker(Waker::noop());
+        assert!(event.poll_delivery(&cx).is_pending());
+        // a callback begins, and a guest goes on after `waitable-set.wait`
+        for hook in [CallHook::CallingWasm, CallHook::ReturningFromHost] {
+            order.set_guest_idle(true);
+            store.data_mut().on_transition(hook).unwrap();
+            order.deliver_next(Waker::noop()).unwrap();
+            assert!(event.poll_delivery(&cx).is_pending(), "{hook:?}");
+        }
+    }
+}

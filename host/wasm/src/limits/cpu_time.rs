@@ -1,0 +1,223 @@
+//! Measures the processor time of a turn, and runs a turn until its deadline.
+
+use std::future::Future;
+use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use oprc_types::error::{Code, Problem};
+use tokio::task::coop::unconstrained;
+
+use crate::limits::epoch_ticker::TICK;
+use crate::limits::thread_nanos;
+
+/// The maximum that the first poll counts. The ticker interrupts a running guest, and so ends its poll, at the first or second
+/// tick. If more time passed, the thread was not running.
+const FIRST_POLL_MAX: Duration = TICK.saturating_mul(2);
+/// The value of `poll_start` during the first poll.
+const FIRST_POLL: u64 = u64::MAX;
+
+/// The processor time of one turn: the time that its thread ran during the turn's polls.
+///
+/// Reading a thread's clock is a system call, and most turns end with their first poll. So the first poll is measured by the
+/// wall clock, up to [`FIRST_POLL_MAX`], and only later polls by the thread's clock.
+///
+/// The measured future and the interrupt callback share the value. Both run on the same thread, so relaxed loads and stores
+/// are enough.
+#[derive(Debug)]
+pub(crate) struct ExecutionTime {
+    start: Instant,
+    /// Nanoseconds of the completed polls.
+    completed: AtomicU64,
+    /// The thread's clock at the start of the current poll, in nanoseconds; or [`FIRST_POLL`].
+    poll_start: AtomicU64,
+}
+
+impl ExecutionTime {
+    /// Starts the measurement of the first poll.
+    pub(crate) fn new() -> Self {
+        Self {
+            start: Instant::now(),
+            completed: AtomicU64::new(0),
+            poll_start: AtomicU64::new(FIRST_POLL),
+        }
+    }
+
+    /// Returns the processor time so far, with the current poll. Call it from within a poll.
+    pub(crate) fn used(&self) -> Duration {
+        let current = match self.poll_start.load(Ordering::Relaxed) {
+            FIRST_POLL => self.start.elapsed().min(FIRST_POLL_MAX),
+            start => Duration::from_nanos(thread_nanos().saturating_sub(start)),
+        };
+        Duration::from_nanos(self.completed.load(Ordering::Relaxed)) + current
+    }
+
+    /// Checks the processor time so far. Call it from within a poll.
+    ///
+    /// # Errors
+    /// `cpu-limit` if it exceeds `cpu_ms`.
+    pub(crate) fn check(&self, cpu_ms: u64) -> Result<(), Problem> {
+        if self.used() <= Duration::from_millis(cpu_ms) {
+            return Ok(());
+        }
+        let detail = format!("the function exceeded its processor time of {cpu_ms} ms");
+        let hint = "raise cpu_ms in the manifest, or do less in one call";
+        Err(Problem::new(Code::CpuLimit, detail).hint(hint))
+    }
+
+    /// Starts a poll other than the first one.
+    fn resume(&self) {
+        self.poll_start.store(thread_nanos(), Ordering::Relaxed);
+    }
+
+    /// Ends a poll that another one will follow.
+    fn pause(&self) {
+        self.completed.store(nanos(self.used()), Ordering::Relaxed);
+    }
+}
+
+fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// Runs `future` and measures its time. Returns `None` if it is not ready by `deadline`. Only a future that needs a second poll
+/// pays for a timer.
+pub(crate) async fn run<F: Future>(
+    mut future: Pin<&mut F>,
+    execution_time: &ExecutionTime,
+    deadline: tokio::time::Instant,
+) -> Option<F::Output> {
+    let mut timer = None;
+    std::future::poll_fn(|cx| {
+        if timer.is_some() {
+            execution_time.resume();
+        }
+        match future.as_mut().poll(cx) {
+            Poll::Ready(output) => Poll::Ready(Some(output)),
+            Poll::Pending => {
+                execution_time.pause();
+                let timer =
+                    timer.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(deadline)));
+                // The guest may have used up the budget of the task. Within it, the timer would then never be ready.
+                pin!(unconstrained(timer.as_mut())).poll(cx).map(|()| None)
+            }
+        }
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn far_deadline() -> tokio::time::Instant {
+        tokio::time::Instant::now() + Duration::from_mins(10)
+    }
+
+    /// Keeps the processor busy until `done`. Yields at every tick, as an interrupted guest does.
+    async fn spin_until(mut done: impl FnMut() -> bool) {
+        let mut tick = Instant::now();
+        while !done() {
+            if tick.elapsed() >= TICK {
+                tokio::task::yield_now().await;
+                tick = Instant::now();
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn only_running_time_is_counted() {
+        let meter = ExecutionTime::new();
+        let work = async {
+            tokio::time::sleep(Duration::from_millis(300)).await;
+            let before = meter.used();
+            spin_until(|| meter.used() >= Duration::from_millis(20)).await;
+            before
+        };
+        let before = run(pin!(work), &meter, far_deadline()).await.unwrap();
+        assert!(
+            before <= FIRST_POLL_MAX * 2,
+            "waiting counted as {before:?}"
+        );
+        assert!(
+            meter.used() >= Duration::from_millis(20),
+            "{:?}",
+            meter.used()
+        );
+    }
+
+    /// A sleeping thread stands for a process that is stopped during a turn.
+    #[tokio::test]
+    async fn time_of_a_stopped_thread_is_not_counted() {
+        for polls_before in [0, 3] {
+            let meter = ExecutionTime::new();
+            let work = async {
+                for _ in 0..polls_before {
+                    tokio::task::yield_now().await;
+                }
+                std::thread::sleep(Duration::from_millis(500));
+                meter.used()
+            };
+            let used = run(pin!(work), &meter, far_deadline()).await.unwrap();
+            assert!(
+                used < Duration::from_millis(100),
+                "{used:?} after {polls_before} polls"
+            );
+        }
+    }
+
+    /// Another thread uses processor time during a poll of the turn, which only waits for that thread.
+    #[tokio::test]
+    async fn time_of_other_threads_is_not_counted() {
+        const OTHER_TIME: Duration = Duration::from_millis(200);
+        let other_turn = || {
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_time()
+                .build()
+                .unwrap();
+            let meter = ExecutionTime::new();
+            let work = spin_until(|| meter.used() >= OTHER_TIME);
+            runtime
+                .block_on(run(pin!(work), &meter, far_deadline()))
+                .unwrap();
+        };
+        let meter = ExecutionTime::new();
+        let work = async {
+            // Only polls after the first one are measured by the thread's clock.
+            tokio::task::yield_now().await;
+            std::thread::spawn(other_turn).join().unwrap();
+            meter.used()
+        };
+        let used = run(pin!(work), &meter, far_deadline()).await.unwrap();
+        assert!(used < OTHER_TIME / 2, "{used:?}");
+    }
+
+    #[tokio::test]
+    async fn future_that_uses_up_the_task_budget_ends_at_its_deadline() {
+        let start = tokio::time::Instant::now();
+        let work = async {
+            while start.elapsed() < Duration::from_mins(1) {
+                tokio::task::coop::consume_budget().await;
+            }
+        };
+        let soon = start + Duration::from_millis(5);
+        assert_eq!(run(pin!(work), &ExecutionTime::new(), soon).await, None);
+    }
+
+    #[tokio::test]
+    async fn waiting_future_ends_at_its_deadline() {
+        let soon = tokio::time::Instant::now() + Duration::from_millis(5);
+        assert_eq!(
+            run(
+                pin!(std::future::pending::<()>()),
+                &ExecutionTime::new(),
+                soon
+            )
+            .await,
+            None
+        );
+    }
+}

@@ -1,0 +1,339 @@
+//! Decides on which thread a guest runs.
+//!
+//! | state | where | until |
+//! | --- | --- | --- |
+//! | inline | the task of its request | it is interrupted after its first time slice: queued |
+//! | queued | the semaphore of its class | it has a permit, or its deadline passes: computing |
+//! | computing | the pool of low priority | it waits for something, or ends: inline |
+//!
+//! Most calls end inline, and pay only for a flag. A guest has no permit while it waits, so a nested call cannot wait for that
+//! of its caller. The computing guests of all classes take turns at each interrupt. So a class with many slow calls delays another
+//! class no more than one with a few.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::panic::resume_unwind;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::future::{MaybeDone, maybe_done};
+use oprc_types::id::ClassName;
+use parking_lot::Mutex;
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::task::{JoinError, JoinHandle};
+use tokio::time::{Instant, timeout_at};
+
+use crate::call::context::CallContext;
+use crate::limits::{ClassSemaphores, runtime_threads};
+
+/// Computing guests of one class, for each thread of the pool. With more than one, a few long calls do not block their class.
+const GUESTS_PER_THREAD: usize = 2;
+
+thread_local! {
+    /// Why the last poll on this thread was pending. The engine returns the same `Pending` for an interrupt as for a wait.
+    static IS_PREEMPTED: Cell<bool> = const { Cell::new(false) };
+    /// How long the run that this thread polls has been queued.
+    static QUEUED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Returns how long the guest on this thread has waited for the semaphore of its class, in total.
+pub(crate) fn queued_time() -> Duration {
+    QUEUED.get()
+}
+
+/// Notes that the guest on this thread is about to yield, and has used up its first time slice.
+pub(crate) fn mark_preempted() {
+    IS_PREEMPTED.set(true);
+}
+
+/// The threads for guests that compute for long.
+pub struct Scheduler {
+    /// `None` only while the scheduler is dropped.
+    threads: Option<Runtime>,
+    pool: Handle,
+    calls: ClassSemaphores,
+    /// Recovery does not queue behind new calls, which could make it exceed its time in each attempt.
+    recoveries: ClassSemaphores,
+}
+
+/// What the scheduler must know about a call.
+pub struct ScheduledCall {
+    class: ClassName,
+    is_recovery: bool,
+    deadline: Instant,
+}
+
+impl ScheduledCall {
+    /// Describes a call that begins now.
+    pub fn new(call: &CallContext) -> Self {
+        Self {
+            class: call.class.clone(),
+            is_recovery: call.is_part_of_recovery(),
+            deadline: call.deadline.min(Instant::now() + call.wall_time()),
+        }
+    }
+}
+
+/// A run or its output.
+type Run<F> = MaybeDone<Pin<Box<F>>>;
+
+/// A run that a task of the pool polls.
+struct PooledRun<F: Future> {
+    run: Arc<Mutex<Run<F>>>,
+    /// Returns the new [`queued_time`].
+    task: JoinHandle<Duration>,
+}
+
+impl Scheduler {
+    /// Starts as many threads as the current runtime has.
+    pub(crate) fn start() -> std::io::Result<Self> {
+        let count = runtime_threads();
+        let threads = Builder::new_multi_thread()
+            .worker_threads(count)
+            .thread_name("oprc-guest")
+            .on_thread_start(lower_priority)
+            // each poll takes a whole tick, so the threads look for new tasks and timers often
+            .global_queue_interval(2)
+            .event_interval(2)
+            .enable_time()
+            .build()?;
+        Ok(Self {
+            pool: threads.handle().clone(),
+            threads: Some(threads),
+            calls: ClassSemaphores::new(GUESTS_PER_THREAD * count),
+            recoveries: ClassSemaphores::new(GUESTS_PER_THREAD * count),
+        })
+    }
+
+    /// Drives the `run` of a guest to its end. When the future is dropped, the run has been dropped too, wherever it was.
+    pub async fn run<F>(&self, call: ScheduledCall, mut run: Pin<Box<F>>) -> F::Output
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let mut queued = Duration::ZERO;
+        loop {
+            let inline = poll_fn(|cx| match poll_guest(&mut run, queued, cx) {
+                Slice::Ended(output) => Poll::Ready(Some(output)),
+                Slice::Preempted => Poll::Ready(None),
+                Slice::Waiting => Poll::Pending,
+            });
+            if let Some(output) = inline.await {
+                return output;
+            }
+            let mut pooled = self.move_to_pool(&call, queued, run);
+            match (&mut pooled.task).await.map_err(JoinError::try_into_panic) {
+                Ok(total) => queued = total,
+                Err(Ok(panic)) => resume_unwind(panic),
+                Err(Err(_cancelled)) => {}
+            }
+            match pooled.take() {
+                MaybeDone::Future(waiting) => run = waiting,
+                MaybeDone::Done(output) => return output,
+                MaybeDone::Gone => unreachable!("the run is taken only once"),
+            }
+        }
+    }
+
+    /// Starts a task that polls `run` until it waits or ends.
+    fn move_to_pool<F>(
+        &self,
+        call: &ScheduledCall,
+        mut queued: Duration,
+        run: Pin<Box<F>>,
+    ) -> PooledRun<F>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let semaphore = if call.is_recovery {
+            self.recoveries.of(&call.class)
+        } else {
+            self.calls.of(&call.class)
+        };
+        let run = Arc::new(Mutex::new(maybe_done(run)));
+        let shared = Arc::clone(&run);
+        let requests = Handle::current();
+        let compute = move |queued, cx: &mut Context<'_>| {
+            // nested calls, timers and sockets of the guest belong to the runtime of its request
+            let _context = requests.enter();
+            let mut run = shared.lock();
+            let is_cancelled = matches!(*run, MaybeDone::Gone);
+            if is_cancelled || !matches!(poll_guest(&mut *run, queued, cx), Slice::Preempted) {
+                return Poll::Ready(());
+            }
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        };
+        let deadline = call.deadline;
+        let task = self.pool.spawn(async move {
+            let _permit = if let Ok(permit) = semaphore.try_acquire() {
+                Some(permit)
+            } else {
+                let since = Instant::now();
+                // at its deadline the run goes on without a permit, because it must be polled to end with its timeout
+                let permit = timeout_at(deadline, semaphore.acquire()).await;
+                queued += since.elapsed();
+                permit.ok().and_then(Result::ok)
+            };
+            poll_fn(|cx| compute(queued, cx)).await;
+            queued
+        });
+        PooledRun { run, task }
+    }
+}
+
+/// How one poll of a run has ended.
+enum Slice<T> {
+    Ended(T),
+    Preempted,
+    Waiting,
+}
+
+fn poll_guest<F: Future + Unpin>(
+    run: &mut F,
+    queued: Duration,
+    cx: &mut Context<'_>,
+) -> Slice<F::Output> {
+    IS_PREEMPTED.set(false);
+    let outer = QUEUED.replace(queued);
+    let polled = Pin::new(run).poll(cx);
+    QUEUED.set(outer);
+    match polled {
+        Poll::Ready(output) => Slice::Ended(output),
+        Poll::Pending if IS_PREEMPTED.get() => Slice::Preempted,
+        Poll::Pending => Slice::Waiting,
+    }
+}
+
+/// Gives this thread half the weight of others. A much lower priority would starve guests beside any other busy process.
+fn lower_priority() {
+    // only on Linux does the value belong to the thread
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::process::nice(3) {
+        tracing::warn!(%error, "cannot lower the priority of a thread for guests");
+    }
+}
+
+impl<F: Future> PooledRun<F> {
+    /// Takes the run from the pool. Blocks until its next interrupt if it is computing.
+    fn take(&self) -> Run<F> {
+        self.task.abort();
+        std::mem::replace(&mut self.run.lock(), MaybeDone::Gone)
+    }
+}
+
+/// The caller of a cancelled run unlocks its object next. The guest must have stopped by then, or it could still call others.
+impl<F: Future> Drop for PooledRun<F> {
+    fn drop(&mut self) {
+        drop(self.take());
+    }
+}
+
+impl Drop for Scheduler {
+    fn drop(&mut self) {
+        if let Some(threads) = self.threads.take() {
+            threads.shutdown_background(); // a plain drop would block, which Tokio forbids in a task
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use futures::FutureExt as _;
+    use tokio::task::yield_now;
+
+    use super::*;
+    use crate::limits::test_class;
+
+    fn call(class: &str) -> ScheduledCall {
+        ScheduledCall {
+            class: test_class(class),
+            is_recovery: false,
+            deadline: Instant::now() + Duration::from_hours(1),
+        }
+    }
+
+    async fn interrupt() {
+        mark_preempted();
+        yield_now().await;
+    }
+
+    fn is_in_pool() -> bool {
+        std::thread::current().name() == Some("oprc-guest")
+    }
+
+    #[tokio::test]
+    async fn guest_is_in_the_pool_from_its_interrupt_until_it_waits() {
+        let guest = Box::pin(async {
+            assert!(!is_in_pool());
+            interrupt().await;
+            interrupt().await;
+            assert!(is_in_pool());
+            let callee = tokio::spawn(async { is_in_pool() });
+            yield_now().await;
+            assert!(!is_in_pool());
+            assert!(!callee.await.unwrap());
+        });
+        Scheduler::start().unwrap().run(call("A"), guest).await;
+    }
+
+    #[tokio::test]
+    async fn busy_class_delays_neither_other_classes_nor_recovery_nor_timeouts() {
+        let scheduler = Scheduler::start().unwrap();
+        let semaphore = scheduler.calls.of(&test_class("A"));
+        let all = semaphore.try_acquire_many(semaphore.available_permits() as u32);
+        let mut queued = Box::pin(scheduler.run(call("A"), Box::pin(interrupt())));
+        let recovery = ScheduledCall {
+            is_recovery: true,
+            ..call("A")
+        };
+        let late = ScheduledCall {
+            deadline: Instant::now(),
+            ..call("A")
+        };
+        for other in [call("B"), recovery, late] {
+            assert!(queued.as_mut().now_or_never().is_none());
+            scheduler.run(other, Box::pin(interrupt())).await;
+        }
+        drop(all);
+        queued.await;
+    }
+
+    #[tokio::test]
+    async fn cancelled_guest_is_dropped_before_its_caller_goes_on() {
+        let scheduler = Scheduler::start().unwrap();
+        let (sender, mut receiver) = tokio::sync::watch::channel(());
+        let guest = Box::pin(async move {
+            interrupt().await;
+            while sender.send(()).is_ok() {
+                interrupt().await;
+            }
+        });
+        let mut run = Box::pin(scheduler.run(call("A"), guest));
+        assert!(run.as_mut().now_or_never().is_none());
+        receiver.changed().await.unwrap();
+        drop(run);
+        assert!(receiver.has_changed().is_err());
+    }
+
+    #[tokio::test]
+    async fn guest_knows_its_time_in_the_queue_also_after_a_wait() {
+        let scheduler = Scheduler::start().unwrap();
+        let semaphore = scheduler.calls.of(&test_class("A"));
+        let _all = semaphore.try_acquire_many(semaphore.available_permits() as u32);
+        for (class, is_queued) in [("A", true), ("B", false)] {
+            let guest = Box::pin(async {
+                interrupt().await;
+                yield_now().await;
+                queued_time()
+            });
+            let call = ScheduledCall {
+                deadline: Instant::now() + Duration::from_millis(20),
+                ..call(class)
+            };
+            assert_eq!(scheduler.run(call, guest).await > Duration::ZERO, is_queued);
+        }
+    }
+}

@@ -1,0 +1,400 @@
+//! A loaded component, and the run of one call in an instance of it.
+
+use std::any::Any;
+use std::ops::ControlFlow;
+use std::pin::pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use oprc_types::catalog::{ClassSettings, Method, StateShape, UPGRADE_METHOD};
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::ClassName;
+use oprc_types::wire::PayloadForm;
+use prost::Message as _;
+use wasmtime::component::{Component, ComponentExportIndex, Instance, InstancePre, Linker, Val};
+use wasmtime::{Engine, Store};
+
+use crate::call::context::CallContext;
+use crate::call::object_access::{NoAccess, ObjectAccess};
+use crate::engine_config::slots_of;
+use crate::error::invalid;
+use crate::error_mapping;
+use crate::exports::async_call;
+use crate::exports::functions::ExportedFunction;
+use crate::exports::interface::{
+    ComponentExports, ComponentInterface, HttpHandler, check_imports, names,
+};
+use crate::exports::resource_call::ResourceCall;
+use crate::exports::stored_state::{StateExport, record_version};
+use crate::exports::sync_call::call_with_values;
+use crate::imports::bindings::exports::oprc::odgm::handler::Error as HandlerError;
+use crate::imports::spin::with_spin_imports;
+use crate::instance::run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
+use crate::instance::store_data;
+use crate::instance::store_data::StoreData;
+use crate::limits::cpu_time;
+use crate::value::{
+    ArgumentMemory, CallOutput, bytes_output, handler_error, is_json, list_bytes, too_large,
+};
+
+/// The types of a method take up to about this many bytes for each byte of their text.
+const SIGNATURE_FACTOR: usize = 16;
+
+/// The name of the call that asks for the shape of the state. Only a deployment makes it: its context has no state version yet.
+const DESCRIBE_METHOD: &str = "oprc.describe";
+
+/// A component that is ready to run: compiled, linked, and with the indexes of its exports.
+pub struct LoadedComponent {
+    pub(crate) engine: Engine,
+    pub(crate) pre: InstancePre<StoreData>,
+    /// The slots that each turn takes.
+    pub(crate) slots: u32,
+    pub(crate) interface: ComponentInterface,
+    pub(crate) http_handler: Option<HttpHandler>,
+    state: Option<StateExport>,
+    pub(crate) limits: RuntimeLimits,
+}
+
+/// The function of a call and its decoded arguments. They are checked before an instance is created.
+enum CallPlan<'a> {
+    /// `oprc:odgm/stored-state.describe`, for a deployment.
+    Describe(&'a StateExport),
+    /// No method: the turn only upgrades the state of its object.
+    Upgrade,
+    /// `oprc:odgm/handler.invoke`, which gets the payload unchanged.
+    Handler(&'a ComponentExportIndex),
+    /// A function from bytes to bytes.
+    Bytes(&'a ExportedFunction, Bytes),
+    /// Any other function.
+    Values(&'a ExportedFunction, Vec<Val>),
+}
+
+impl LoadedComponent {
+    /// Checks and links a compiled component.
+    ///
+    /// # Errors
+    /// `invalid-component` if the host does not support its imports or exports.
+    pub(crate) fn new(
+        component: &Component,
+        linker: &Linker<StoreData>,
+        limits: RuntimeLimits,
+    ) -> Result<Self, Problem> {
+        let engine = linker.engine().clone();
+        check_imports(component, &engine)?;
+        let linker = with_spin_imports(linker, component);
+        let pre = linker.and_then(|linker| linker.instantiate_pre(component));
+        let pre = pre.map_err(|error| {
+            invalid(format!(
+                "an import of the component has another version or type than this host's: {}",
+                error_mapping::error_chain(&error)
+            ))
+        })?;
+        let ComponentExports {
+            interface,
+            http_handler,
+            state,
+        } = ComponentExports::find(component, &engine)?;
+        Ok(Self {
+            engine,
+            pre,
+            slots: slots_of(component),
+            interface,
+            http_handler,
+            state,
+            limits,
+        })
+    }
+
+    /// Returns the memory for the types of the methods. A small component can have large ones, because they are written out.
+    pub(crate) fn signature_bytes(&self) -> usize {
+        let methods = self.methods(&[]).unwrap_or_default();
+        let text_bytes: usize = methods.iter().map(|method| method.signature().len()).sum();
+        text_bytes * SIGNATURE_FACTOR
+    }
+
+    /// Returns the methods in name order, with those in `readonly` marked. A generic component has none.
+    ///
+    /// # Errors
+    /// `invalid-component` if `readonly` names a method that the component does not export.
+    pub fn methods(&self, readonly: &[String]) -> Result<Vec<Method>, Problem> {
+        self.interface.describe(readonly)
+    }
+
+    /// Returns whether the component exports `oprc:odgm/handler`, which gets the calls of all methods.
+    pub fn is_generic(&self) -> bool {
+        matches!(self.interface, ComponentInterface::Generic(_))
+    }
+
+    /// Returns whether the component exports this method, or accepts any.
+    pub fn has_method(&self, name: &str) -> bool {
+        let ComponentInterface::Typed(methods) = &self.interface else {
+            return self.is_generic();
+        };
+        methods.contains_key(name)
+    }
+
+    /// Returns whether the component exports a handler of `wasi:http`.
+    pub fn serves_http(&self) -> bool {
+        self.http_handler.is_some()
+    }
+
+    /// Asks the component what the objects of `class` store. `None` if it does not export `oprc:odgm/stored-state`.
+    ///
+    /// # Errors
+    /// `invalid-component` for an invalid answer, and the problems of [`Self::call`].
+    pub async fn describe_state(
+        &self,
+        class: &ClassName,
+        settings: &ClassSettings,
+    ) -> Result<Option<StateShape>, Problem> {
+        if self.state.is_none() {
+            return Ok(None);
+        }
+        let mut call = CallContext::blank(class.as_str(), DESCRIBE_METHOD)?;
+        call.team = settings.team();
+        call.limits.memory_mib = call.limits.memory_mib.max(settings.limits.memory_mib);
+        call.deadline += call.wall_time();
+        let (output, _) = self.run(Arc::new(call), Box::new(NoAccess)).await;
+        let shape = StateShape::decode(output?.payload.unwrap_or_default());
+        shape
+            .map(Some)
+            .map_err(|error| Problem::new(Code::Internal, error.to_string()))
+    }
+
+    /// Runs a call. Also returns `access` with the writes of the call; after an error the caller discards them.
+    ///
+    /// # Errors
+    /// Before the run: `not-found` for an unknown method, `invalid` for wrong arguments. From the run: `function-error`,
+    /// `trap`, the code of a limit, or the problem of a misused import.
+    pub async fn call<A: ObjectAccess>(
+        &self,
+        call: CallContext,
+        access: A,
+    ) -> (Result<CallOutput, Problem>, A) {
+        let subject = subject(&call, &access);
+        let (result, access) = match check_request(&call, call.payload.len()) {
+            Ok(()) => {
+                let (result, access) = self.run(Arc::new(call), Box::new(access)).await;
+                (result, unbox(access))
+            }
+            Err(problem) => (Err(problem.with_execution(Execution::NotRun)), access),
+        };
+        (
+            result.map_err(|problem| problem.on("invoke", subject())),
+            access,
+        )
+    }
+
+    /// Decodes the arguments, and counts their size in `memory`.
+    fn plan(
+        &self,
+        call: &CallContext,
+        memory: &mut ArgumentMemory,
+    ) -> Result<CallPlan<'_>, Problem> {
+        match (&self.state, call.method.as_str()) {
+            (Some(state), DESCRIBE_METHOD) if call.state_version == 0 => {
+                return Ok(CallPlan::Describe(state));
+            }
+            (Some(_), UPGRADE_METHOD) => return Ok(CallPlan::Upgrade),
+            _ => {}
+        }
+        let methods = match &self.interface {
+            ComponentInterface::Generic(index) => return Ok(CallPlan::Handler(index)),
+            ComponentInterface::Typed(methods) => methods,
+        };
+        let export = methods
+            .get(call.method.as_str())
+            .ok_or_else(|| unknown_method(call, &names(methods)))?;
+        if export.bytes_to_bytes && call.form == PayloadForm::Raw {
+            return Ok(CallPlan::Bytes(export, call.payload.clone()));
+        }
+        let arguments = export
+            .signature
+            .decode_arguments(&call.payload, call.form, memory)?;
+        match arguments.as_slice() {
+            [Val::List(items)] if export.bytes_to_bytes => {
+                let bytes = list_bytes(items).unwrap_or_default();
+                Ok(CallPlan::Bytes(export, bytes.into()))
+            }
+            _ => Ok(CallPlan::Values(export, arguments)),
+        }
+    }
+
+    async fn run(
+        &self,
+        call: Arc<CallContext>,
+        mut access: Box<dyn ObjectAccess>,
+    ) -> (Result<CallOutput, Problem>, Box<dyn ObjectAccess>) {
+        if let Some(class) = &call.reuse {
+            // boxed, so that the futures of other calls stay small
+            match Box::pin(self.run_with_reuse(class, &call, access)).await {
+                ControlFlow::Break(result) => return result,
+                ControlFlow::Continue(unused) => access = unused,
+            }
+        }
+        let permit = match self.limits.permit(&call, self.slots) {
+            Ok(permit) => permit,
+            Err(problem) => return (Err(problem), access),
+        };
+        let mut run = InstanceRun::begin(&self.limits, permit, &self.engine, &call, access);
+        let output = self.run_guest(&mut run, &mut None, &call).await;
+        run.end(output)
+    }
+
+    /// Runs a call in `instance`, and first creates one if that is `None`. Returns `None` at the deadline.
+    pub(crate) async fn run_guest(
+        &self,
+        run: &mut InstanceRun<'_>,
+        instance: &mut Option<Instance>,
+        call: &Arc<CallContext>,
+    ) -> Option<wasmtime::Result<CallOutput>> {
+        let work = pin!(self.execute(&mut run.store, instance, call));
+        cpu_time::run(work, &run.execution_time, run.deadline).await
+    }
+
+    async fn execute(
+        &self,
+        store: &mut Store<StoreData>,
+        instance: &mut Option<Instance>,
+        call: &CallContext,
+    ) -> wasmtime::Result<CallOutput> {
+        let mut arguments = ArgumentMemory::new(store_data::arguments_bytes_max(&call.limits));
+        let plan = self
+            .plan(call, &mut arguments)
+            .map_err(|problem| problem.with_execution(Execution::NotRun))?;
+        let input_bytes = call.payload.len() + arguments.reserved();
+        store.data_mut().memory.count_input(input_bytes)?;
+        let instance = match *instance {
+            Some(instance) => instance,
+            None => *instance.insert(self.pre.instantiate_async(&mut *store).await?),
+        };
+        store.data_mut().signature = match &plan {
+            CallPlan::Bytes(export, ..) | CallPlan::Values(export, _) => {
+                Some(export.signature_text.clone())
+            }
+            CallPlan::Describe(_) | CallPlan::Upgrade | CallPlan::Handler(_) => None,
+        };
+        if let Some(state) = &self.state {
+            state
+                .upgrade(store, instance, matches!(plan, CallPlan::Upgrade))
+                .await?;
+        }
+        let output = match plan {
+            CallPlan::Describe(state) => {
+                let shape = Box::pin(state.describe(store, instance, call)).await?;
+                return Ok(bytes_output(shape.encode_to_vec(), PayloadForm::Raw));
+            }
+            CallPlan::Upgrade => CallOutput {
+                payload: None,
+                form: PayloadForm::Json,
+            },
+            CallPlan::Handler(index) => {
+                let invoke = instance
+                    .get_typed_func::<(&str, &[u8]), (Result<Vec<u8>, HandlerError>,)>(
+                        &mut *store,
+                        index,
+                    )?;
+                let (result,) = invoke
+                    .call_async(&mut *store, (call.method.as_str(), &call.payload))
+                    .await?;
+                match result {
+                    Ok(bytes) => handler_output(bytes, call.accept),
+                    Err(HandlerError::UnknownMethod) => {
+                        return Err(unknown_method(call, "none of that name").into());
+                    }
+                    Err(HandlerError::Failed(text)) => {
+                        return Err(handler_error(text, payload_bytes_max(call)).into());
+                    }
+                }
+            }
+            CallPlan::Bytes(export, bytes) if export.is_async => {
+                let result = async_call::call_with_bytes(store, instance, export, bytes);
+                bytes_output(Box::pin(result).await?, call.accept)
+            }
+            CallPlan::Bytes(export, bytes) => {
+                let func =
+                    instance.get_typed_func::<(&[u8],), (Vec<u8>,)>(&mut *store, &export.index)?;
+                let (result,) = func.call_async(&mut *store, (&bytes,)).await?;
+                bytes_output(result, call.accept)
+            }
+            CallPlan::Values(method, arguments) if let Some(constructor) = &method.constructor => {
+                let resource_call = ResourceCall {
+                    store,
+                    instance,
+                    method,
+                    constructor,
+                };
+                // boxed, so that the futures of other calls stay small
+                Box::pin(resource_call.run(arguments, call)).await?
+            }
+            CallPlan::Values(export, arguments) => {
+                let result = if export.is_async {
+                    let result = async_call::call_with_values(store, instance, export, arguments);
+                    Box::pin(result).await?
+                } else {
+                    call_with_values(store, instance, export, &arguments).await?
+                };
+                let bytes_max = payload_bytes_max(call);
+                export
+                    .signature
+                    .encode_result(result.as_ref(), call.accept, bytes_max)?
+            }
+        };
+        let output = check_result_size(output, call)?;
+        record_version(store.data_mut())?;
+        Ok(output)
+    }
+}
+
+/// Returns the result of a generic handler unchanged. Its form is JSON if the caller accepts JSON and the bytes are JSON.
+fn handler_output(bytes: Vec<u8>, accept: PayloadForm) -> CallOutput {
+    let json = accept == PayloadForm::Json && std::str::from_utf8(&bytes).is_ok_and(is_json);
+    CallOutput {
+        payload: Some(bytes.into()),
+        form: if json {
+            PayloadForm::Json
+        } else {
+            PayloadForm::Raw
+        },
+    }
+}
+
+/// Returns the access as its original type.
+#[expect(clippy::panic, reason = "the caller created the box from this type")]
+pub(crate) fn unbox<A: ObjectAccess>(access: Box<dyn ObjectAccess>) -> A {
+    let access: Box<dyn Any> = access;
+    *access
+        .downcast::<A>()
+        .unwrap_or_else(|_| panic!("the access has another type than at the start of the turn"))
+}
+
+/// Returns a function that formats the callee for error messages, such as `Counter/alice.increment`.
+pub(crate) fn subject<A: ObjectAccess>(
+    call: &CallContext,
+    access: &A,
+) -> impl FnOnce() -> String + use<A> {
+    let class = call.class.clone();
+    let method = call.method.clone();
+    let object = access.object().map(|(_, id)| id.clone());
+    move || match object {
+        Some(id) => format!("{class}/{id}.{method}"),
+        None => format!("{class}.{method}"),
+    }
+}
+
+fn check_result_size(output: CallOutput, call: &CallContext) -> Result<CallOutput, Problem> {
+    let bytes = output.payload.as_ref().map_or(0, Bytes::len);
+    let bytes_max = payload_bytes_max(call);
+    if bytes <= bytes_max {
+        return Ok(output);
+    }
+    Err(too_large(
+        &format!("the result has {bytes} bytes"),
+        bytes_max,
+    ))
+}
+
+fn unknown_method(call: &CallContext, methods: &str) -> Problem {
+    let detail = format!("class {} has no method `{}`", call.class, call.method);
+    Problem::new(Code::NotFound, detail).hint(format!("its methods: {methods}"))
+}

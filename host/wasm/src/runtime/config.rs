@@ -1,0 +1,52 @@
+//! The settings of a runtime.
+
+use std::path::PathBuf;
+
+use crate::compiler::CompilerConfig;
+use crate::limits::total_memory::TotalMemory;
+
+/// The directory and the limits of a runtime.
+#[derive(Debug, Clone)]
+pub struct RuntimeConfig {
+    /// The data directory. Components are in its `components/`, compiled code in its `aot/`.
+    pub data_dir: PathBuf,
+    pub compiler: CompilerConfig,
+    pub memory: TotalMemory,
+    /// Slots for concurrent turns; most turns take one. One class can have half of them. The host rejects further turns with
+    /// `overloaded`.
+    pub turns_max: u32,
+    /// Loaded components in memory. The cache evicts an idle one; its next call loads it from `aot/`.
+    pub components_max: usize,
+    /// The same for their bytes. If too few components are idle, a load fails with `overloaded`.
+    pub code_bytes_max: usize,
+    /// Compiled code in `aot/` that no deployed class runs. Beyond it, the host deletes the oldest.
+    pub undeployed_code_bytes_max: u64,
+    /// The classes of teams may use the async engine.
+    pub allow_team_async: bool,
+}
+
+impl RuntimeConfig {
+    /// Returns the default limits, with files in `data_dir`.
+    pub fn new(data_dir: impl Into<PathBuf>, compiler: CompilerConfig) -> Self {
+        Self::with_memory(data_dir, compiler, None)
+    }
+
+    /// Like [`Self::new`], for a host that may use only this many MiB of its machine.
+    pub fn with_memory(
+        data_dir: impl Into<PathBuf>,
+        compiler: CompilerConfig,
+        mib: Option<u32>,
+    ) -> Self {
+        let memory = TotalMemory::new(mib);
+        Self {
+            memory,
+            data_dir: data_dir.into(),
+            compiler,
+            turns_max: 2_048,
+            components_max: 512,
+            code_bytes_max: memory.code_bytes(),
+            undeployed_code_bytes_max: 1 << 30,
+            allow_team_async: false,
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Checks the calls that a manifest asks for, by its schedules and WebSockets, against the methods of the component.
+
+use oprc_types::catalog::{ClassSettings, Schedule, SocketMethods};
+use oprc_types::error::{Code, Problem};
+use oprc_types::limits::MIB;
+use oprc_types::wire::PayloadForm;
+
+use crate::error::invalid;
+use crate::exports::interface::{ComponentInterface, names};
+use crate::instance::store_data;
+use crate::runtime::component::LoadedComponent;
+use crate::value::ArgumentMemory;
+
+/// Memory for all arguments in a manifest together. A deployment decodes them without a permit.
+const MANIFEST_ARGUMENTS_BYTES_MAX: usize = 8 * MIB;
+
+impl LoadedComponent {
+    /// Checks that the component has the methods that the settings of a class call, and that they accept the arguments.
+    ///
+    /// # Errors
+    /// `invalid-component` for a missing method, `invalid` for wrong arguments, `payload-too-large` for large ones.
+    pub fn check_calls(&self, settings: &ClassSettings) -> Result<(), Problem> {
+        let ComponentInterface::Typed(methods) = &self.interface else {
+            return Ok(());
+        };
+        let bytes_max = store_data::arguments_bytes_max(&settings.limits);
+        let mut memory = ArgumentMemory::new(bytes_max.min(MANIFEST_ARGUMENTS_BYTES_MAX));
+        let mut check = |setting: &str, method: &str, arguments: &str| -> Result<(), Problem> {
+            let export = methods.get(method).ok_or_else(|| {
+                invalid(format!(
+                    "{setting} calls `{method}`, but the component has no such method"
+                ))
+                .hint(format!("its methods: {}", names(methods)))
+            })?;
+            let decoded = export.signature.decode_arguments(
+                arguments.as_bytes(),
+                PayloadForm::Json,
+                &mut memory,
+            );
+            decoded.map(drop).map_err(|mut problem| {
+                problem.detail = format!("{setting}: {}", problem.detail);
+                if problem.kind() == Code::PayloadTooLarge {
+                    return problem.hint("give the schedules of the class smaller arguments");
+                }
+                problem
+            })
+        };
+        for Schedule {
+            name,
+            method,
+            arguments,
+            ..
+        } in &settings.schedules
+        {
+            check(&format!("schedule {name}"), method, arguments)?;
+        }
+        let Some(SocketMethods {
+            connect,
+            message,
+            close,
+            ..
+        }) = &settings.socket
+        else {
+            return Ok(());
+        };
+        for (setting, method) in [("on_connect", connect), ("on_close", close)] {
+            if let Some(method) = method {
+                check(setting, method, r#"{"connection":""}"#)?;
+            }
+        }
+        let Some(message) = message else {
+            return Ok(());
+        };
+        // a method can accept texts, bytes, or both
+        check("on_message", message, r#"{"connection":"","text":""}"#).or_else(|error| {
+            check("on_message", message, r#"{"connection":"","bytes":""}"#).map_err(|_| error)
+        })
+    }
+}

@@ -33,7 +33,7 @@ use crate::operation_dispatch::Server;
 use crate::requests::response_streams::ResponseStreams;
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::branch_watch;
-use crate::turn::hold::recovery;
+use crate::turn::durable::recovery;
 
 /// The configuration of a host.
 #[derive(Debug, Clone)]

@@ -80,7 +80,7 @@ impl HostMetrics {
         encoder.gauge(
             "oprc_host_unfinished_turns",
             help,
-            self.turns.holds.unfinished.len(),
+            self.turns.durable.unfinished.len(),
         )?;
         let name = "oprc_host_deduplicated_calls";
         encoder.counter(

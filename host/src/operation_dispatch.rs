@@ -40,7 +40,7 @@ use crate::requests::uploads::Uploads;
 use crate::requests::withdraw_call::withdraw_call;
 use crate::requests::write_object::write_object;
 use crate::turn::TurnExecutor;
-use crate::turn::hold::reservation::await_object;
+use crate::turn::durable::reservation::await_object;
 
 /// Serves the operations that other nodes, and this one, send to the host.
 pub(crate) struct Server {

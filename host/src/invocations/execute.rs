@@ -12,11 +12,11 @@ use super::lookup::cancelled;
 use super::running_invocations::{InvocationKey, RunningGuard, RunningInvocations};
 use crate::components::class_registry::LoadedClass;
 use crate::turn::TurnExecutor;
+use crate::turn::executor::run_read_only;
+use crate::turn::guest_run::run_function;
 use crate::turn::idempotency::IdempotencyKey;
-use crate::turn::read_only_method::run_read_only;
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource, receiver};
 use crate::turn::retry_policy::{attempt_deadline, is_final};
-use crate::turn::stateless_function::run_function;
 
 /// What an attempt to run an invocation came to, if it is not to be repeated.
 pub(crate) enum ExecutionResult {

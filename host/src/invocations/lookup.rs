@@ -10,7 +10,7 @@ use oprc_types::wire::{FINGERPRINT_BYTES, Invocation, InvocationState};
 use super::running_invocations::{InvocationKey, RunningInvocations};
 use crate::components::class_registry::find_class;
 use crate::turn::TurnExecutor;
-use crate::turn::outcome::TurnOutcome;
+use crate::turn::idempotency::TurnOutcome;
 
 /// The partition that stores an invocation, and its key there.
 pub(super) struct InvocationLocation {

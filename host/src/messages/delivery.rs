@@ -17,13 +17,14 @@ use crate::invocations::execute::{ExecutionResult, execute};
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::metrics::CallSource;
 use crate::turn::TurnExecutor;
-use crate::turn::hold::unfinished_turns::{HeldObjectKey, UnfinishedTurn};
-use crate::turn::read_only_method::run_read_only;
-use crate::turn::request::{FieldExpiry, MethodCall, TurnRequest, TurnSource, receiver};
+use crate::turn::durable::registry::{LockKey, UnfinishedTurn};
+use crate::turn::executor::run_read_only;
+use crate::turn::guest_run::run_function;
+use crate::turn::request::{
+    FieldExpiry, MethodCall, TurnRequest, TurnSource, check_trigger_depth, receiver,
+};
 use crate::turn::retry_policy::{attempt_deadline, decide_retry};
 use crate::turn::span_attributes::{describe, partition, run_name};
-use crate::turn::stateless_function::run_function;
-use crate::turn::trigger_depth;
 
 /// What an attempt to deliver a message came to, if it did not fail.
 #[derive(Debug, PartialEq)]
@@ -173,7 +174,7 @@ async fn run(
     if is_from_outside && let Err(denied) = public() {
         return Ok(DeliveryOutcome::Rejected(denied));
     }
-    if let Err(too_deep) = trigger_depth::check(message, depth_max) {
+    if let Err(too_deep) = check_trigger_depth(message, depth_max) {
         return Ok(DeliveryOutcome::Rejected(too_deep));
     }
     let invoke = Invoke {
@@ -351,7 +352,7 @@ pub(super) fn blocking_turn(turns: &TurnExecutor, message: &Message) -> Option<B
     let holder = location
         .partition
         .held_invocation(location.class, &object)?;
-    let key = HeldObjectKey {
+    let key = LockKey {
         group: location.partition.group(),
         class: location.class,
         name,
@@ -359,11 +360,11 @@ pub(super) fn blocking_turn(turns: &TurnExecutor, message: &Message) -> Option<B
     };
     if holder == invocation(message) {
         // A new leader may not have found the turn yet.
-        return Some(BlockingTurn::Own(turns.holds.unfinished.finish(key)));
+        return Some(BlockingTurn::Own(turns.durable.unfinished.finish(key)));
     }
     let is_readonly = receiver_settings(&turns.locator.catalog(), message)
         .is_some_and(|settings| settings.readonly.contains(&message.method));
-    let turn = turns.holds.unfinished.get(&key).filter(|_| !is_readonly);
+    let turn = turns.durable.unfinished.get(&key).filter(|_| !is_readonly);
     turn.map(BlockingTurn::Other)
 }
 

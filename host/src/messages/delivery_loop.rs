@@ -32,8 +32,8 @@ use crate::invocations::execute::notify;
 use crate::invocations::running_invocations::RunningInvocations;
 use crate::metrics::AttemptResult;
 use crate::turn::TurnExecutor;
-use crate::turn::hold::unfinished_turns::UnfinishedTurn;
-use crate::turn::problems::still_held;
+use crate::turn::durable::registry::UnfinishedTurn;
+use crate::turn::problems::still_locked;
 use crate::turn::retry_policy::{backoff, settle};
 
 /// Messages of one partition that run at the same time. Half of them can be of one class.
@@ -311,7 +311,7 @@ impl DeliveryLoop {
         let postponement = SettleMessage {
             retry_at_ms: self.partition.now_ms() + turn.postponement_ms(),
             // Only with a problem does the record of an asynchronous call get the new key, which its cancellation needs.
-            problem: ready.message.async_invocation.is_some().then(still_held),
+            problem: ready.message.async_invocation.is_some().then(still_locked),
             ..settle(ready.key, SettleAction::Postpone)
         };
         self.turns.metrics.record_attempt(AttemptResult::Postponed);

@@ -18,8 +18,8 @@ use crate::metrics::CallSource;
 use crate::requests::response_streams::{ResponseStreams, RunningHandler, new_stream};
 use crate::requests::uploads::Uploads;
 use crate::turn::TurnExecutor;
+use crate::turn::guest_run::run_http_handler;
 use crate::turn::object_location::check_class;
-use crate::turn::stateless_function::run_http_handler;
 
 /// Serves a request. If its response is slow and the gateway can read it piece by piece, returns its beginning.
 ///

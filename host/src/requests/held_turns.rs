@@ -13,8 +13,8 @@ use tokio::time::Instant;
 use super::read_object::page_limit;
 use crate::components::class_registry::find_class;
 use crate::turn::TurnExecutor;
-use crate::turn::hold::operator_actions;
-use crate::turn::hold::unfinished_turns::HeldObjectKey;
+use crate::turn::durable::operator_actions;
+use crate::turn::durable::registry::LockKey;
 
 /// Lists the turns that hold objects of a class in one partition, or the one that holds the given object.
 ///
@@ -40,7 +40,7 @@ pub(crate) async fn list(
         let object = ObjectId::parse(&object)?;
         operator_actions::status(
             turns,
-            &HeldObjectKey {
+            &LockKey {
                 group: list.group,
                 class,
                 name: name.clone(),
@@ -94,7 +94,7 @@ pub(crate) async fn change(
 /// An object, and the turn that holds it, if there is one.
 struct HeldObjectRef {
     partition: Arc<Partition>,
-    key: HeldObjectKey,
+    key: LockKey,
     /// The status includes the effects.
     held: Option<(HeldTurn, HeldTurnStatus)>,
 }
@@ -108,7 +108,7 @@ impl HeldObjectRef {
         let location = turns.locator.locate(&name, &object)?;
         let partition = location.partition;
         partition.confirm_leadership(Consistency::Lease).await?;
-        let key = HeldObjectKey {
+        let key = LockKey {
             group: partition.group(),
             class: location.class,
             name,
@@ -129,7 +129,7 @@ impl HeldObjectRef {
     }
 }
 
-fn not_held(key: &HeldObjectKey) -> Problem {
+fn not_held(key: &LockKey) -> Problem {
     Problem::new(
         Code::NotFound,
         format!("no turn holds {}/{}", key.name, key.object),

@@ -9,11 +9,11 @@ use tokio::time::Instant;
 
 use crate::metrics::CallSource;
 use crate::turn::TurnExecutor;
+use crate::turn::executor::run_read_only;
+use crate::turn::guest_run::run_function;
 use crate::turn::object_location::check_class;
-use crate::turn::read_only_method::run_read_only;
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource, readonly_changed};
 use crate::turn::span_attributes::{describe, run_name};
-use crate::turn::stateless_function::run_function;
 
 /// Serves a call.
 ///

@@ -8,9 +8,8 @@ use oprc_types::wire::{WithdrawCall, WithdrawnCall, WithdrawnState};
 use tokio::time::Instant;
 
 use crate::turn::TurnExecutor;
-use crate::turn::hold::unfinished_turns::HeldObjectKey;
-use crate::turn::idempotency::key_mismatch;
-use crate::turn::outcome::TurnOutcome;
+use crate::turn::durable::registry::LockKey;
+use crate::turn::idempotency::{TurnOutcome, key_mismatch};
 
 /// Makes sure that a call never takes effect, unless it has before. Then returns its outcome.
 ///
@@ -42,7 +41,7 @@ pub(crate) async fn withdraw_call(
         Withdrawal::Withdrawn => in_state(WithdrawnState::Never),
         Withdrawal::Unfinished => {
             let group = partition.group();
-            turns.holds.unfinished.finish(HeldObjectKey {
+            turns.durable.unfinished.finish(LockKey {
                 group,
                 class: location.class,
                 name,

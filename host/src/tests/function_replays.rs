@@ -22,8 +22,8 @@ use tokio::time::Instant;
 use super::test_host::{TestHost, deploy_revision, new_revision, soon};
 use crate::requests::invoke::invoke;
 use crate::tests::guest;
+use crate::turn::guest_run::run_function;
 use crate::turn::request::{Delivery, MethodCall, TurnSource};
-use crate::turn::stateless_function::run_function;
 
 /// Answers all calls, and keeps their ids.
 #[derive(Default)]

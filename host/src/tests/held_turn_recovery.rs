@@ -20,7 +20,7 @@ use super::test_host::{COMPONENT, TestHost, deploy, soon};
 use crate::requests::invoke::invoke;
 use crate::tests::guest;
 use crate::turn::atomic::recovery::held_objects;
-use crate::turn::hold::unfinished_turns::HeldObjectKey;
+use crate::turn::durable::registry::LockKey;
 use crate::turn::request::TurnRequest;
 
 /// Its method `other` returns the environment.
@@ -152,7 +152,7 @@ async fn lost_chain_finishes() {
         ended = invoke(&host.turns, walk.clone(), soon()) => panic!("{ended:?}"),
         () = eventually(|| is_held("oxx").then_some(())) => {}
     }
-    eventually(|| (host.turns.holds.unfinished.len() == 3).then_some(())).await;
+    eventually(|| (host.turns.durable.unfinished.len() == 3).then_some(())).await;
     drop(mailbox);
     let finished = invoke(&host.turns, walk, soon()).await.unwrap();
     assert_eq!(finished.payload.unwrap(), "4");
@@ -173,7 +173,7 @@ async fn prepared_change_is_found_without_reading_other_holds() {
     let partition = hold_for(&host, &prepared).await;
     let unreadable = vec![0xff];
     hold(&host, &partition, "x", "other", unreadable, Vec::new()).await;
-    let key = HeldObjectKey {
+    let key = LockKey {
         group: partition.group(),
         class: prepared.class.id,
         name: name(),
@@ -182,7 +182,7 @@ async fn prepared_change_is_found_without_reading_other_holds() {
     let found = held_objects(&partition, "k").await.unwrap();
     assert_eq!(found, std::slice::from_ref(&key));
 
-    let unfinished = host.turns.holds.unfinished.finish(key);
+    let unfinished = host.turns.durable.unfinished.finish(key);
     let has_run = || unfinished.runs().is_running || unfinished.runs().failed > 0;
     eventually(|| has_run().then_some(())).await;
     host.odgm.shutdown().await;

@@ -23,7 +23,7 @@ use crate::components::class_registry::ClassRegistry;
 use crate::components::fetch::ComponentFetcher;
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::branch_watch;
-use crate::turn::hold::recovery;
+use crate::turn::durable::recovery;
 
 /// Two methods that write nothing. `value` is listed as read-only.
 pub(super) const COMPONENT: &str = r#"(component

@@ -3,22 +3,24 @@
 //! If the object's next head can be foreseen, the next turn begins as soon as the commit is proposed.
 
 use std::any::Any;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_odgm::{
-    Change, Commit, CommitReply, Head, MessageEffects, OtherCommit, Rejection, StoredOutcome,
+    Change, Commit, CommitReply, Head, MessageEffects, OtherCommit, PendingCommit, Rejection,
+    StoredOutcome,
 };
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{FieldKey, ObjectId};
 use oprc_types::wire::Tag;
+use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
 
-use super::commit_pipeline::parse_keys;
+use super::commit_pipeline::{InFlightCommit, parse_keys};
 use super::expiry_timer::expiry_timer;
-use super::follow_commit::{FollowedCommit, PipelinedCommit};
 use super::idempotency::IdempotencyKey;
-use super::mailbox::MailboxTicket;
+use super::mailbox::{MailboxGuard, MailboxTicket};
 use super::snapshot::TurnSnapshot;
 use super::span_attributes::{mark_messages, partition};
 use super::write_set::WriteSet;
@@ -35,16 +37,16 @@ pub(super) enum CommitResult {
 
 /// Turns of other objects in the partitions of a log that commit together with one, or not at all.
 #[derive(Default)]
-pub(super) struct LinkedTurns {
-    pub(super) turns: Vec<LinkedTurn>,
+pub(super) struct Participants {
+    pub(super) turns: Vec<ParticipantTurn>,
     /// The commit of a record that no turn runs on.
     pub(super) record: Option<Commit>,
     /// Dropped when the commit is decided.
     pub(super) until_decided: Option<Box<dyn Any + Send>>,
 }
 
-/// One of [`LinkedTurns`].
-pub(super) struct LinkedTurn {
+/// One of [`Participants`].
+pub(super) struct ParticipantTurn {
     pub(super) ticket: MailboxTicket,
     pub(super) snapshot: TurnSnapshot,
     pub(super) write_set: WriteSet,
@@ -61,13 +63,13 @@ pub(super) fn commit(
     write_set: WriteSet,
     key: Option<&IdempotencyKey<'_>>,
 ) -> impl Future<Output = Result<CommitResult, Problem>> {
-    commit_linked(
+    commit_together(
         tasks,
         ticket,
         snapshot,
         write_set,
         key,
-        LinkedTurns::default(),
+        Participants::default(),
     )
 }
 
@@ -75,13 +77,13 @@ pub(super) fn commit(
 ///
 /// # Errors
 /// Those of [`commit`].
-pub(super) async fn commit_linked(
+pub(super) async fn commit_together(
     tasks: &TaskTracker,
     ticket: &mut MailboxTicket,
     snapshot: &TurnSnapshot,
     mut write_set: WriteSet,
     key: Option<&IdempotencyKey<'_>>,
-    linked: LinkedTurns,
+    linked: Participants,
 ) -> Result<CommitResult, Problem> {
     let span = Span::current().child(SpanKind::Internal, || "commit".into());
     if span.is_none() {
@@ -207,7 +209,7 @@ async fn propose(
     snapshot: &TurnSnapshot,
     write_set: WriteSet,
     key: Option<&IdempotencyKey<'_>>,
-    linked: LinkedTurns,
+    linked: Participants,
 ) -> Result<CommitResult, Problem> {
     let visible = VisibleChange::of(&write_set, snapshot)?;
     let key = key.filter(|_| write_set.outcome.is_some());
@@ -221,7 +223,7 @@ async fn propose(
         partition: snapshot.location.partition.clone(),
         commit,
     }));
-    for LinkedTurn {
+    for ParticipantTurn {
         ticket,
         snapshot,
         write_set,
@@ -251,7 +253,7 @@ async fn propose(
     let others = others
         .into_iter()
         .map(|(ticket, snapshot, visible)| visible.push(&ticket, &snapshot, ""));
-    let followed = FollowedCommit::with_linked(
+    let followed = FollowedCommit::together(
         tasks,
         pipelined,
         foreseen,
@@ -272,5 +274,159 @@ async fn propose(
             Ok(CommitResult::Duplicate(stored))
         }
         CommitReply::Rejected(rejection) => Ok(CommitResult::Rejected(rejection)),
+    }
+}
+
+/// A commit that is being followed. If it is dropped before the commit is decided, a task follows the commit.
+pub(super) struct FollowedCommit<D: Send + 'static> {
+    tasks: TaskTracker,
+    /// `None` after the commit is decided.
+    commit: Option<UndecidedCommit<D>>,
+}
+
+/// A commit in the pipeline of its object.
+pub(super) struct PipelinedCommit {
+    /// Keeps the object's mailbox, to which the pipeline belongs.
+    pub(super) guard: MailboxGuard,
+    pub(super) commit: Arc<InFlightCommit>,
+}
+
+/// A commit with those that are linked to it.
+struct UndecidedCommit<D> {
+    /// Dropped when they can no longer take effect, or have.
+    until_decided: D,
+    commit: PipelinedCommit,
+    /// The version that the next turn builds on.
+    foreseen: Option<Tag>,
+    linked: Vec<PipelinedCommit>,
+    pending: PendingCommit,
+}
+
+impl PipelinedCommit {
+    fn abort(&self) {
+        self.guard.pipeline().abort();
+    }
+
+    fn complete(&self, succeeded: bool) {
+        self.guard.pipeline().complete(&self.commit, succeeded);
+    }
+}
+
+impl FollowedCommit<()> {
+    /// Follows a commit. `foreseen` is the version that the next turn builds on. `tasks` runs what outlives the caller.
+    pub(super) fn new(
+        tasks: &TaskTracker,
+        commit: PipelinedCommit,
+        foreseen: Option<Tag>,
+        pending: PendingCommit,
+    ) -> Self {
+        Self::together(tasks, commit, foreseen, Vec::new(), (), pending)
+    }
+}
+
+impl<D: Send + 'static> FollowedCommit<D> {
+    /// Follows a commit with linked ones. `until_decided` is dropped when they can no longer take effect, or have.
+    pub(super) fn together(
+        tasks: &TaskTracker,
+        commit: PipelinedCommit,
+        foreseen: Option<Tag>,
+        linked: Vec<PipelinedCommit>,
+        until_decided: D,
+        pending: PendingCommit,
+    ) -> Self {
+        let commit = UndecidedCommit {
+            until_decided,
+            commit,
+            foreseen,
+            linked,
+            pending,
+        };
+        Self {
+            tasks: tasks.clone(),
+            commit: Some(commit),
+        }
+    }
+
+    /// Waits until the commit is durable and applied, or rejected.
+    ///
+    /// # Errors
+    /// Those of `oprc_odgm::Partition::commit`.
+    pub(super) async fn reply(mut self) -> Result<CommitReply, Problem> {
+        let reply = match &mut self.commit {
+            Some(commit) => commit.pending.wait().await,
+            None => Err(Problem::new(
+                Code::Internal,
+                "the commit was followed before",
+            )),
+        };
+        let unknown = self
+            .commit
+            .take()
+            .and_then(|commit| commit.complete(&reply));
+        if let Some(unknown) = unknown {
+            self.tasks.spawn(unknown.fail_at_end());
+        }
+        reply
+    }
+}
+
+impl<D: Send + 'static> Drop for FollowedCommit<D> {
+    fn drop(&mut self) {
+        let Some(commit) = self.commit.take() else {
+            return;
+        };
+        // Without a runtime, the process ends.
+        if let Ok(runtime) = Handle::try_current() {
+            self.tasks.spawn_on(commit.follow(), &runtime);
+        }
+    }
+}
+
+impl<D> UndecidedCommit<D> {
+    /// Completes the commit. If its outcome is unknown, only lets no further turn build on it, and returns it.
+    fn complete(self, reply: &Result<CommitReply, Problem>) -> Option<Self> {
+        if reply
+            .as_ref()
+            .is_err_and(|problem| problem.execution() == Execution::Unknown)
+        {
+            self.commit.abort();
+            self.linked.iter().for_each(PipelinedCommit::abort);
+            return Some(self);
+        }
+        let committed = match reply {
+            Ok(CommitReply::Committed(tag)) => Some(*tag),
+            _ => None,
+        };
+        self.commit
+            .complete(committed.is_some_and(|tag| self.foreseen.is_none() || tag == self.foreseen));
+        for linked in &self.linked {
+            linked.complete(committed.is_some());
+        }
+        None
+    }
+
+    /// Completes the commit when its outcome is final. Until then, no turn of the object begins.
+    async fn fail_at_end(self) {
+        let Self {
+            until_decided,
+            commit,
+            linked,
+            pending,
+            ..
+        } = self;
+        pending.into_end().wait().await;
+        commit.complete(false);
+        for linked in &linked {
+            linked.complete(false);
+        }
+        drop(until_decided);
+    }
+
+    /// Waits for the reply in place of the caller.
+    async fn follow(mut self) {
+        let reply = self.pending.wait().await;
+        if let Some(unknown) = self.complete(&reply) {
+            unknown.fail_at_end().await;
+        }
     }
 }

@@ -21,9 +21,9 @@ use oprc_types::wire::FieldWrite;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::hold::deadlock_prevention::CallingTurn;
 use super::transaction::buffered_changes::ITEM_MEMORY_BYTES;
 use super::transaction::write_buffer::{Lookup, WriteBuffer};
+use super::wait_die::CallingTurn;
 
 /// Commits of one object that may be in flight. At this number the next turn waits.
 pub(super) const COMMITS_IN_FLIGHT_MAX: usize = 256;

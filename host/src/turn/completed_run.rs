@@ -10,20 +10,16 @@ use oprc_types::wire::{FieldWrite, WriteObject, Written};
 use oprc_wasm::{CallOutput, InstanceLease};
 
 use super::atomic::transaction_scope::TransactionScope;
-use super::external_write;
-use super::guest_run;
-use super::hold::dead_letter::add_dead_letter;
-use super::hold::turn_hold::TurnHold;
-use super::idempotency::IdempotencyKey;
-use super::outcome::{TurnOutcome, TurnReply};
+use super::durable::state_machine::DurableTurn;
+use super::idempotency::{IdempotencyKey, TurnOutcome, TurnReply};
 use super::request::{FieldExpiry, MethodCall, TurnRequest};
 use super::retry_policy::{RetryPolicy, settle};
-use super::run_result;
 use super::snapshot::TurnSnapshot;
-use super::transaction::field_expirations::FieldExpirations;
+use super::transaction::buffered_changes::FieldExpirations;
 use super::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
 use super::transaction::write_buffer::ObjectChange;
-use super::write_set::WriteSet;
+use super::write_set::{WriteSet, add_dead_letter};
+use super::{external_write, guest_run, run_outcome};
 use crate::components::class_registry::{LoadedClass, replaced};
 
 /// A body that has run.
@@ -39,7 +35,7 @@ pub(super) struct CompletedRun {
     /// Whether something that the run did outside its object may stand.
     pub(super) has_effects: bool,
     /// How the turn holds its object. `None` if it did nothing outside it.
-    pub(super) hold: Option<Arc<TurnHold>>,
+    pub(super) hold: Option<Arc<DurableTurn>>,
     /// The transaction of an atomic method.
     pub(super) scope: Option<Arc<TransactionScope>>,
     /// The lease of the instance, to be released if the turn takes effect.
@@ -72,14 +68,14 @@ impl CompletedRun {
         let is_final = hold.as_ref().is_some_and(|hold| hold.is_last_run(&result));
         let needs_operator = RetryPolicy::of_replays(&class.class.settings).pauses
             && hold.as_ref().is_some_and(|hold| hold.is_stuck(&result));
-        let is_slow = result.as_ref().is_err_and(run_result::took_too_long);
+        let is_slow = result.as_ref().is_err_and(run_outcome::took_too_long);
         let mut result = if is_final {
             result
         } else {
-            run_result::checked(call.invoke, effects, result)
+            run_outcome::checked(call.invoke, effects, result)
         };
         if let (Some(_), Err(problem)) = (hold_id, &result)
-            && (needs_operator || run_result::is_unfinished(problem) || (is_slow && !is_final))
+            && (needs_operator || run_outcome::is_unfinished(problem) || (is_slow && !is_final))
         {
             return Self {
                 // The host finishes a held turn even if its first effect has not begun. So its caller must not be told that it has not run.
@@ -119,7 +115,7 @@ impl CompletedRun {
             }
             // The commit that consumes an asynchronous call must store its outcome, whatever that is.
             let is_undecided = call.source.delivery().is_none()
-                && reply.as_ref().is_err_and(run_result::is_undecided);
+                && reply.as_ref().is_err_and(run_outcome::is_undecided);
             if let Some(write_set) = write_set
                 .as_mut()
                 .filter(|set| !is_undecided && set.decides(call.source))
@@ -262,7 +258,7 @@ fn stores_outcome_alone(
     has_called: bool,
     reply: &Result<TurnReply, Problem>,
 ) -> bool {
-    let is_outcome = reply.as_ref().err().is_none_or(run_result::is_outcome);
+    let is_outcome = reply.as_ref().err().is_none_or(run_outcome::is_outcome);
     (key.stores_every_outcome() || has_called) && is_outcome
 }
 

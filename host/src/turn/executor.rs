@@ -14,38 +14,40 @@ use oprc_telemetry::failpoint::failpoint;
 use oprc_telemetry::trace::Span;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::Class;
-use oprc_types::error::{Execution, Problem};
-use oprc_types::wire::{TurnAge, WriteObject};
-use tokio::time::{Instant, timeout_at};
+use oprc_types::error::{BusyObject, Code, Execution, Problem};
+use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::wire::{Answer, AwaitObject, Invoked, Op, Tag, TurnAge, WriteObject};
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::TaskTracker;
 
-use super::atomic::coordinator::Coordinator;
-use super::attempt_end::{AttemptEnd, AttemptFinisher};
+use super::atomic::coordinator::{AtomicCommit, Coordinator};
+use super::atomic::transaction_scope::TransactionScope;
+use super::atomic::undecided_reads::StoredObject;
+use super::commit::{CommitResult, commit};
 use super::commit_pipeline::SpeculativeState;
 use super::completed_run::{CompletedRun, release_instance};
-use super::duplicate_check::{DuplicateCheck, check_duplicate};
-use super::guest_run::{GuestRunner, call_context};
-use super::hold::busy_object::YieldedTurn;
-use super::hold::deadlock_prevention::name_busy_object;
-use super::hold::hold_context::HoldContext;
-use super::hold::lazy_hold::{TurnDurability, TurnOrigin};
-use super::hold::unfinished_turns::HeldObjectKey;
-use super::idempotency::IdempotencyKey;
+use super::durable::registry::{DurableTurns, LockKey};
+use super::durable::state_machine::{DurableTurn, TurnDurability, TurnOrigin};
+use super::guest_run::{GuestRunner, call_context, reply};
+use super::idempotency::{DuplicateCheck, IdempotencyKey, TurnOutcome, TurnReply, check_duplicate};
 use super::mailbox::{MailboxCounts, MailboxTicket, Mailboxes};
 use super::object_location::{ObjectLocation, ObjectLocator, check_class};
-use super::outcome::TurnOutcome;
+use super::output_gate::is_current;
 use super::problems::{
-    already_settled, check_deadline, keeps_changing, purged, still_held, too_many_transactions,
+    already_settled, check_deadline, keeps_changing, purged, still_locked, too_many_transactions,
 };
+use super::read_consistency::confirm_object_read;
 use super::request::{
     FieldExpiry, MethodCall, TurnBody, TurnRequest, TurnSource, readonly_changed,
 };
-use super::run_result::after_external_effects;
+use super::run_outcome::{after_external_effects, depends_on_reads, is_outcome};
 use super::snapshot::TurnSnapshot;
 use super::span_attributes::partition;
 use super::transaction::buffered_changes::BufferedChanges;
-use super::transaction::remote_objects::ObjectClient;
+use super::transaction::object_client::ObjectClient;
 use super::transaction::turn_transaction::TurnTransaction;
+use super::wait_die::name_busy_object;
+use super::write_set::WriteSet;
 use crate::components::class_registry::{ClassRegistry, LoadedClass};
 use crate::metrics::Metrics;
 
@@ -62,7 +64,7 @@ pub(crate) struct TurnExecutor {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) mailboxes: Arc<Mailboxes>,
     /// How turns hold their objects.
-    pub(crate) holds: Arc<HoldContext>,
+    pub(crate) durable: Arc<DurableTurns>,
     /// The transactions of atomic methods.
     pub(crate) transactions: Coordinator,
     /// Turns that committed since the start.
@@ -110,19 +112,19 @@ impl TurnExecutor {
         );
         let objects = Arc::new(objects);
         let mailboxes = Mailboxes::new();
-        let holds = Arc::new(HoldContext::new(
+        let durable = Arc::new(DurableTurns::new(
             mailboxes.clone(),
             tasks.clone(),
             metrics.clone(),
         ));
-        let transactions = Coordinator::new(&odgm, objects.clone(), holds.clone());
+        let transactions = Coordinator::new(&odgm, objects.clone(), durable.clone());
         Self {
             classes,
             locator: ObjectLocator::new(odgm, mesh),
             guests: GuestRunner::new(objects),
             metrics,
             mailboxes,
-            holds,
+            durable,
             transactions,
             committed: AtomicU64::new(0),
             tasks,
@@ -202,11 +204,7 @@ impl TurnExecutor {
         while attempts < ATTEMPTS_MAX {
             ticket.take_turn().await?;
             let speculative = location.while_serving(ticket.pipeline().ready()).await?;
-            if speculative.is_none()
-                && self
-                    .wait_for_held_turn(request, &mut ticket, &location)
-                    .await?
-            {
+            if speculative.is_none() && self.wait_for_lock(request, &mut ticket, &location).await? {
                 continue;
             }
             attempts += 1;
@@ -291,7 +289,7 @@ impl TurnExecutor {
     }
 
     /// If another turn holds the object, has it finished and waits for that. Returns whether it did.
-    pub(super) async fn wait_for_held_turn(
+    pub(super) async fn wait_for_lock(
         &self,
         request: &TurnRequest<'_>,
         ticket: &mut MailboxTicket,
@@ -301,7 +299,7 @@ impl TurnExecutor {
         let Some(invocation) = partition.held_invocation(location.class, request.object) else {
             return Ok(false);
         };
-        let unfinished = self.holds.unfinished.finish(HeldObjectKey {
+        let unfinished = self.durable.unfinished.finish(LockKey {
             group: partition.group(),
             class: location.class,
             name: request.class.clone(),
@@ -324,7 +322,7 @@ impl TurnExecutor {
         };
         let until = request.held_turn_deadline(is_own);
         let finished = timeout_at(until, location.while_serving(finished)).await;
-        let finished = finished.unwrap_or_else(|_| Err(still_held())).flatten();
+        let finished = finished.unwrap_or_else(|_| Err(still_locked())).flatten();
         finished.map_err(|problem| {
             if is_own {
                 problem.with_execution(Execution::Unknown)
@@ -428,7 +426,7 @@ impl TurnExecutor {
         age: TurnAge,
     ) -> TurnOrigin {
         TurnOrigin {
-            context: self.holds.clone(),
+            context: self.durable.clone(),
             class: class.clone(),
             source: call.source,
             age,
@@ -481,4 +479,304 @@ pub(super) fn take_snapshot(
     // Before any state is read: then a commit carries the term in which its state was read, or an earlier one.
     let term = location.partition.leader_term()?;
     TurnSnapshot::for_turn(request.class, request.object, location, term, speculative)
+}
+
+/// How an attempt ended.
+pub(super) enum AttemptEnd {
+    /// The turn has an outcome.
+    Done(TurnOutcome),
+    /// Its commit had no effect: run it again.
+    Rejected(Rejection),
+    /// It has given way to another turn for this reason, and nothing that it did has taken effect: run it again after that.
+    Yielded(Box<Problem>),
+}
+
+/// The parts of the executor that end attempts.
+pub(super) struct AttemptFinisher<'a> {
+    /// The transactions of atomic methods.
+    pub(super) transactions: &'a Coordinator,
+    /// Counts the turns that committed.
+    pub(super) committed: &'a AtomicU64,
+    /// Follows commits whose callers may be gone.
+    pub(super) tasks: &'a TaskTracker,
+}
+
+impl AttemptFinisher<'_> {
+    /// Ends an attempt: commits what it wrote, or confirms that what it read is current. A failed run needs this too,
+    /// because its failure may depend on what it read.
+    ///
+    /// # Errors
+    /// The method's failure, or why the turn has no outcome. If it still holds its object, it is finished later.
+    pub(super) async fn finish(
+        &self,
+        request: &TurnRequest<'_>,
+        ticket: &mut MailboxTicket,
+        snapshot: &TurnSnapshot,
+        write_set: Option<WriteSet>,
+        reply: Result<TurnReply, Problem>,
+        hold: Option<Arc<DurableTurn>>,
+    ) -> Result<AttemptEnd, Problem> {
+        if let Some(hold) = &hold {
+            if let Some(rejection) = hold.rejection() {
+                return Ok(AttemptEnd::Rejected(rejection));
+            }
+            if let Some(problem) = yielded(&reply) {
+                if hold.has_effects() {
+                    return Ok(AttemptEnd::Rejected(Rejection::Held)); // it can only be finished
+                }
+                hold.give_up()
+                    .await
+                    .map_err(|problem| problem.with_execution(Execution::Unknown))?;
+                return Ok(AttemptEnd::Yielded(problem));
+            }
+        }
+        let Some(write_set) = write_set else {
+            if hold.is_some_and(|hold| hold.id().is_some()) {
+                return reply.map(|reply| done(reply, snapshot.tag()));
+            }
+            if !is_current(snapshot, ticket, request.consistency()).await? {
+                return Ok(AttemptEnd::Rejected(Rejection::Base {
+                    current: snapshot.base(),
+                }));
+            }
+            return Ok(done(reply?, snapshot.tag()));
+        };
+        let committed = commit(
+            self.tasks,
+            ticket,
+            snapshot,
+            write_set,
+            request.key.as_ref(),
+        )
+        .await?;
+        if let (CommitResult::Committed(_), Some(hold)) = (&committed, &hold) {
+            hold.end();
+        }
+        self.end_of_commit(committed, reply)
+    }
+
+    /// Ends an attempt of an atomic method: commits it with everything that it called, or rolls that back.
+    ///
+    /// # Errors
+    /// The method's failure, or why the turn has no outcome. Nothing that it called is changed then.
+    pub(super) async fn finish_atomic(
+        &self,
+        request: &TurnRequest<'_>,
+        ticket: &mut MailboxTicket,
+        snapshot: &TurnSnapshot,
+        write_set: Option<WriteSet>,
+        reply: Result<TurnReply, Problem>,
+        scope: &TransactionScope,
+    ) -> Result<AttemptEnd, Problem> {
+        let failure = reply.as_ref().err();
+        let is_lost = failure.is_none_or(|problem| problem.kind() == Code::Unavailable);
+        if scope.must_roll_back() && is_lost {
+            scope.roll_back();
+            return Ok(AttemptEnd::Rejected(Rejection::Base {
+                current: snapshot.base(),
+            }));
+        }
+        if let Some(problem) = yielded(&reply) {
+            scope.roll_back();
+            return Ok(AttemptEnd::Yielded(problem));
+        }
+        if failure.is_some_and(|problem| !depends_on_reads(problem)) {
+            scope.roll_back();
+        }
+        if !scope.has_branches() {
+            let nothing_ran = |problem: Problem| {
+                if is_outcome(&problem) {
+                    problem
+                } else {
+                    problem.with_execution(Execution::NotRun)
+                }
+            };
+            let reply = reply.map_err(nothing_ran);
+            return self
+                .finish(request, ticket, snapshot, write_set, reply, None)
+                .await;
+        }
+        let commit = AtomicCommit {
+            snapshot,
+            write_set: write_set.unwrap_or_else(WriteSet::unchanged),
+            key: request.key.as_ref(),
+            has_failed: reply.is_err(),
+            deadline: request.deadline(),
+        };
+        match self.transactions.commit(scope, ticket, commit).await {
+            // The method has failed, like one that writes too much to its own object.
+            Err(problem) if problem.kind() == Code::WriteLimit => {
+                scope.roll_back();
+                let write_set = WriteSet::of_failure(request, snapshot, &problem)?;
+                self.finish(request, ticket, snapshot, write_set, Err(problem), None)
+                    .await
+            }
+            committed => self.end_of_commit(committed?, reply),
+        }
+    }
+
+    fn end_of_commit(
+        &self,
+        committed: CommitResult,
+        reply: Result<TurnReply, Problem>,
+    ) -> Result<AttemptEnd, Problem> {
+        match committed {
+            CommitResult::Committed(tag) => {
+                self.committed.fetch_add(1, Ordering::Relaxed);
+                Ok(done(reply?, tag))
+            }
+            CommitResult::Duplicate(stored) => TurnOutcome::replay(*stored).map(AttemptEnd::Done),
+            CommitResult::Rejected(rejection) => Ok(AttemptEnd::Rejected(rejection)),
+        }
+    }
+}
+
+fn done(reply: TurnReply, tag: Option<Tag>) -> AttemptEnd {
+    AttemptEnd::Done(TurnOutcome {
+        reply,
+        tag,
+        replayed: false,
+    })
+}
+
+/// Why the turn has to give way, if so.
+fn yielded(reply: &Result<TurnReply, Problem>) -> Option<Box<Problem>> {
+    let failure = reply
+        .as_ref()
+        .err()
+        .filter(|problem| problem.kind() == Code::Yield);
+    failure.map(|problem| Box::new(problem.clone()))
+}
+
+/// Runs a method that the manifest lists as read-only.
+///
+/// # Errors
+/// `suspended`, `not-leader`, `no-quorum`, `unavailable`, and what the method fails with.
+pub(crate) async fn run_read_only(
+    turns: &TurnExecutor,
+    class: &LoadedClass,
+    object: &ObjectId,
+    call: &MethodCall<'_>,
+) -> Result<Invoked, Problem> {
+    let location = turns
+        .locator
+        .locate_for(&class.class, &class.name, object)?;
+    call.check_allowed(&location.catalog(), &class.name, Some(object))?;
+    let stored = StoredObject {
+        partition: &location.partition,
+        class: location.class,
+        id: object,
+    };
+    let permission = confirm_object_read(stored, call.invoke.consistency(), call.deadline).await?;
+    let snapshot = TurnSnapshot::committed(&class.name, object, location, permission.term)?;
+    let version = Some(snapshot.base().version);
+    let transaction = TurnTransaction::read_only(turns.guests.objects.clone(), snapshot);
+    // also for a message: nested calls only read, so they need no ids that differ between attempts
+    let context = call_context(
+        class,
+        &MethodCall {
+            source: TurnSource::Caller,
+            ..*call
+        },
+    );
+    let (result, _) = turns
+        .guests
+        .attempt(class, call, context, transaction, TurnTransaction::is_held)
+        .await;
+    Ok(Invoked {
+        version,
+        stale_ms: permission.stale_ms,
+        ..reply(class, result?)
+    })
+}
+
+/// The longest pause before a turn begins anew if no host can tell when the object is free.
+const PAUSE_MS_MAX: u64 = 64;
+
+/// A turn that has given way, and holds nothing.
+pub(in crate::turn) struct YieldedTurn {
+    /// That of its outermost caller.
+    age: TurnAge,
+    /// How often it has given way.
+    yields: u32,
+    deadline: Instant,
+    /// It runs a message, which keeps a delivery slot while it waits.
+    is_message: bool,
+}
+
+impl YieldedTurn {
+    pub(in crate::turn) fn new(request: &TurnRequest<'_>, yields: u32) -> Self {
+        Self {
+            age: request.age,
+            yields,
+            deadline: request.deadline(),
+            is_message: request.is_message(),
+        }
+    }
+
+    /// Waits until the turn may be retried. `problem` is the `yield` that ended its run.
+    ///
+    /// # Errors
+    /// `overloaded` for a message if an unfinished turn holds the object: that can take half an hour.
+    pub(in crate::turn) async fn wait(
+        &self,
+        objects: &ObjectClient,
+        problem: &Problem,
+    ) -> Result<(), Problem> {
+        let is_free = match problem.busy.as_deref() {
+            Some(busy) => match self.wait_for(objects, busy).await {
+                Err(held) if self.is_message && held.kind() == Code::Conflict => {
+                    let problem = Problem::new(Code::Overloaded, held.detail)
+                        .with_execution(Execution::NotRun);
+                    return Err(problem.retry_after_ms(held.retry_after_ms));
+                }
+                answer => answer.is_ok(),
+            },
+            None => false,
+        };
+        if !is_free {
+            sleep(pause(self.yields, self.age.number)).await;
+        }
+        Ok(())
+    }
+
+    async fn wait_for(&self, objects: &ObjectClient, busy: &BusyObject) -> Result<Answer, Problem> {
+        let class = ClassName::parse(&busy.class)?;
+        let object = ObjectId::parse(&busy.object)?;
+        let op = Op::AwaitObject(AwaitObject {
+            class: busy.class.clone(),
+            object: busy.object.clone(),
+            age: self.age,
+            yields: self.yields,
+            can_postpone: self.is_message,
+        });
+        objects
+            .send_to_leader(&class, &object, op, self.deadline)
+            .await
+    }
+}
+
+/// The pause of a turn that gave way for the `nth` time. `seed` makes two turns wait differently.
+fn pause(nth: u32, seed: u64) -> Duration {
+    let longest = 1u64
+        .checked_shl(nth)
+        .map_or(PAUSE_MS_MAX, |ms| ms.min(PAUSE_MS_MAX));
+    Duration::from_millis(1 + seed.rotate_right(nth) % longest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_grows_up_to_its_limit() {
+        for (nth, longest) in [(1, 2), (5, 32), (6, 64), (7, 64), (u32::MAX, 64)] {
+            assert_eq!(
+                pause(nth, u64::MAX),
+                Duration::from_millis(longest),
+                "{nth}"
+            );
+            assert_eq!(pause(nth, 0), Duration::from_millis(1), "{nth}");
+        }
+    }
 }

@@ -8,7 +8,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::wire::FieldWrite;
 
 use super::snapshot::TurnSnapshot;
-use super::transaction::field_expirations::FieldExpirations;
+use super::transaction::buffered_changes::FieldExpirations;
 use super::transaction::write_buffer::ObjectChange;
 
 const HOUR_MS: u64 = 3_600_000;

@@ -10,7 +10,7 @@ use oprc_types::wire::{FieldWrite, Precondition, Tag, WriteMode, WriteObject};
 use prost::Message as _;
 
 use super::snapshot::TurnSnapshot;
-use super::transaction::field_expirations::FieldExpirations;
+use super::transaction::buffered_changes::FieldExpirations;
 use super::transaction::write_buffer::ObjectChange;
 
 /// Size of a request that its values may keep in memory, in addition to twice their own size.

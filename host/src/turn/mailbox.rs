@@ -9,16 +9,17 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasher as _;
 use std::ops::Bound;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::ObjectId;
+use oprc_types::id::{MethodName, ObjectId};
 use oprc_types::limits::MAILBOX_CALLS_MAX;
-use oprc_types::wire::TurnAge;
+use oprc_types::wire::{InvocationState, Invoke, ListedCall, TurnAge, WaitingCaller};
 use parking_lot::Mutex;
 
 use super::commit_pipeline::CommitPipeline;
-use super::mailbox_call::MailboxCall;
-use super::turn_queue::{QueuePlace, TurnPermit, TurnQueue};
+use super::turn_queue::{QueuePosition, TurnPermit, TurnQueue};
 
 const SHARDS: usize = 64;
 /// The `Retry-After` of a call that a full mailbox rejects.
@@ -37,7 +38,7 @@ pub(crate) struct Mailboxes {
 pub(crate) struct QueuedCall {
     /// The age of the outermost turn that it belongs to.
     pub(crate) age: TurnAge,
-    pub(crate) place: QueuePlace,
+    pub(crate) place: QueuePosition,
     /// It must not wait for a turn that may wait for it: see [`super::hold::deadlock_prevention`].
     pub(crate) may_yield: bool,
     /// What listings show. `None` for the host's own work, such as a reservation.
@@ -158,7 +159,7 @@ impl Mailboxes {
     ) -> Result<MailboxTicket, Problem> {
         let call = QueuedCall {
             age,
-            place: QueuePlace::ByAge,
+            place: QueuePosition::ByAge,
             ..QueuedCall::default()
         };
         let mut ticket = self.add_call((class, object.clone()), call, usize::MAX)?;
@@ -297,7 +298,7 @@ impl MailboxTicket {
             self.counted = true;
         }
         if self.permit.is_none() {
-            let place = std::mem::replace(&mut self.call.place, QueuePlace::ByAge);
+            let place = std::mem::replace(&mut self.call.place, QueuePosition::ByAge);
             let turn = self.queue.clone().acquire(self.call.age, place);
             let calling_turn = &self.guard.pipeline.calling_turn;
             self.permit = calling_turn.wait_behind(self.yields(), turn).await?;
@@ -403,6 +404,69 @@ fn overloaded() -> Problem {
     )
     .with_execution(Execution::NotRun)
     .retry_after_ms(RETRY_AFTER_MS)
+}
+
+/// Describes a call while it has a slot in a mailbox.
+#[derive(Debug, Default)]
+pub(crate) struct MailboxCall {
+    invocation: String,
+    /// `None` for a write.
+    method: Option<MethodName>,
+    caller: String,
+    sender: Option<WaitingCaller>,
+    arrived_ms: u64,
+    has_turn: AtomicBool,
+}
+
+impl MailboxCall {
+    /// A call of a method that arrives now.
+    pub(super) fn of_method(method: &MethodName, invoke: &Invoke) -> Self {
+        let message_sender = || {
+            let class = Some(&invoke.sending_class).filter(|class| !class.is_empty())?;
+            Some(WaitingCaller {
+                class: class.clone(),
+                ..WaitingCaller::default()
+            })
+        };
+        Self {
+            method: Some(method.clone()),
+            caller: invoke.caller.clone(),
+            sender: invoke.chain.last().cloned().or_else(message_sender),
+            ..Self::of_write(&invoke.invocation)
+        }
+    }
+
+    /// A write of fields that arrives now.
+    pub(super) fn of_write(invocation: &str) -> Self {
+        Self {
+            invocation: invocation.to_owned(),
+            arrived_ms: now_ms(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn set_has_turn(&self, has_turn: bool) {
+        self.has_turn.store(has_turn, Ordering::Relaxed);
+    }
+
+    /// The call as it is now, without its position and its object.
+    pub(crate) fn listed(&self) -> ListedCall {
+        let has_turn = self.has_turn.load(Ordering::Relaxed);
+        let state = if has_turn {
+            InvocationState::Running
+        } else {
+            InvocationState::Pending
+        };
+        ListedCall {
+            invocation: self.invocation.clone(),
+            method: self.method.as_ref().map(ToString::to_string),
+            caller: self.caller.clone(),
+            sender: self.sender.clone(),
+            state: state as i32,
+            since_ms: Some(self.arrived_ms),
+            ..ListedCall::default()
+        }
+    }
 }
 
 #[cfg(test)]

@@ -13,40 +13,29 @@
 //! happens. An [`atomic`] method commits together with what it calls instead. [`output_gate`] says what must be certain before a read, or a reply without a commit, leaves.
 
 pub(crate) mod atomic;
-mod attempt_end;
 pub(crate) mod commit;
 mod commit_pipeline;
 mod completed_run;
-mod duplicate_check;
+pub(crate) mod durable;
 pub(crate) mod executor;
 mod expiry_timer;
 pub(crate) mod external_write;
-mod field_events;
-mod follow_commit;
-mod guest_run;
-pub(crate) mod hold;
+pub(crate) mod guest_run;
 pub(crate) mod idempotency;
 pub(crate) mod mailbox;
-mod mailbox_call;
-mod message_address;
-mod method_events;
 pub(crate) mod object_location;
-pub(crate) mod outcome;
 mod output_gate;
 pub(crate) mod problems;
 pub(crate) mod read_consistency;
-pub(crate) mod read_only_method;
-mod receiver_check;
 pub(crate) mod request;
 pub(crate) mod retry_policy;
-mod run_result;
+mod run_outcome;
 mod snapshot;
 pub(crate) mod span_attributes;
-pub(crate) mod stateless_function;
 pub(crate) mod transaction;
-pub(crate) mod trigger_depth;
 mod triggers;
 mod turn_queue;
+mod wait_die;
 mod write_set;
 
 pub(crate) use executor::TurnExecutor;

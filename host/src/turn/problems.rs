@@ -20,7 +20,7 @@ pub(super) fn already_settled() -> Problem {
 }
 
 /// Another turn holds the object for too long.
-pub(crate) fn still_held() -> Problem {
+pub(crate) fn still_locked() -> Problem {
     let detail =
         "an earlier turn of the object waits for calls of others, and was not finished in time";
     Problem::new(Code::Deadline, detail).with_execution(Execution::NotRun)

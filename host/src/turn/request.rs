@@ -15,10 +15,8 @@ use oprc_types::wire::{Consistency, Invoke, TurnAge, WriteObject};
 use tokio::time::Instant;
 
 use super::idempotency::IdempotencyKey;
-use super::mailbox::QueuedCall;
-use super::mailbox_call::MailboxCall;
-use super::trigger_depth;
-use super::turn_queue::QueuePlace;
+use super::mailbox::{MailboxCall, QueuedCall};
+use super::turn_queue::QueuePosition;
 
 /// A turn to be run on an object.
 pub(crate) struct TurnRequest<'a> {
@@ -75,7 +73,7 @@ pub(crate) enum TurnSource {
     /// A message of an object.
     Message {
         delivery: Delivery,
-        /// The triggers that led to the message; see [`trigger_depth`].
+        /// The triggers that led to the message; see [`check_trigger_depth`].
         trigger_depth: u32,
     },
     /// An asynchronous invocation. It is delivered like a message, and its outcome is stored for the client.
@@ -269,9 +267,9 @@ impl<'a> TurnRequest<'a> {
         QueuedCall {
             age: self.age,
             place: if nested.is_some() {
-                QueuePlace::ByAge
+                QueuePosition::ByAge
             } else {
-                QueuePlace::Last
+                QueuePosition::Last
             },
             may_yield: nested.is_some_and(|nested| nested.may_yield),
             description: Some(Arc::new(description)),
@@ -306,7 +304,7 @@ impl TurnSource {
             },
             None => Self::Message {
                 delivery,
-                trigger_depth: trigger_depth::of(message),
+                trigger_depth: trigger_depth_of(message),
             },
         }
     }
@@ -333,7 +331,7 @@ impl TurnSource {
         }
     }
 
-    /// The triggers that led to this call; see [`trigger_depth`].
+    /// The triggers that led to this call; see [`check_trigger_depth`].
     pub(super) fn trigger_depth(self) -> u32 {
         match self {
             Self::Message { trigger_depth, .. } => trigger_depth,
@@ -370,4 +368,30 @@ pub(crate) fn readonly_changed() -> Problem {
         "a deployment changed whether the method only reads",
     )
     .with_execution(Execution::NotRun)
+}
+
+/// The number of triggers that led to a message. The retry of a dead letter begins a new chain.
+pub(super) fn trigger_depth_of(message: &Message) -> u32 {
+    if message.dead_letter_retries > 0 {
+        0
+    } else {
+        message.depth
+    }
+}
+
+/// Checks that a class with this `call_depth` may run the message.
+///
+/// # Errors
+/// `invalid`
+pub(crate) fn check_trigger_depth(message: &Message, call_depth: u64) -> Result<(), Problem> {
+    let triggers = trigger_depth_of(message);
+    if u64::from(triggers) <= call_depth {
+        return Ok(());
+    }
+    let detail = format!(
+        "a chain of {triggers} triggers led to this message; the class allows call_depth = {call_depth}"
+    );
+    Err(Problem::new(Code::Invalid, detail)
+        .with_execution(Execution::NotRun)
+        .hint("make sure that the changes of a triggered method do not fire its own trigger"))
 }

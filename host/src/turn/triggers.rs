@@ -4,15 +4,26 @@
 //! They are computed before the commit and are part of it. The commit's fence makes sure that the fields were not changed in
 //! between.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use oprc_odgm::Change;
 use oprc_types::catalog::{Class, Trigger, TriggerEvent};
-use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, MethodName, ObjectId};
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
+use oprc_types::limits::{MIB, PAGE_ITEMS_MAX};
+use oprc_types::text::truncated;
 use oprc_types::triggers::SAME_ID;
-use oprc_wasm::GuestMessage;
+use oprc_types::wire::{Field, FieldWrite};
+use oprc_wasm::{CallOutput, GuestMessage};
 use serde::Serialize;
+
+use super::request::MethodCall;
+use super::run_outcome::is_undecided;
+use super::snapshot::TurnSnapshot;
+use super::transaction::write_buffer::ObjectChange;
 
 /// Bytes of old and new value in one message. Larger values are left out, as if the trigger had `values = false`.
 pub(super) const VALUES_BYTES_MAX: usize = 512 * 1024;
@@ -142,6 +153,373 @@ pub(super) fn too_many(class: &Class) -> Problem {
         .hint("change less at once, or raise the limit in the manifest")
 }
 
+/// Bytes of a method's error that its triggers get.
+const ERROR_BYTES_MAX: usize = 64 * 1024;
+
+/// The event of a method that has ended, if a trigger listens to it. `None` if it did not run, or will run again.
+pub(super) fn event_of(
+    class: &Class,
+    call: &MethodCall<'_>,
+    result: &Result<CallOutput, Problem>,
+) -> Option<TriggeringEvent> {
+    match result {
+        Ok(output) => method_event(
+            class,
+            call,
+            TriggerEvent::Complete,
+            output.payload.clone(),
+            None,
+        ),
+        Err(problem) if problem.execution() == Execution::NotRun || is_undecided(problem) => None,
+        Err(problem) => method_event(
+            class,
+            call,
+            TriggerEvent::Error,
+            None,
+            Some(error_text(problem)),
+        ),
+    }
+}
+
+/// An event of the method, if a trigger listens to it.
+fn method_event(
+    class: &Class,
+    call: &MethodCall<'_>,
+    kind: TriggerEvent,
+    new: Option<bytes::Bytes>,
+    problem: Option<String>,
+) -> Option<TriggeringEvent> {
+    let has_trigger = class
+        .settings
+        .triggers
+        .iter()
+        .any(|trigger| trigger.listens_to(kind));
+    has_trigger.then(|| TriggeringEvent {
+        kind,
+        subject: call.method.as_str().to_owned(),
+        old: None,
+        new,
+        problem,
+    })
+}
+
+/// Why a method failed: the guest's own error as it is, otherwise the problem as text.
+fn error_text(problem: &Problem) -> String {
+    if problem.error.is_empty() {
+        truncated(&problem.to_string(), ERROR_BYTES_MAX)
+    } else {
+        truncated(&problem.error, ERROR_BYTES_MAX)
+    }
+}
+
+/// Size of the old values that the triggers step over for one change, or for all called objects in one entry of an atomic method.
+/// The thread serves no other request meanwhile. It is far above `write_kib`, which limits the values that are kept: an object
+/// cannot expire in several steps.
+const READ_BYTES_MAX: usize = 128 * MIB;
+
+/// The events of changed fields that a trigger of `class` fires on, in key order, and the budget after their reads.
+///
+/// # Errors
+/// `write-limit` if there are more than the class may send messages, or their old values are too large to read.
+pub(super) fn field_events(
+    class: &Class,
+    before: &TurnSnapshot,
+    changed: &ObjectChange,
+    mut budget: ReadBudget,
+) -> Result<(Vec<TriggeringEvent>, ReadBudget), Problem> {
+    let triggers = &class.settings.triggers;
+    if triggers.is_empty() {
+        return Ok((Vec::new(), budget));
+    }
+    let mut events = FieldEvents::new(class);
+    for write in &changed.writes {
+        // The write replaces the deletion by the timer, which may be late.
+        let is_expired = before.is_expired(&write.key)?;
+        if !is_expired && !may_fire(triggers, write) {
+            continue;
+        }
+        let mut old = before.field(&FieldKey::parse(&write.key)?)?;
+        budget.take(old.as_ref().map_or(0, Bytes::len))?;
+        if is_expired {
+            events.add(&write.key, old.take(), None)?;
+        }
+        events.add(&write.key, old, write.value.clone())?;
+    }
+    if matches!(
+        changed.change,
+        Change::Replace | Change::Delete | Change::Recreate
+    ) {
+        let written: BTreeSet<_> = changed
+            .writes
+            .iter()
+            .map(|write| write.key.as_str())
+            .collect();
+        for subject in deletion_subjects(triggers) {
+            for_each_field(before, subject, |field| {
+                budget.take(field.value.len())?;
+                if written.contains(field.key.as_str()) {
+                    return Ok(());
+                }
+                events.add(&field.key, Some(field.value), None)
+            })?;
+        }
+    }
+    Ok((events.by_key.into_values().collect(), budget))
+}
+
+/// Whether a write can fire a trigger. Otherwise its old value is not needed.
+fn may_fire(triggers: &[Trigger], write: &FieldWrite) -> bool {
+    let kinds: &[_] = match write.value {
+        Some(_) => &[TriggerEvent::Create, TriggerEvent::Update],
+        None => &[TriggerEvent::Delete],
+    };
+    let fires = |trigger: &Trigger| kinds.iter().any(|kind| trigger.fires_on(*kind, &write.key));
+    triggers.iter().any(fires)
+}
+
+/// The subjects of the triggers on deletions, without those that another one includes. So no field matches two of them.
+fn deletion_subjects(triggers: &[Trigger]) -> Vec<&str> {
+    let all: BTreeSet<_> = triggers
+        .iter()
+        .filter(|trigger| trigger.listens_to(TriggerEvent::Delete))
+        .map(|trigger| trigger.subject.as_str())
+        .collect();
+    let is_included = |subject: &str| {
+        let name = subject.strip_suffix('*').unwrap_or(subject);
+        let others = all.iter().filter(|other| **other != subject);
+        let mut prefixes = others.filter_map(|other| other.strip_suffix('*'));
+        prefixes.any(|prefix| name.starts_with(prefix))
+    };
+    let subjects = all.iter().copied();
+    subjects.filter(|subject| !is_included(subject)).collect()
+}
+
+/// Limits the old values that the triggers read at once. The database reads a value even to find its key.
+#[derive(Default, Clone, Copy)]
+pub(super) struct ReadBudget {
+    bytes: usize,
+}
+
+impl ReadBudget {
+    fn take(&mut self, bytes: usize) -> Result<(), Problem> {
+        self.bytes += bytes;
+        if self.bytes <= READ_BYTES_MAX {
+            return Ok(());
+        }
+        let detail = format!(
+            "the triggers would read more than {} MiB of old values at once",
+            READ_BYTES_MAX / MIB
+        );
+        Err(Problem::new(Code::WriteLimit, detail)
+            .hint("change or delete fewer fields at once, or let the triggers watch fewer"))
+    }
+}
+
+/// Passes the fields of an object to `visit` that a trigger with this subject watches.
+fn for_each_field(
+    object: &TurnSnapshot,
+    subject: &str,
+    mut visit: impl FnMut(Field) -> Result<(), Problem>,
+) -> Result<(), Problem> {
+    let Some(prefix) = subject.strip_suffix('*') else {
+        let value = object.field(&FieldKey::parse(subject)?)?;
+        return value.map_or(Ok(()), |value| {
+            visit(Field {
+                key: subject.to_owned(),
+                value,
+            })
+        });
+    };
+    let mut after = String::new();
+    loop {
+        let page = object.fields(prefix, &after, PAGE_ITEMS_MAX)?;
+        after = page
+            .items
+            .last()
+            .map(|field| field.key.clone())
+            .unwrap_or_default();
+        page.items.into_iter().try_for_each(&mut visit)?;
+        if !page.more {
+            return Ok(());
+        }
+    }
+}
+
+/// The events found so far. Only those are kept that cause a message, with the values that it will contain. The messages have
+/// limits, and so has their memory.
+struct FieldEvents<'a> {
+    class: &'a Class,
+    /// By the key, and by whether the field has a value afterwards. So the deletion of an expired value precedes the next one.
+    by_key: BTreeMap<(String, bool), TriggeringEvent>,
+    /// One for each trigger that an event fires.
+    messages: usize,
+    /// Size of the values.
+    bytes: usize,
+}
+
+impl<'a> FieldEvents<'a> {
+    fn new(class: &'a Class) -> Self {
+        Self {
+            class,
+            by_key: BTreeMap::new(),
+            messages: 0,
+            bytes: 0,
+        }
+    }
+
+    /// Adds a field with its value before and after the change.
+    fn add(&mut self, key: &str, old: Option<Bytes>, new: Option<Bytes>) -> Result<(), Problem> {
+        let kind = match (&old, &new) {
+            (None, Some(_)) => TriggerEvent::Create,
+            (Some(_), Some(_)) => TriggerEvent::Update,
+            (Some(_), None) => TriggerEvent::Delete,
+            (None, None) => return Ok(()), // an absent field was deleted: no event
+        };
+        let Class { settings, .. } = self.class;
+        let mut fired = settings
+            .triggers
+            .iter()
+            .filter(|trigger| trigger.fires_on(kind, key));
+        let messages = fired.clone().count();
+        let position = (key.to_owned(), new.is_some());
+        if messages == 0 || self.by_key.contains_key(&position) {
+            return Ok(());
+        }
+        self.messages += messages;
+        let bytes = [&old, &new].into_iter().flatten().map(Bytes::len).sum();
+        let is_sent = bytes <= VALUES_BYTES_MAX && fired.any(|trigger| trigger.values);
+        let (old, new) = if is_sent { (old, new) } else { (None, None) };
+        self.bytes += if is_sent { bytes } else { 0 };
+        let event = TriggeringEvent {
+            kind,
+            subject: key.to_owned(),
+            old,
+            new,
+            problem: None,
+        };
+        self.by_key.insert(position, event);
+        let limits = &settings.limits;
+        if self.messages as u64 > limits.messages_max || self.bytes as u64 > limits.write_kib * 1024
+        {
+            return Err(too_many(self.class));
+        }
+        Ok(())
+    }
+}
+
 #[cfg(test)]
 #[path = "triggers_tests.rs"]
 mod tests;
+
+#[cfg(test)]
+mod method_events_tests {
+    use super::*;
+
+    #[test]
+    fn event_keeps_no_memory_of_a_long_error() {
+        for bytes in [ERROR_BYTES_MAX, ERROR_BYTES_MAX + 1] {
+            let text = error_text(&Problem {
+                error: "1".repeat(bytes),
+                ..Problem::default()
+            });
+            assert_eq!(text.len(), ERROR_BYTES_MAX);
+            assert_eq!(text.capacity(), ERROR_BYTES_MAX);
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod field_events_tests {
+    use oprc_types::manifest::Manifest;
+
+    use super::*;
+
+    fn class(values: bool) -> Class {
+        let manifest = format!(
+            "[class.limits]\nmessages_max = 3\nwrite_kib = 1000\n[[class.trigger]]\non = [\"update\", \"delete\"]\n\
+             field = \"*\"\nvalues = {values}\ncall = {{ class = \"Audit\", method = \"record\" }}\n"
+        );
+        Class {
+            settings: Manifest::parse(&manifest).unwrap().settings,
+            ..Class::default()
+        }
+    }
+
+    fn value(bytes: usize) -> Bytes {
+        vec![0; bytes].into()
+    }
+
+    #[test]
+    fn events_without_messages_are_not_kept() {
+        let class = class(true);
+        let mut events = FieldEvents::new(&class);
+        events.add("created", None, Some(value(1))).unwrap();
+        events.add("absent", None, None).unwrap();
+        events.add("b", Some(value(1)), Some(value(2))).unwrap();
+        events.add("a", Some(value(1)), None).unwrap();
+        let found = events
+            .by_key
+            .values()
+            .map(|event| (event.kind, event.subject.as_str()));
+        assert_eq!(
+            found.collect::<Vec<_>>(),
+            [(TriggerEvent::Delete, "a"), (TriggerEvent::Update, "b")]
+        );
+    }
+
+    #[test]
+    fn subjects_of_deletions_do_not_overlap() {
+        let template = class(false).settings.triggers.remove(0);
+        let triggers = ["ab*", "a", "a*", "a*", "abc", "b", "b", "bc*"].map(|subject| Trigger {
+            subject: subject.into(),
+            ..template.clone()
+        });
+        assert_eq!(deletion_subjects(&triggers), ["a*", "b", "bc*"]);
+    }
+
+    #[test]
+    fn each_trigger_of_an_event_counts_as_a_message() {
+        let mut class = class(false);
+        class.settings.triggers.extend_from_within(..);
+        let mut events = FieldEvents::new(&class);
+        events.add("a", Some(value(1)), None).unwrap();
+        let problem = events.add("b", Some(value(1)), None).unwrap_err();
+        assert_eq!(problem.kind(), Code::WriteLimit);
+    }
+
+    #[test]
+    fn only_values_that_are_sent_are_kept() {
+        for (values, bytes, kept) in [
+            (true, VALUES_BYTES_MAX, true),
+            (true, VALUES_BYTES_MAX + 1, false),
+            (false, 1, false),
+        ] {
+            let class = class(values);
+            let mut events = FieldEvents::new(&class);
+            events.add("k", Some(value(bytes)), None).unwrap();
+            assert_eq!(
+                (
+                    events.by_key[&("k".to_owned(), false)].old.is_some(),
+                    events.bytes > 0
+                ),
+                (kept, kept)
+            );
+        }
+    }
+
+    #[test]
+    fn events_are_limited_before_all_fields_are_read() {
+        let add = |count, bytes| {
+            let class = class(true);
+            let mut events = FieldEvents::new(&class);
+            (0..count).try_for_each(|n| events.add(&format!("k{n}"), Some(value(bytes)), None))
+        };
+        assert_eq!(add(3, 1), Ok(()));
+        assert_eq!(add(4, 1).unwrap_err().kind(), Code::WriteLimit);
+        assert_eq!(
+            add(3, VALUES_BYTES_MAX).unwrap_err().kind(),
+            Code::WriteLimit
+        );
+    }
+}

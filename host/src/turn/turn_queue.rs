@@ -13,7 +13,7 @@ use tokio::sync::{Notify, oneshot};
 
 /// Where a call queues up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum QueuePlace {
+pub(crate) enum QueuePosition {
     /// Behind all others, because it has just arrived.
     #[default]
     Last,
@@ -58,7 +58,7 @@ impl TurnQueue {
     pub(super) async fn acquire(
         self: Arc<Self>,
         age: TurnAge,
-        place: QueuePlace,
+        place: QueuePosition,
     ) -> Option<TurnPermit> {
         let queued = self.inner.lock().add(age, place);
         let Some((number, permit)) = queued else {
@@ -114,7 +114,7 @@ impl Inner {
     fn add(
         &mut self,
         age: TurnAge,
-        place: QueuePlace,
+        place: QueuePosition,
     ) -> Option<(u64, oneshot::Receiver<TurnPermit>)> {
         if !std::mem::replace(&mut self.is_taken, true) {
             return None;
@@ -122,8 +122,8 @@ impl Inner {
         let number = self.next_number;
         self.next_number += 1;
         let ahead = match place {
-            QueuePlace::Last => self.waiting.len(),
-            QueuePlace::ByAge => {
+            QueuePosition::Last => self.waiting.len(),
+            QueuePosition::ByAge => {
                 let younger = self
                     .waiting
                     .iter()
@@ -184,7 +184,7 @@ mod tests {
     fn waiting(
         queue: &Arc<TurnQueue>,
         begun_ms: u64,
-        place: QueuePlace,
+        place: QueuePosition,
     ) -> impl Future<Output = Option<TurnPermit>> + Unpin {
         let mut call = Box::pin(queue.clone().acquire(age(begun_ms), place));
         assert!((&mut call).now_or_never().is_none());
@@ -194,11 +194,11 @@ mod tests {
     #[tokio::test]
     async fn older_turn_goes_ahead_of_younger_calls_but_not_of_older_ones() {
         let queue = Arc::<TurnQueue>::default();
-        let running = queue.clone().acquire(age(1), QueuePlace::Last).await;
+        let running = queue.clone().acquire(age(1), QueuePosition::Last).await;
         let [first, second, third] =
-            [10, 20, 30].map(|begun_ms| waiting(&queue, begun_ms, QueuePlace::Last));
-        let nested = waiting(&queue, 15, QueuePlace::ByAge);
-        let outside = waiting(&queue, 5, QueuePlace::Last); // the clock was set back
+            [10, 20, 30].map(|begun_ms| waiting(&queue, begun_ms, QueuePosition::Last));
+        let nested = waiting(&queue, 15, QueuePosition::ByAge);
+        let outside = waiting(&queue, 5, QueuePosition::Last); // the clock was set back
         drop(running);
         let mut order = VecDeque::from([first, nested, second, third, outside]);
         while let Some(next) = order.pop_front() {
@@ -212,10 +212,10 @@ mod tests {
     #[tokio::test]
     async fn cancelled_call_leaves_the_queue_and_its_turn_passes_on() {
         let queue = Arc::<TurnQueue>::default();
-        let running = queue.clone().acquire(age(1), QueuePlace::Last).await;
-        let first = waiting(&queue, 1, QueuePlace::Last);
-        let second = waiting(&queue, 2, QueuePlace::Last);
-        let third = waiting(&queue, 3, QueuePlace::Last);
+        let running = queue.clone().acquire(age(1), QueuePosition::Last).await;
+        let first = waiting(&queue, 1, QueuePosition::Last);
+        let second = waiting(&queue, 2, QueuePosition::Last);
+        let third = waiting(&queue, 3, QueuePosition::Last);
         drop(first);
         assert_eq!(queue.inner.lock().waiting.len(), 2);
         drop(running);
@@ -228,13 +228,13 @@ mod tests {
     #[tokio::test]
     async fn call_is_announced_to_younger_turns_only() {
         let queue = Arc::<TurnQueue>::default();
-        let _running = queue.clone().acquire(age(1), QueuePlace::Last).await;
+        let _running = queue.clone().acquire(age(1), QueuePosition::Last).await;
         let mut announced = Box::pin(queue.older_call(age(5)));
         assert!((&mut announced).now_or_never().is_none());
-        let _younger = waiting(&queue, 6, QueuePlace::Last);
+        let _younger = waiting(&queue, 6, QueuePosition::Last);
         assert!((&mut announced).now_or_never().is_none());
         assert!(!queue.has_older(age(6)) && queue.has_older(age(7)));
-        let _same = waiting(&queue, 5, QueuePlace::ByAge);
+        let _same = waiting(&queue, 5, QueuePosition::ByAge);
         assert!(announced.now_or_never().is_some());
     }
 }

@@ -1,33 +1,33 @@
 //! What a turn wants to commit: the object's change, events, messages of the guest and of triggers, and what becomes of the
 //! message that the turn was run for. All of it is one commit.
 
+use bytes::Bytes;
 use oprc_odgm::{
-    Change, CommitOutcome, Head, HoldChange, MessageEffects, OutgoingMessage, SettleAction,
-    StoredResult, TimerTotals, is_time_record, shortened_problem,
+    Change, CommitOutcome, Head, HoldChange, Message, MessageEffects, OutgoingMessage,
+    ReleasedCall, SettleAction, StoredResult, TimerTotals, is_time_record, shortened_problem,
 };
 use oprc_types::canary::CallTarget;
-use oprc_types::catalog::Class;
+use oprc_types::catalog::{CatalogView, Class, ClassAccess, ClassUse};
 use oprc_types::error::{Code, Problem};
-use oprc_types::limits::{OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX};
-use oprc_types::wire::{Emitted, Tag};
+use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::limits::{
+    OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX, RELEASED_ARGUMENTS_BYTES_MAX,
+};
+use oprc_types::wire::{Emitted, PayloadForm, Tag, TurnEffects, WaitingCaller};
+use oprc_wasm::value::is_json;
 use oprc_wasm::{CallOutput, GuestMessage};
 
 use super::expiry_timer::FieldTimes;
-use super::field_events::{ReadBudget, field_events};
 use super::idempotency::IdempotencyKey;
-use super::message_address::MessageSender;
-use super::method_events::event_of;
 use super::object_location::check_class;
-use super::receiver_check::check_receivers;
+use super::problems::purged;
 use super::request::{MethodCall, TurnBody, TurnRequest, TurnSource};
 use super::retry_policy::{decide_retry, settle};
 use super::snapshot::TurnSnapshot;
-use super::transaction::buffered_changes::BufferedChanges;
-use super::transaction::field_expirations::FieldExpirations;
-use super::transaction::sent_messages::MessageChanges;
+use super::transaction::buffered_changes::{BufferedChanges, FieldExpirations, MessageChanges};
 use super::transaction::write_buffer::ObjectChange;
 use super::triggers;
-use super::triggers::TriggeringEvent;
+use super::triggers::{ReadBudget, TriggeringEvent, event_of, field_events};
 use crate::components::class_registry::find_class;
 
 /// What a turn wants to commit.
@@ -419,6 +419,199 @@ fn version_after(before: u64, change: Change) -> u64 {
     }
 }
 
+/// The object that sends.
+pub(super) struct MessageSender<'a> {
+    pub(super) class: &'a ClassName,
+    pub(super) object: &'a ObjectId,
+    /// The Raft group of the sender's partition.
+    pub(super) group: u64,
+}
+
+impl MessageSender<'_> {
+    /// Addresses a message to the partition of its receiver. A message to a function stays in the sender's partition. So
+    /// does one to a class that is not deployed: it fails there until the class is.
+    pub(super) fn address(
+        &self,
+        catalog: &CatalogView,
+        message: GuestMessage,
+        trigger_depth: u32,
+        triggered: bool,
+    ) -> OutgoingMessage {
+        let located = message.object.as_ref().and_then(|object| {
+            let class = catalog.class(message.class.as_str())?;
+            catalog.locate(class, &message.class, object)
+        });
+        let to_group = located.map_or(self.group, |info| info.group);
+        let json =
+            message.payload.is_empty() || std::str::from_utf8(&message.payload).is_ok_and(is_json);
+        let due_ms = message.due_ms;
+        let key = message.key.map(|key| key.as_str().to_owned());
+        let message = Message {
+            id: String::new(),
+            from_class: self.class.as_str().to_owned(),
+            from_object: self.object.as_str().to_owned(),
+            class: message.class.as_str().to_owned(),
+            object: message
+                .object
+                .map_or_else(String::new, |object| object.as_str().to_owned()),
+            method: message.method.as_str().to_owned(),
+            payload: message.payload,
+            form: if json {
+                PayloadForm::Json
+            } else {
+                PayloadForm::Raw
+            } as i32,
+            depth: trigger_depth,
+            sent_ms: 0,
+            triggered,
+            async_invocation: None,
+            dead_letter_retries: 0,
+            traceparent: String::new(),
+            delayed: false,
+            sender_number: None,
+            class_number: None,
+        };
+        OutgoingMessage {
+            message,
+            to_group,
+            due_ms,
+            key,
+        }
+    }
+}
+
+/// Checks the messages that an object of `class` sends, against the rules of both the sender and each receiver.
+///
+/// # Errors
+/// `denied` for a message that the class may not send; `conflict` if the class was purged, and another one has its name.
+pub(super) fn check_receivers(
+    class: &Class,
+    snapshot: &TurnSnapshot,
+    messages: &[GuestMessage],
+) -> Result<(), Problem> {
+    let unlimited = ClassAccess::default();
+    let access = class.settings.access.as_ref().unwrap_or(&unlimited);
+    let catalog = snapshot.location.catalog();
+    let from = &snapshot.class;
+    for sent in messages {
+        // Access rules go by names, so a purged class must not get the rights of the next class with its name.
+        let named = catalog.class(from.as_str());
+        if sent.class != *from && named.is_some_and(|named| named.id != class.id) {
+            return Err(purged());
+        }
+        catalog.check_use(from, access, &sent.class, ClassUse::Call)?;
+        catalog.check_public_for(
+            from,
+            access,
+            &sent.class,
+            sent.object.as_ref(),
+            &sent.method,
+        )?;
+    }
+    Ok(())
+}
+
+/// Adds the dead letter to the commit of a turn whose call fails with `problem`. If `messages` makes a dead letter of the turn's
+/// message already, that one lists the effects.
+pub(in crate::turn) fn add_dead_letter(
+    messages: &mut MessageEffects,
+    snapshot: &TurnSnapshot,
+    call: &MethodCall<'_>,
+    problem: &Problem,
+    effects: TurnEffects,
+) {
+    if let Some(settle) = &mut messages.settle
+        && settle.action() == SettleAction::Dead
+    {
+        settle.effects = Some(effects);
+        return;
+    }
+    let invoke = call.invoke;
+    let WaitingCaller {
+        class: from_class,
+        object,
+        ..
+    } = invoke.chain.last().cloned().unwrap_or_default();
+    let mut call = Message {
+        id: invoke.invocation.clone(),
+        from_class,
+        from_object: object.unwrap_or_default(),
+        class: snapshot.class.as_str().to_owned(),
+        object: snapshot.object.as_str().to_owned(),
+        method: call.method.as_str().to_owned(),
+        payload: kept_arguments(&invoke.payload),
+        form: invoke.form,
+        sent_ms: invoke
+            .age
+            .map_or_else(|| snapshot.now_ms(), |age| age.begun_ms),
+        ..Message::default()
+    };
+    let location = &snapshot.location;
+    call.class_number = Some(location.class);
+    messages.released = Some(Box::new(ReleasedCall {
+        call,
+        problem: shortened_problem(problem),
+        effects,
+    }));
+}
+
+/// The commit is written also on a full disk, and nothing runs with these arguments. So large ones are left out.
+fn kept_arguments(arguments: &Bytes) -> Bytes {
+    if arguments.len() <= RELEASED_ARGUMENTS_BYTES_MAX {
+        arguments.clone()
+    } else {
+        Bytes::new()
+    }
+}
+
 #[cfg(test)]
 #[path = "write_set_tests.rs"]
 mod tests;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod message_address_tests {
+    use super::*;
+    use oprc_types::id::MethodName;
+
+    #[test]
+    fn message_to_an_unknown_class_stays_in_the_senders_partition() {
+        let message = |text: &'static str| GuestMessage {
+            class: ClassName::parse("C").unwrap(),
+            object: ObjectId::parse("o").ok(),
+            method: MethodName::parse("m").unwrap(),
+            payload: text.into(),
+            due_ms: 0,
+            key: None,
+        };
+        let catalog = CatalogView::default();
+        let class = ClassName::parse("S").unwrap();
+        let object = ObjectId::parse("s").unwrap();
+        let sender = MessageSender {
+            class: &class,
+            object: &object,
+            group: 5,
+        };
+        let depth = 3;
+        let outgoing = sender.address(&catalog, message("{}"), depth, false);
+        assert_eq!((outgoing.to_group, outgoing.message.depth), (5, 3));
+        assert_eq!(outgoing.message.form, PayloadForm::Json as i32);
+        let raw = sender.address(&catalog, message("x"), depth, true);
+        assert_eq!(raw.message.form, PayloadForm::Raw as i32);
+    }
+}
+
+#[cfg(test)]
+mod dead_letter_tests {
+    use super::*;
+
+    #[test]
+    fn large_arguments_are_left_out() {
+        let kept = |bytes| kept_arguments(&vec![0; bytes].into()).len();
+        assert_eq!(
+            kept(RELEASED_ARGUMENTS_BYTES_MAX),
+            RELEASED_ARGUMENTS_BYTES_MAX
+        );
+        assert_eq!(kept(RELEASED_ARGUMENTS_BYTES_MAX + 1), 0);
+    }
+}

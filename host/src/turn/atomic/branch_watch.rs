@@ -25,7 +25,7 @@ pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: Cancell
                 end_lost_branches(&turns, odgm.node_id());
                 for (transaction, group) in turns.transactions.branches.take_unconfirmed() {
                     turns
-                        .holds
+                        .durable
                         .tasks
                         .spawn(confirm(turns.clone(), transaction, group));
                 }
@@ -41,7 +41,7 @@ fn end_lost_branches(turns: &TurnExecutor, own: NodeId) {
         // Dropping the objects unlocks them. The recovery asks for the decision about prepared ones.
         for prepared in branch.take_prepared() {
             drop(prepared.ticket);
-            turns.holds.unfinished.finish(prepared.key);
+            turns.durable.unfinished.finish(prepared.key);
         }
     }
 }

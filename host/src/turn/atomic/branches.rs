@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use super::locked_object::LockedObject;
 use super::problems::{lost_branch, too_many_objects};
-use crate::turn::hold::unfinished_turns::HeldObjectKey;
+use crate::turn::durable::registry::LockKey;
 use crate::turn::mailbox::MailboxTicket;
 
 /// A branch ends this much later than its transaction can.
@@ -70,7 +70,7 @@ enum BranchState {
 pub(crate) struct PreparedObject {
     /// No other turn begins before the decision.
     pub(super) ticket: MailboxTicket,
-    pub(super) key: HeldObjectKey,
+    pub(super) key: LockKey,
     /// The id of the hold.
     pub(super) hold: u64,
     pub(super) change: Commit,

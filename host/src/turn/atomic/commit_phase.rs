@@ -37,7 +37,7 @@ pub(crate) async fn finish(
     if !prepared.is_empty() {
         let partition = turns.locator.partition(group)?;
         let holds = prepared.iter().map(EndingHold::of).collect();
-        if end_holds(&turns.holds.tasks, &partition, holds, is_committed)
+        if end_holds(&turns.durable.tasks, &partition, holds, is_committed)
             .await
             .is_ok()
         {
@@ -45,7 +45,7 @@ pub(crate) async fn finish(
         }
         for PreparedObject { key, ticket, .. } in prepared {
             drop(ticket);
-            turns.holds.unfinished.finish(key);
+            turns.durable.unfinished.finish(key);
         }
     }
     timeout_at(deadline, wait_until_free(turns, transaction, group))
@@ -69,7 +69,7 @@ async fn wait_until_free(
             return Ok(());
         }
         for key in held {
-            turns.holds.unfinished.finish(key).done().await?;
+            turns.durable.unfinished.finish(key).done().await?;
         }
         tokio::time::sleep(CHECK_INTERVAL).await; // `done` also returns if this host can no longer finish them
     }

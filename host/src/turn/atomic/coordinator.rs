@@ -21,22 +21,23 @@ use super::problems::lost_branch;
 use super::rollback::BranchRollback;
 use super::running_transactions::{RunningTransaction, RunningTransactions};
 use super::transaction_scope::{AtomicMethod, TransactionScope};
-use crate::turn::commit::{CommitResult, LinkedTurn, LinkedTurns, commit_linked, empty_commit};
-use crate::turn::hold::held_call::{CommittedTransaction, HeldCall, TransactionRecord};
-use crate::turn::hold::hold_context::{HoldContext, new_hold_id};
-use crate::turn::hold::unfinished_turns::HeldObjectKey;
+use crate::turn::commit::{
+    CommitResult, ParticipantTurn, Participants, commit_together, empty_commit,
+};
+use crate::turn::durable::lock_record::{CommittedTransaction, LockRecord, TransactionRecord};
+use crate::turn::durable::registry::{DurableTurns, LockKey, new_lock_id};
 use crate::turn::idempotency::IdempotencyKey;
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::snapshot::TurnSnapshot;
-use crate::turn::transaction::remote_objects::ObjectClient;
+use crate::turn::transaction::object_client::ObjectClient;
 use crate::turn::write_set::WriteSet;
 
 /// A commit of an atomic method until it is decided. Then the branches follow, also if the method's client is gone.
 struct UndecidedCommit {
     _running: Option<Arc<RunningTransaction>>,
     /// The record of the decision. `None` if no branch waits for it.
-    record: Option<HeldObjectKey>,
-    holds: Arc<HoldContext>,
+    record: Option<LockKey>,
+    holds: Arc<DurableTurns>,
 }
 
 impl Drop for UndecidedCommit {
@@ -57,7 +58,7 @@ pub(crate) struct Coordinator {
     pub(crate) branches: Arc<LocalBranches>,
     pub(super) running: Arc<RunningTransactions>,
     objects: Arc<ObjectClient>,
-    holds: Arc<HoldContext>,
+    holds: Arc<DurableTurns>,
     pub(super) rollback: Arc<BranchRollback>,
 }
 
@@ -75,7 +76,7 @@ impl Coordinator {
     pub(in crate::turn) fn new(
         odgm: &Odgm,
         objects: Arc<ObjectClient>,
-        holds: Arc<HoldContext>,
+        holds: Arc<DurableTurns>,
     ) -> Self {
         let node = odgm.node_id();
         let branches = Arc::<LocalBranches>::default();
@@ -144,7 +145,7 @@ impl Coordinator {
         // From here on nothing waits for a locked object.
         ticket.pipeline().calling_turn.clear();
         let reads_only = has_failed || (write_set.is_empty() && !scope.has_written());
-        let mut linked = LinkedTurns::default();
+        let mut linked = Participants::default();
         let mut objects = Vec::new();
         let mut awaiting = Vec::new();
         let mut is_cross_partition = false;
@@ -169,7 +170,7 @@ impl Coordinator {
             };
             objects.extend(local.take_objects()?);
         }
-        match linked_turns(snapshot, &write_set, objects, has_failed) {
+        match participant_turns(snapshot, &write_set, objects, has_failed) {
             // Each partition may still be within the limits. They must not depend on which partitions share a log.
             Err(problem) if is_cross_partition && problem.kind() == Code::WriteLimit => {
                 ticket.needs_two_phases = true;
@@ -199,7 +200,7 @@ impl Coordinator {
         // If this future is dropped after the commit was proposed, the branches must not be rolled back.
         scope.take_branches();
         let tasks = &self.holds.tasks;
-        let result = commit_linked(tasks, ticket, snapshot, write_set, key, linked).await;
+        let result = commit_together(tasks, ticket, snapshot, write_set, key, linked).await;
         match &result {
             Ok(CommitResult::Committed(_)) => {}
             Err(problem) if problem.execution() == Execution::Unknown => {} // the branches will ask
@@ -248,12 +249,12 @@ impl Coordinator {
 ///
 /// # Errors
 /// `write-limit`; `overloaded`.
-fn linked_turns(
+fn participant_turns(
     snapshot: &TurnSnapshot,
     write_set: &WriteSet,
     objects: Vec<LockedObject>,
     has_failed: bool,
-) -> Result<Vec<LinkedTurn>, Problem> {
+) -> Result<Vec<ParticipantTurn>, Problem> {
     let mut budget = EntryBudget::default();
     budget.take(snapshot, write_set)?;
     let mut turns = Vec::with_capacity(objects.len());
@@ -295,11 +296,11 @@ fn decision(
         object: Some(snapshot.object.as_str().to_owned()),
         ..Invoke::default()
     };
-    let turn = HeldCall::of_transaction(&snapshot.class, invoke, record)
+    let turn = LockRecord::of_transaction(&snapshot.class, invoke, record)
         .encode_to_vec()
         .into();
     let begin = BeginHold {
-        id: new_hold_id(),
+        id: new_lock_id(),
         message: None,
         turn,
         inputs: bytes::Bytes::new(),
@@ -318,11 +319,8 @@ fn decision(
 }
 
 /// Where [`decision`] stores the record.
-fn decision_key(
-    transaction: &Transaction,
-    snapshot: &TurnSnapshot,
-) -> Result<HeldObjectKey, Problem> {
-    Ok(HeldObjectKey {
+fn decision_key(transaction: &Transaction, snapshot: &TurnSnapshot) -> Result<LockKey, Problem> {
+    Ok(LockKey {
         group: transaction.coordinator,
         class: NO_CLASS,
         name: snapshot.class.clone(),

@@ -9,7 +9,7 @@ use oprc_types::error::{Code, Problem};
 use tokio_util::task::TaskTracker;
 
 use super::branches::PreparedObject;
-use crate::turn::follow_commit::{FollowedCommit, PipelinedCommit};
+use crate::turn::commit::{FollowedCommit, PipelinedCommit};
 use crate::turn::mailbox::MailboxTicket;
 
 /// A stored change that is about to take effect, or to be dropped.
@@ -120,7 +120,7 @@ pub(super) async fn submit(
     let Some(first) = pipelined.pop() else {
         return pending.reply().await;
     };
-    FollowedCommit::with_linked(tasks, first, None, pipelined, (), pending)
+    FollowedCommit::together(tasks, first, None, pipelined, (), pending)
         .reply()
         .await
 }

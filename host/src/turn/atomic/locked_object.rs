@@ -7,12 +7,11 @@ use oprc_types::wire::Invoke;
 
 use super::problems::check_items;
 use crate::components::class_registry::LoadedClass;
-use crate::turn::commit::LinkedTurn;
-use crate::turn::field_events::ReadBudget;
+use crate::turn::commit::ParticipantTurn;
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::snapshot::TurnSnapshot;
 use crate::turn::transaction::buffered_changes::BufferedChanges;
-use crate::turn::triggers::TriggeringEvent;
+use crate::turn::triggers::{ReadBudget, TriggeringEvent};
 use crate::turn::write_set::WriteSet;
 
 /// An object that is locked for a transaction.
@@ -53,7 +52,7 @@ impl LockedObject {
         self,
         reads_only: bool,
         budget: &mut EntryBudget,
-    ) -> Result<LinkedTurn, Problem> {
+    ) -> Result<ParticipantTurn, Problem> {
         let Self {
             ticket,
             class,
@@ -71,7 +70,7 @@ impl LockedObject {
             budget.take(&snapshot, &write_set)?;
             write_set
         };
-        Ok(LinkedTurn {
+        Ok(ParticipantTurn {
             ticket,
             snapshot,
             write_set,

@@ -15,15 +15,14 @@ use super::transaction_scope::TransactionScope;
 use crate::metrics::CallSource;
 use crate::turn::TurnExecutor;
 use crate::turn::executor::{QueuedTurn, take_snapshot};
-use crate::turn::guest_run::{call_context, reply};
-use crate::turn::hold::deadlock_prevention::name_busy_object;
-use crate::turn::method_events::event_of;
+use crate::turn::guest_run::{call_context, reply, run_function_in_transaction};
 use crate::turn::object_location::check_class;
 use crate::turn::problems::check_deadline;
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource, readonly_changed};
-use crate::turn::stateless_function::run_function_in_transaction;
 use crate::turn::transaction::buffered_changes::BufferedChanges;
 use crate::turn::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
+use crate::turn::triggers::event_of;
+use crate::turn::wait_die::name_busy_object;
 
 /// Runs a call within a transaction. Nothing of it is committed yet.
 ///
@@ -204,11 +203,7 @@ async fn lock(
     loop {
         ticket.take_turn().await?;
         let speculative = location.while_serving(ticket.pipeline().ready()).await?;
-        if speculative.is_none()
-            && turns
-                .wait_for_held_turn(request, &mut ticket, &location)
-                .await?
-        {
+        if speculative.is_none() && turns.wait_for_lock(request, &mut ticket, &location).await? {
             continue;
         }
         check_deadline(call.deadline)?;

@@ -14,10 +14,9 @@ use super::end_holds::submit;
 use super::locked_object::{EntryBudget, LockedObject, check_timers};
 use super::problems::lost_branch;
 use crate::turn::TurnExecutor;
-use crate::turn::commit::{LinkedTurn, commit_of};
-use crate::turn::hold::held_call::{HeldCall, PreparedChange, TransactionRecord};
-use crate::turn::hold::hold_context::{new_hold_id, too_many_holds};
-use crate::turn::hold::unfinished_turns::HeldObjectKey;
+use crate::turn::commit::{ParticipantTurn, commit_of};
+use crate::turn::durable::lock_record::{LockRecord, PreparedChange, TransactionRecord};
+use crate::turn::durable::registry::{LockKey, new_lock_id, too_many_locks};
 use crate::turn::output_gate::is_current;
 use crate::turn::write_set::WriteSet;
 
@@ -60,7 +59,7 @@ async fn prepare_objects(
     if reads_only {
         for CalledObject {
             turn:
-                LinkedTurn {
+                ParticipantTurn {
                     mut ticket,
                     snapshot,
                     ..
@@ -95,8 +94,8 @@ async fn prepare_objects(
 
 /// An object of the branch, with what an operator sees of it while it is held.
 struct CalledObject {
-    turn: LinkedTurn,
-    key: HeldObjectKey,
+    turn: ParticipantTurn,
+    key: LockKey,
     call: Invoke,
 }
 
@@ -107,7 +106,7 @@ impl CalledObject {
         reads_only: bool,
         budget: &mut EntryBudget,
     ) -> Result<Self, Problem> {
-        let key = HeldObjectKey {
+        let key = LockKey {
             group,
             class: object.snapshot.location.class,
             name: object.class.name.clone(),
@@ -134,7 +133,7 @@ async fn store(
     let mut prepared = Vec::with_capacity(objects.len());
     for CalledObject {
         turn:
-            LinkedTurn {
+            ParticipantTurn {
                 ticket,
                 snapshot,
                 write_set,
@@ -147,13 +146,13 @@ async fn store(
             return Err(lost_branch());
         }
         let change = commit_of(&snapshot, write_set, &transaction.id);
-        let hold = new_hold_id();
+        let hold = new_lock_id();
         let record = PreparedChange {
             transaction: transaction.clone(),
             commit: change.clone().into_bytes(),
         };
         let record = TransactionRecord::Prepared(record);
-        let turn = HeldCall::of_transaction(&key.name, call, record)
+        let turn = LockRecord::of_transaction(&key.name, call, record)
             .encode_to_vec()
             .into();
         let begin = BeginHold {
@@ -182,14 +181,14 @@ async fn store(
         });
     }
     let tickets = prepared.iter().map(|object| &object.ticket).collect();
-    match submit(&turns.holds.tasks, partition, tickets, commits).await? {
+    match submit(&turns.durable.tasks, partition, tickets, commits).await? {
         CommitReply::Committed(_) => Ok(prepared),
         CommitReply::Rejected(Rejection::TooManyHolds) => {
             let classes: BTreeSet<_> = prepared
                 .iter()
                 .map(|object| object.key.name.as_str())
                 .collect();
-            Err(too_many_holds(&Vec::from_iter(classes).join(" or ")))
+            Err(too_many_locks(&Vec::from_iter(classes).join(" or ")))
         }
         CommitReply::Rejected(_) | CommitReply::Duplicate(_) => Err(lost_branch()),
     }

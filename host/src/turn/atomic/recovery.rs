@@ -1,4 +1,4 @@
-//! Ends transactions whose coordinator or branch was lost between the two phases. [`crate::turn::hold::recovery`] finds
+//! Ends transactions whose coordinator or branch was lost between the two phases. [`crate::turn::durable::recovery`] finds
 //! what they have left.
 
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use super::coordinator::NO_CLASS;
 use super::end_holds::{EndingHold, end_holds};
 use crate::turn::TurnExecutor;
 use crate::turn::commit::empty_commit;
-use crate::turn::hold::held_call::{
-    CommittedTransaction, HeldCall, PreparedChange, TransactionRecord,
+use crate::turn::durable::lock_record::{
+    CommittedTransaction, LockRecord, PreparedChange, TransactionRecord,
 };
-use crate::turn::hold::unfinished_turns::HeldObjectKey;
+use crate::turn::durable::registry::LockKey;
 use crate::turn::mailbox::MailboxTicket;
 
 /// How long another partition may take to answer.
@@ -33,7 +33,7 @@ const REQUEST_MAX: Duration = Duration::from_secs(10);
 pub(in crate::turn) async fn finish(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
-    key: &HeldObjectKey,
+    key: &LockKey,
     ticket: &MailboxTicket,
     held: &HeldTurn,
     record: &TransactionRecord,
@@ -66,7 +66,7 @@ pub(in crate::turn) async fn finish(
         }
     };
     end_holds(
-        &turns.holds.tasks,
+        &turns.durable.tasks,
         partition,
         vec![EndingHold {
             ticket,
@@ -85,12 +85,12 @@ pub(in crate::turn) async fn finish(
 pub(in crate::turn) async fn drop_change(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
-    key: &HeldObjectKey,
+    key: &LockKey,
     ticket: &MailboxTicket,
     held: &HeldTurn,
     change: &PreparedChange,
 ) -> Result<(), Problem> {
-    let HeldObjectKey {
+    let LockKey {
         group,
         name,
         object,
@@ -103,7 +103,7 @@ pub(in crate::turn) async fn drop_change(
         hold: held.id,
         change: Commit::from_bytes(&change.commit)?,
     };
-    end_holds(&turns.holds.tasks, partition, vec![ending], false).await
+    end_holds(&turns.durable.tasks, partition, vec![ending], false).await
 }
 
 /// Whether a transaction commits, for the partition that coordinates it. No record of an earlier leader can be missing: this
@@ -138,7 +138,7 @@ pub(crate) async fn read_decision(
 pub(crate) async fn held_objects(
     partition: &Partition,
     transaction: &str,
-) -> Result<Vec<HeldObjectKey>, Problem> {
+) -> Result<Vec<LockKey>, Problem> {
     let mut found = Vec::new();
     for (class, object) in partition.held_ids_of(transaction) {
         // Each record can have 16 MiB.
@@ -147,12 +147,12 @@ pub(crate) async fn held_objects(
         let Some(held) = partition.held_turn(class, &object)? else {
             continue;
         };
-        let call = HeldCall::read(&held.turn)?;
+        let call = LockRecord::read(&held.turn)?;
         // The decision has this id too, and a client can choose it for a call.
         if let Some(TransactionRecord::Prepared(change)) = &call.transaction
             && change.transaction.id == transaction
         {
-            found.push(HeldObjectKey {
+            found.push(LockKey {
                 group: partition.group(),
                 class,
                 name: ClassName::parse(&call.class.name)?,

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use super::branches::LocalBranches;
-use crate::turn::transaction::remote_objects::ObjectClient;
+use crate::turn::transaction::object_client::ObjectClient;
 
 /// After this time a branch finds out by itself.
 const REQUEST_MAX: Duration = Duration::from_secs(2);

@@ -8,7 +8,7 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
 use tokio::time::{Instant, sleep};
 
-use crate::turn::hold::held_call::{HeldCall, TransactionRecord};
+use crate::turn::durable::lock_record::{LockRecord, TransactionRecord};
 
 /// Interval at which a read looks again. A decision usually takes a few milliseconds. It doubles each time.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(1);
@@ -50,7 +50,7 @@ fn is_undecided(object: StoredObject<'_>) -> Result<bool, Problem> {
     let Some(held) = object.partition.held_turn(object.class, object.id)? else {
         return Ok(false);
     };
-    let call = HeldCall::read(&held.turn)?;
+    let call = LockRecord::read(&held.turn)?;
     Ok(matches!(
         call.transaction,
         Some(TransactionRecord::Prepared(_))

@@ -11,10 +11,8 @@ use oprc_types::wire::{
 use oprc_wasm::{CallOutcome, Callee};
 use tokio::time::{Instant, sleep};
 
-use super::callee_requests::send_to_callee;
 use super::nested_calls::{OVERLOADED_PAUSE, OutgoingCall, failure, is_visible_to_guest};
-use super::remote_objects::ObjectClient;
-use super::request_task::receive_until;
+use super::object_client::{ObjectClient, receive_until, send_to_callee};
 use crate::turn::atomic::transaction_scope::TransactionScope;
 
 /// Makes a call within the transaction.

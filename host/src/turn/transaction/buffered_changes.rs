@@ -1,8 +1,14 @@
 //! Everything that a run has changed so far.
 
-use super::emitted_events::EmittedEvents;
-use super::field_expirations::FieldExpirations;
-use super::sent_messages::SentMessages;
+use std::collections::BTreeMap;
+
+use oprc_types::catalog::ClassLimits;
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::FieldKey;
+use oprc_types::limits::{EMITTED_BYTES_MAX, EMITTED_EVENTS_MAX};
+use oprc_types::wire::Emitted;
+use oprc_wasm::GuestMessage;
+
 use super::write_buffer::WriteBuffer;
 
 /// The memory of an item besides its contents: its place in a half-full B-tree node, and the allocations of its key and value.
@@ -32,5 +38,454 @@ impl BufferedChanges {
     pub(crate) fn memory_bytes(&self) -> usize {
         // Messages count twice: they have several names, and a place in a second map.
         self.bytes() + (self.items() + self.messages.items()) * ITEM_MEMORY_BYTES
+    }
+}
+
+/// The events that a turn has emitted so far. They are published if the turn commits.
+#[derive(Debug, Default, Clone)]
+pub(crate) struct EmittedEvents {
+    items: Vec<Emitted>,
+    /// Size of all topics and payloads.
+    bytes: usize,
+}
+
+impl EmittedEvents {
+    /// Their size in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Number of events.
+    pub(super) fn items(&self) -> usize {
+        self.items.len()
+    }
+
+    /// Adds an event.
+    ///
+    /// # Errors
+    /// `write-limit` if the turn emits too many events or bytes.
+    pub(super) fn add(&mut self, emitted: Emitted) -> Result<(), Problem> {
+        let bytes = self.bytes + emitted.topic.len() + emitted.payload.len();
+        if self.items.len() == EMITTED_EVENTS_MAX || bytes > EMITTED_BYTES_MAX {
+            let detail = format!(
+                "the turn emits more than {EMITTED_EVENTS_MAX} events or {EMITTED_BYTES_MAX} bytes"
+            );
+            return Err(Problem::new(Code::WriteLimit, detail)
+                .hint("emit a reference, and write the rest into fields"));
+        }
+        self.bytes = bytes;
+        self.items.push(emitted);
+        Ok(())
+    }
+
+    pub(crate) fn into_items(self) -> Vec<Emitted> {
+        self.items
+    }
+}
+
+/// Counted for each time in addition to the field's key.
+const EXPIRY_OVERHEAD_BYTES: usize = 64;
+
+/// The times that a turn has set for the deletion of fields.
+#[derive(Debug, Default, Clone)]
+pub(crate) struct FieldExpirations {
+    /// In milliseconds since the Unix epoch. `None` if the field is to remain.
+    due_ms: BTreeMap<FieldKey, Option<u64>>,
+    bytes: usize,
+}
+
+impl FieldExpirations {
+    /// Their size in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Number of fields.
+    pub(super) fn items(&self) -> usize {
+        self.due_ms.len()
+    }
+
+    /// Whether a field gets a time. Its record creates the object.
+    pub(super) fn has_time(&self) -> bool {
+        self.due_ms.values().any(Option::is_some)
+    }
+
+    /// Sets when a field is deleted.
+    ///
+    /// # Errors
+    /// `write-limit` above the class's `write_keys`.
+    pub(crate) fn set(
+        &mut self,
+        key: FieldKey,
+        due_ms: Option<u64>,
+        limits: &ClassLimits,
+    ) -> Result<(), Problem> {
+        let bytes = key.as_str().len() + EXPIRY_OVERHEAD_BYTES;
+        if self.due_ms.insert(key, due_ms).is_none() {
+            self.bytes += bytes;
+        }
+        if self.due_ms.len() as u64 <= limits.write_keys {
+            return Ok(());
+        }
+        let detail = format!(
+            "the turn sets the expiry of more than write_keys = {} fields",
+            limits.write_keys
+        );
+        Err(Problem::new(Code::WriteLimit, detail)
+            .hint("set fewer per call, or raise the limit in the manifest"))
+    }
+
+    /// The fields with their times.
+    pub(crate) fn into_times(self) -> impl Iterator<Item = (FieldKey, Option<u64>)> {
+        self.due_ms.into_iter()
+    }
+}
+
+/// Counted for each message and each cancelled timer in addition to its texts and payload.
+const OVERHEAD_BYTES: usize = 64;
+
+/// The messages that a turn has sent and cancelled so far.
+#[derive(Debug, Default, Clone)]
+pub(crate) struct SentMessages {
+    /// By number, in the order of sending.
+    messages: BTreeMap<u64, GuestMessage>,
+    next_number: u64,
+    named: BTreeMap<FieldKey, NamedMessage>,
+    /// Number of committed timers that the turn has cancelled.
+    cancelled_timers: usize,
+    bytes: usize,
+}
+
+/// What the turn did to the timer of one name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+struct NamedMessage {
+    /// Number of the message that the turn sent under the name.
+    sent: Option<u64>,
+    /// The turn cancelled a committed timer.
+    cancelled: bool,
+}
+
+/// What [`SentMessages`] adds to a commit.
+#[derive(Debug, Default)]
+pub(crate) struct MessageChanges {
+    /// In the order of sending.
+    pub(crate) sent: Vec<GuestMessage>,
+    /// Names of committed timers to cancel.
+    pub(crate) cancelled: Vec<String>,
+}
+
+impl SentMessages {
+    /// Their size in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Number of messages and cancelled timers.
+    pub(super) fn items(&self) -> usize {
+        self.messages.len() + self.cancelled_timers
+    }
+
+    /// Adds a message. It replaces the one that this turn sent under the same name.
+    ///
+    /// # Errors
+    /// `write-limit` above the class's `messages_max` or `write_kib`.
+    pub(super) fn send(
+        &mut self,
+        message: GuestMessage,
+        limits: &ClassLimits,
+    ) -> Result<(), Problem> {
+        let number = self.next_number;
+        self.next_number += 1;
+        if let Some(key) = &message.key {
+            let replaced = self
+                .named
+                .entry(key.clone())
+                .or_default()
+                .sent
+                .replace(number);
+            self.remove(replaced);
+        }
+        self.bytes += bytes(&message);
+        self.messages.insert(number, message);
+        if self.messages.len() as u64 > limits.messages_max {
+            let detail = format!(
+                "the turn sends more than messages_max = {} messages",
+                limits.messages_max
+            );
+            return Err(Problem::new(Code::WriteLimit, detail)
+                .hint("send fewer per call, or raise the limit in the manifest"));
+        }
+        self.check_bytes(limits)
+    }
+
+    fn check_bytes(&self, limits: &ClassLimits) -> Result<(), Problem> {
+        if self.bytes as u64 > limits.write_kib * 1024 {
+            let detail = format!(
+                "the messages and cancelled timers of the turn take more than write_kib = {} KiB",
+                limits.write_kib
+            );
+            return Err(Problem::new(Code::WriteLimit, detail)
+                .hint("send or cancel less per call, or raise the limit in the manifest"));
+        }
+        Ok(())
+    }
+
+    /// Cancels the timer of that name. `committed` says whether the committed state has one. Returns whether there was one.
+    ///
+    /// # Errors
+    /// `write-limit` above the class's `write_kib`, and those of `committed`.
+    pub(super) fn cancel(
+        &mut self,
+        key: &FieldKey,
+        limits: &ClassLimits,
+        committed: impl FnOnce() -> Result<bool, Problem>,
+    ) -> Result<bool, Problem> {
+        let before = self.named.get(key).copied().unwrap_or_default();
+        let exists = !before.cancelled && committed()?;
+        self.remove(before.sent);
+        if before.cancelled || exists {
+            self.named.insert(
+                key.clone(),
+                NamedMessage {
+                    sent: None,
+                    cancelled: true,
+                },
+            );
+        } else {
+            self.named.remove(key);
+        }
+        if exists {
+            self.cancelled_timers += 1;
+            self.bytes += key.as_str().len() + OVERHEAD_BYTES;
+            self.check_bytes(limits)?;
+        }
+        Ok(before.sent.is_some() || exists)
+    }
+
+    fn remove(&mut self, number: Option<u64>) {
+        if let Some(message) = number.and_then(|number| self.messages.remove(&number)) {
+            self.bytes -= bytes(&message);
+        }
+    }
+
+    pub(crate) fn into_changes(self) -> MessageChanges {
+        let cancelled = self.named.into_iter().filter(|(_, named)| named.cancelled);
+        MessageChanges {
+            sent: self.messages.into_values().collect(),
+            cancelled: cancelled.map(|(key, _)| key.as_str().to_owned()).collect(),
+        }
+    }
+}
+
+fn bytes(message: &GuestMessage) -> usize {
+    let GuestMessage {
+        class,
+        object,
+        method,
+        payload,
+        key,
+        due_ms: _,
+    } = message;
+    let names = class.as_str().len()
+        + object.as_ref().map_or(0, |object| object.as_str().len())
+        + method.as_str().len()
+        + key.as_ref().map_or(0, |key| key.as_str().len());
+    payload.len() + names + OVERHEAD_BYTES
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod emitted_events_tests {
+    use super::*;
+
+    fn emitted(bytes: usize) -> Emitted {
+        Emitted {
+            topic: "t".into(),
+            payload: vec![0; bytes - 1].into(),
+        }
+    }
+
+    #[test]
+    fn number_of_events_is_limited() {
+        let mut events = EmittedEvents::default();
+        for _ in 0..EMITTED_EVENTS_MAX {
+            events.add(emitted(1)).unwrap();
+        }
+        assert_eq!(events.add(emitted(1)).unwrap_err().kind(), Code::WriteLimit);
+        assert_eq!(events.into_items().len(), EMITTED_EVENTS_MAX);
+    }
+
+    #[test]
+    fn bytes_of_events_are_limited() {
+        let mut events = EmittedEvents::default();
+        assert_eq!(
+            events
+                .add(emitted(EMITTED_BYTES_MAX + 1))
+                .unwrap_err()
+                .kind(),
+            Code::WriteLimit
+        );
+        events.add(emitted(EMITTED_BYTES_MAX - 1)).unwrap();
+        assert_eq!(events.add(emitted(2)).unwrap_err().kind(), Code::WriteLimit);
+        events.add(emitted(1)).unwrap();
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod field_expirations_tests {
+    use super::*;
+
+    fn key(name: &str) -> FieldKey {
+        FieldKey::parse(name).unwrap()
+    }
+
+    #[test]
+    fn last_time_of_a_field_counts_and_their_number_is_limited() {
+        let limits = ClassLimits {
+            write_keys: 2,
+            ..ClassLimits::default()
+        };
+        let mut expirations = FieldExpirations::default();
+        expirations.set(key("a"), Some(5), &limits).unwrap();
+        expirations.set(key("b"), Some(6), &limits).unwrap();
+        let bytes = expirations.bytes();
+        expirations.set(key("a"), None, &limits).unwrap();
+        assert_eq!(expirations.bytes(), bytes);
+        let times: Vec<_> = expirations.clone().into_times().collect();
+        assert_eq!(times, [(key("a"), None), (key("b"), Some(6))]);
+        assert_eq!(
+            expirations.set(key("c"), None, &limits).unwrap_err().kind(),
+            Code::WriteLimit
+        );
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod sent_messages_tests {
+    use super::*;
+    use oprc_types::id::{ClassName, MethodName, ObjectId};
+
+    fn message(text: &str, key: Option<&str>) -> GuestMessage {
+        GuestMessage {
+            class: ClassName::parse("C").unwrap(),
+            object: ObjectId::parse("o").ok(),
+            method: MethodName::parse("m").unwrap(),
+            payload: text.to_owned().into(),
+            due_ms: 0,
+            key: key.map(|key| FieldKey::parse(key).unwrap()),
+        }
+    }
+
+    fn limits(messages_max: u64) -> ClassLimits {
+        ClassLimits {
+            messages_max,
+            write_kib: 1,
+            ..ClassLimits::default()
+        }
+    }
+
+    fn changes(messages: SentMessages) -> (Vec<String>, Vec<String>) {
+        let MessageChanges { sent, cancelled } = messages.into_changes();
+        let texts = sent
+            .iter()
+            .map(|message| String::from_utf8(message.payload.to_vec()).unwrap());
+        (texts.collect(), cancelled)
+    }
+
+    #[test]
+    fn messages_of_a_turn_are_limited() {
+        let mut messages = SentMessages::default();
+        messages.send(message("a", None), &limits(2)).unwrap();
+        messages.send(message("b", Some("k")), &limits(2)).unwrap();
+        messages.send(message("c", Some("k")), &limits(2)).unwrap(); // replaces the second
+        assert_eq!(
+            messages
+                .send(message("d", None), &limits(2))
+                .unwrap_err()
+                .kind(),
+            Code::WriteLimit
+        );
+        let mut messages = SentMessages::default();
+        messages
+            .send(message(&"x".repeat(1024 - 67), None), &limits(9))
+            .unwrap();
+        assert_eq!(
+            messages
+                .send(message("", None), &limits(9))
+                .unwrap_err()
+                .kind(),
+            Code::WriteLimit
+        );
+    }
+
+    #[test]
+    fn names_of_timers_count_for_the_write_limit() {
+        let cancel_all = |name_bytes: usize| {
+            let mut messages = SentMessages::default();
+            let named = message("", Some(&"s".repeat(256 - 67)));
+            messages.send(named, &limits(9)).unwrap();
+            for name in ["a".repeat(192), "b".repeat(192), "c".repeat(name_bytes)] {
+                let key = FieldKey::parse(&name).unwrap();
+                messages.cancel(&key, &limits(9), || Ok(true))?;
+            }
+            Ok::<_, Problem>(messages.bytes())
+        };
+        assert_eq!(cancel_all(192), Ok(1024));
+        assert_eq!(cancel_all(193).unwrap_err().kind(), Code::WriteLimit);
+    }
+
+    #[test]
+    fn replaced_and_cancelled_messages_take_no_memory() {
+        let mut messages = SentMessages::default();
+        for n in 0..100 {
+            messages.send(message("a", Some("k")), &limits(1)).unwrap();
+            messages
+                .cancel(
+                    &FieldKey::parse(&format!("k{n}")).unwrap(),
+                    &limits(1),
+                    || Ok(false),
+                )
+                .unwrap();
+        }
+        assert_eq!((messages.messages.len(), messages.named.len()), (1, 1));
+    }
+
+    #[test]
+    fn cancelled_message_is_not_sent() {
+        let key = FieldKey::parse("k").unwrap();
+        let mut messages = SentMessages::default();
+        assert!(
+            !messages.cancel(&key, &limits(9), || Ok(false)).unwrap(),
+            "there is none"
+        );
+        assert!(messages.cancel(&key, &limits(9), || Ok(true)).unwrap());
+        assert!(
+            !messages.cancel(&key, &limits(9), || Ok(true)).unwrap(),
+            "it is cancelled already"
+        );
+        messages.send(message("a", Some("k")), &limits(9)).unwrap();
+        messages.send(message("b", None), &limits(9)).unwrap();
+        assert!(
+            messages.cancel(&key, &limits(9), || Ok(true)).unwrap(),
+            "the turn's own"
+        );
+        assert_eq!(messages.items(), 2);
+        assert_eq!(
+            changes(messages),
+            (vec!["b".to_owned()], vec!["k".to_owned()])
+        );
+        // the commit itself replaces a timer of the same name
+        let mut messages = SentMessages::default();
+        messages.send(message("a", Some("k")), &limits(9)).unwrap();
+        assert_eq!(changes(messages), (vec!["a".to_owned()], vec![]));
+        let mut messages = SentMessages::default();
+        messages.send(message("a", Some("k")), &limits(9)).unwrap();
+        assert!(
+            messages.cancel(&key, &limits(9), || Ok(true)).unwrap(),
+            "both the committed one and the turn's own"
+        );
+        assert_eq!(changes(messages), (vec![], vec!["k".to_owned()]));
     }
 }

@@ -20,12 +20,11 @@ use oprc_wasm::{CallOutcome, Callee};
 use tokio::time::Instant;
 
 use super::nested_calls::{CallPlan, OutgoingCall, failure, send, withdrawn};
-use super::remote_objects::ObjectClient;
-use super::request_task::receive;
-use crate::turn::hold::deadlock_prevention::{must_yield, name_busy_object};
-use crate::turn::hold::turn_hold::TurnHold;
+use super::object_client::{ObjectClient, receive};
+use crate::turn::durable::state_machine::DurableTurn;
 use crate::turn::idempotency::IdempotencyKey;
-use crate::turn::run_result::is_outcome;
+use crate::turn::run_outcome::is_outcome;
+use crate::turn::wait_die::{must_yield, name_busy_object};
 
 /// How long a turn tries to withdraw a call that gave no answer.
 const WITHDRAWAL_MAX: Duration = Duration::from_secs(5);
@@ -57,7 +56,7 @@ pub(super) async fn call(
     replaced: Option<Box<OutgoingCall>>,
     question: &CallQuestion,
     until: Instant,
-    hold: &TurnHold,
+    hold: &DurableTurn,
 ) -> Result<CallOutcome, Problem> {
     let subject = &question.callee;
     let question = match hold
@@ -126,7 +125,7 @@ async fn withdraw_replaced(
     client: &Arc<ObjectClient>,
     replaced: &OutgoingCall,
     until: Instant,
-    hold: &TurnHold,
+    hold: &DurableTurn,
 ) -> Result<Option<CallOutcome>, Problem> {
     hold.before_read(until).await?; // only the leader may decide for the turn
     let Some(withdrawal) = Withdrawal::of(replaced) else {
@@ -145,7 +144,7 @@ async fn call_method(
     client: Arc<ObjectClient>,
     outgoing: OutgoingCall,
     until: Instant,
-    hold: &TurnHold,
+    hold: &DurableTurn,
 ) -> Result<CallOutcome, Problem> {
     let can_yield = hold.can_yield();
     if can_yield && hold.id().is_none() {
@@ -191,7 +190,7 @@ async fn call_method(
 ///
 /// # Errors
 /// `yield`
-fn check_free(client: &ObjectClient, callee: &Callee, hold: &TurnHold) -> Result<(), Problem> {
+fn check_free(client: &ObjectClient, callee: &Callee, hold: &DurableTurn) -> Result<(), Problem> {
     let Some(object) = &callee.object else {
         return Ok(());
     };
@@ -203,7 +202,7 @@ fn check_free(client: &ObjectClient, callee: &Callee, hold: &TurnHold) -> Result
     }
 }
 
-fn with_age(mut outgoing: OutgoingCall, hold: &TurnHold, may_yield: bool) -> OutgoingCall {
+fn with_age(mut outgoing: OutgoingCall, hold: &DurableTurn, may_yield: bool) -> OutgoingCall {
     outgoing.invoke.age = Some(hold.age());
     outgoing.invoke.may_yield = may_yield;
     outgoing
@@ -289,7 +288,7 @@ fn withdrawal_outcome(
 /// # Errors
 /// Those of [`oprc_wasm::journal::Journal::record`].
 fn record(
-    hold: &TurnHold,
+    hold: &DurableTurn,
     question: Question,
     outcome: CallOutcome,
 ) -> Result<CallOutcome, Problem> {

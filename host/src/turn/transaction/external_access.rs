@@ -1,7 +1,7 @@
 //! What a run does outside its own object before it is committed: nested calls, HTTP requests, and reads of other objects.
 //!
 //! Nothing of this is undone if the turn is not committed. So a turn holds its object before its first effect
-//! ([`crate::turn::hold`]), and is finished whatever happens to this run.
+//! ([`crate::turn::durable`]), and is finished whatever happens to this run.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -21,14 +21,14 @@ use oprc_wasm::{
 use tokio::time::Instant;
 
 use super::durable_calls::CallQuestion;
-use super::external_effects::ExternalEffects;
 use super::guest_reads::GuestReads;
 use super::nested_calls::{CallPlan, CallingRun, OutgoingCall, arguments_digest, send};
-use super::remote_objects::ObjectClient;
+use super::object_client::ObjectClient;
 use super::{atomic_calls, durable_calls};
 use crate::turn::atomic::transaction_scope::TransactionScope;
-use crate::turn::hold::turn_hold::TurnHold;
+use crate::turn::durable::state_machine::DurableTurn;
 use crate::turn::output_gate::OutputGate;
+use crate::turn::run_outcome::ExternalEffects;
 
 /// The way of one run to everything outside its own object.
 pub(crate) struct ExternalAccess {
@@ -70,7 +70,7 @@ impl ExternalAccess {
         object: Option<&ObjectId>,
         callee: Callee,
         until: Instant,
-        hold: Option<Arc<TurnHold>>,
+        hold: Option<Arc<DurableTurn>>,
     ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
         let client = self.client.clone();
         let question = hold.is_some().then(|| CallQuestion::of(&callee));
@@ -146,7 +146,7 @@ impl ExternalAccess {
         call: &CallContext,
         object: Option<&ObjectId>,
         callee: &Callee,
-        hold: &TurnHold,
+        hold: &DurableTurn,
     ) -> Option<Box<OutgoingCall>> {
         let from = CallingRun {
             call,
@@ -214,7 +214,7 @@ impl ExternalAccess {
     pub(super) fn outgoing_http(
         &self,
         call: &CallContext,
-        hold: Option<Arc<TurnHold>>,
+        hold: Option<Arc<DurableTurn>>,
     ) -> OutgoingContext {
         let may_be_replayed = match &hold {
             // The retry of an asynchronous call's dead letter has a new hold, but the same keys.

@@ -1,24 +1,28 @@
 //! What the guest of a function sees of the grid: no object of its own, only others.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
-use oprc_types::wire::FieldPage;
+use oprc_types::wire::{Answer, Consistency, FieldPage, ListFields, Op, WriteMode, WriteObject};
 use oprc_wasm::{
     BucketRead, BucketWrite, CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse,
     ObjectAccess, OutgoingContext, RemoteObjects,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
 
-use super::buckets;
 use super::external_access::ExternalAccess;
-use super::external_effects::ExternalEffects;
-use super::remote_objects::ObjectClient;
+use super::nested_calls::{OVERLOADED_PAUSE, failure};
+use super::object_client::{
+    ObjectClient, ReadTarget, no_class, receive_until, send_to_callee, unexpected_answer,
+};
 use crate::turn::atomic::transaction_scope::TransactionScope;
 use crate::turn::external_write::{check_fields, check_size};
+use crate::turn::run_outcome::ExternalEffects;
 
 /// The grid as a function sees it.
 pub(crate) struct FunctionAccess {
@@ -91,7 +95,7 @@ impl ObjectAccess for FunctionAccess {
         read: BucketRead,
         until: Instant,
     ) -> BoxFuture<'static, Result<Option<FieldPage>, Problem>> {
-        buckets::read(
+        read_bucket(
             self.external.client.clone(),
             call.class.clone(),
             call.class_id,
@@ -111,7 +115,7 @@ impl ObjectAccess for FunctionAccess {
             return std::future::ready(Err(problem)).boxed();
         }
         self.writes += 1; // before the write leaves: the run may be dropped while it waits
-        buckets::write(
+        write_bucket(
             self.external.client.clone(),
             call.class.clone(),
             call.class_id,
@@ -154,4 +158,99 @@ impl ObjectAccess for FunctionAccess {
     fn remote_objects(&self, call: &CallContext) -> Arc<dyn RemoteObjects> {
         self.external.remote_objects(call, None)
     }
+}
+
+/// The pause between the attempts of a write doubles up to this.
+const PAUSE_MAX: Duration = Duration::from_millis(320);
+
+/// Reads a page of fields. `None` if the object does not exist.
+///
+/// # Errors
+/// `not-found` for the class, `conflict` if it was purged; `call-timeout` if the object's partition gives no answer.
+pub(super) async fn read_bucket(
+    client: Arc<ObjectClient>,
+    class: ClassName,
+    class_id: u64,
+    read: BucketRead,
+    until: Instant,
+) -> Result<Option<FieldPage>, Problem> {
+    let list = Op::ListFields(ListFields {
+        class: class.as_str().to_owned(),
+        object: read.object.as_str().to_owned(),
+        prefix: read.prefix,
+        after: read.after,
+        limit: read.limit as u32,
+        consistency: Consistency::Lease as i32,
+        revision: revision(&client, &class, class_id)?,
+        class_id,
+    });
+    let target = ReadTarget::Object(class, read.object);
+    match client.remote_read(target, list, until).await {
+        Ok(Answer::Fields(page)) => Ok(Some(page)),
+        Ok(_) => Err(unexpected_answer()),
+        Err(problem) if problem.kind() == Code::NotFound => Ok(None),
+        Err(problem) => Err(problem),
+    }
+}
+
+/// Commits a write. All its attempts have one id, so it takes effect once. Returns `false` if the precondition fails.
+///
+/// # Errors
+/// Why the write was rejected; `call-timeout` if its outcome is unknown.
+pub(super) async fn write_bucket(
+    client: Arc<ObjectClient>,
+    class: ClassName,
+    class_id: u64,
+    write: BucketWrite,
+    until: Instant,
+) -> Result<bool, Problem> {
+    let BucketWrite {
+        object,
+        fields,
+        precondition,
+    } = write;
+    let subject = format!("the write to {class}/{object}");
+    let only_deletes = fields.iter().all(|field| field.value.is_none());
+    let op = Op::WriteObject(WriteObject {
+        class: class.as_str().to_owned(),
+        object: object.as_str().to_owned(),
+        precondition,
+        mode: WriteMode::Merge as i32,
+        fields,
+        revision: revision(&client, &class, class_id)?,
+        class_id,
+        invocation: Uuid::now_v7().to_string(),
+        keyed: false,
+        consistency: Consistency::Lease as i32,
+        expires_at_ms: std::collections::BTreeMap::new(),
+    });
+    let send = async move {
+        let mut pause = OVERLOADED_PAUSE;
+        loop {
+            match send_to_callee(&client, &class, Some(&object), op.clone(), until).await {
+                Err(problem)
+                    if problem.kind() == Code::Overloaded && Instant::now() + pause < until => {}
+                answer => return answer,
+            }
+            sleep(pause).await;
+            pause = (2 * pause).min(PAUSE_MAX);
+        }
+    };
+    match receive_until(send, until).await {
+        Ok(Answer::Written(_)) => Ok(true),
+        Ok(_) => Err(unexpected_answer()),
+        Err(problem) if problem.kind() == Code::VersionMismatch => Ok(false),
+        Err(problem) if problem.kind() == Code::NotFound && only_deletes => Ok(true),
+        Err(problem) => match failure(&subject, problem)? {
+            CallOutcome::Failed(rejection) => Err(rejection),
+            CallOutcome::Returned(_) => Err(unexpected_answer()),
+        },
+    }
+}
+
+fn revision(client: &ObjectClient, class: &ClassName, class_id: u64) -> Result<u64, Problem> {
+    let catalog = client.catalog();
+    client.check_not_purged(class_id)?;
+    let known = catalog.class(class.as_str());
+    Ok(known.ok_or_else(|| no_class(class))?.revision)
 }

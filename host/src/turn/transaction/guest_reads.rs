@@ -15,7 +15,7 @@ use oprc_wasm::journal::{Answer, Asked, Journal, OptionalBytes};
 use oprc_wasm::{CallContext, RemoteObjects};
 use tokio::time::Instant;
 
-use super::remote_objects::ObjectClient;
+use super::object_client::ObjectClient;
 
 /// Reads other objects for the guest of one run.
 pub(super) struct GuestReads {

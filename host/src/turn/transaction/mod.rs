@@ -5,20 +5,12 @@
 //! the commit, passes [`external_access`].
 
 mod atomic_calls;
-mod buckets;
 pub(crate) mod buffered_changes;
-mod callee_requests;
 mod durable_calls;
-pub(crate) mod emitted_events;
-pub(crate) mod external_access;
-pub(crate) mod external_effects;
-pub(crate) mod field_expirations;
+mod external_access;
 pub(crate) mod function_access;
 mod guest_reads;
-pub(crate) mod nested_calls;
-mod object_queries;
-pub(crate) mod remote_objects;
-mod request_task;
-pub(crate) mod sent_messages;
+mod nested_calls;
+pub(crate) mod object_client;
 pub(crate) mod turn_transaction;
 pub(crate) mod write_buffer;

@@ -20,9 +20,7 @@ use oprc_wasm::value::is_json;
 use oprc_wasm::{CallContext, CallOutcome, Callee, call_deadline};
 use tokio::time::{Instant, sleep};
 
-use super::callee_requests::send_to_callee;
-use super::remote_objects::ObjectClient;
-use super::request_task::receive_until;
+use super::object_client::{ObjectClient, receive_until, send_to_callee};
 use crate::turn::idempotency::fingerprint;
 
 /// The pause before an overloaded callee is called again.

@@ -9,7 +9,7 @@ use oprc_types::wire::Header;
 use oprc_wasm::bench::call as sample;
 
 use super::*;
-use crate::turn::run_result::is_undecided;
+use crate::turn::run_outcome::is_undecided;
 
 fn object(id: &str) -> ObjectId {
     ObjectId::parse(id).unwrap()

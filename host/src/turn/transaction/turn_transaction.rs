@@ -16,16 +16,14 @@ use oprc_wasm::{
 };
 use tokio::time::Instant;
 
-use super::buffered_changes::BufferedChanges;
+use super::buffered_changes::{BufferedChanges, FieldExpirations};
 use super::external_access::ExternalAccess;
-use super::external_effects::ExternalEffects;
-use super::field_expirations::FieldExpirations;
-use super::remote_objects::ObjectClient;
+use super::object_client::ObjectClient;
 use super::write_buffer::{Lookup, MergedPage};
 use crate::turn::atomic::transaction_scope::TransactionScope;
-use crate::turn::hold::lazy_hold::TurnDurability;
-use crate::turn::hold::turn_hold::TurnHold;
+use crate::turn::durable::state_machine::{DurableTurn, TurnDurability};
 use crate::turn::output_gate::OutputGate;
+use crate::turn::run_outcome::ExternalEffects;
 use crate::turn::snapshot::{SnapshotPage, TurnSnapshot};
 
 /// A method's run on its object.
@@ -61,7 +59,7 @@ pub(crate) struct EndedTransaction {
     pub(crate) lease: Option<InstanceLease>,
     pub(crate) effects: ExternalEffects,
     /// `None` if the turn did nothing outside its object.
-    pub(crate) hold: Option<Arc<TurnHold>>,
+    pub(crate) hold: Option<Arc<DurableTurn>>,
     /// The transaction that the run belongs to, if it is one of an atomic method.
     pub(crate) scope: Option<Arc<TransactionScope>>,
 }
@@ -180,7 +178,7 @@ impl TurnTransaction {
 
     /// How the run of `call` holds its object before it does something outside. `None` for a read-only method, which
     /// sees only committed state.
-    fn hold(&self, call: &CallContext) -> Option<Arc<TurnHold>> {
+    fn hold(&self, call: &CallContext) -> Option<Arc<DurableTurn>> {
         let durability = self.durability()?;
         durability.journal().start_ms(self.snapshot.start_ms);
         Some(durability.hold(&self.snapshot, call))

@@ -8,7 +8,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_odgm::{HeldTurn, Odgm, Partition};
+use oprc_odgm::{HeldTurn, Odgm, Partition, Rejection};
+use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_wasm::journal::Journal;
@@ -16,21 +17,22 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::given_up_turn::{give_up, may_log, request_and_snapshot};
-use super::held_call::{HeldCall, TransactionRecord};
-use super::lazy_hold::TurnDurability;
+use super::lock_record::{LockRecord, TransactionRecord};
 use super::recovery_queue::QueueEntry;
-use super::turn_hold::TurnHold;
-use super::unfinished_turns::{HeldObjectId, HeldObjectKey, UnfinishedTurn};
+use super::registry::{LockKey, LockedObjectId, UnfinishedTurn};
+use super::state_machine::{DurableTurn, TurnDurability};
 use crate::components::class_registry::LoadedClass;
 use crate::turn::atomic::recovery::finish as finish_transaction;
-use crate::turn::attempt_end::AttemptEnd;
+use crate::turn::commit::{CommitResult, commit};
 use crate::turn::completed_run::CompletedRun;
-use crate::turn::executor::TurnExecutor;
+use crate::turn::executor::{AttemptEnd, TurnExecutor, take_snapshot};
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::problems::given_up;
+use crate::turn::request::{MethodCall, TurnRequest};
 use crate::turn::retry_policy::{RetryPolicy, backoff, is_past_deadline, replay_backoff};
+use crate::turn::snapshot::TurnSnapshot;
 use crate::turn::transaction::turn_transaction::TurnTransaction;
+use crate::turn::write_set::{WriteSet, add_dead_letter};
 
 /// No caller waits for the run, so that its only limit is the class's `wall_ms`.
 const CALLER_WAITS: Duration = Duration::from_mins(1);
@@ -41,7 +43,7 @@ const SEARCH_ITEMS: usize = 256;
 
 /// Finishes held turns until `stop` is cancelled.
 pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: CancellationToken) {
-    let Some(mut queue) = turns.holds.unfinished.take_queue() else {
+    let Some(mut queue) = turns.durable.unfinished.take_queue() else {
         return;
     };
     let tasks = TaskTracker::new();
@@ -57,7 +59,7 @@ pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: Cancell
             let turns = turns.clone();
             tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
                 finish(&turns, &unfinished).await;
-                turns.holds.unfinished.end(&unfinished);
+                turns.durable.unfinished.end(&unfinished);
             }));
         }
     };
@@ -92,20 +94,20 @@ async fn report_held_turn(
     class: u64,
     object: &str,
 ) -> Result<(), Problem> {
-    let id = HeldObjectId {
+    let id = LockedObjectId {
         group: partition.group(),
         class,
         object: ObjectId::parse(object)?,
     };
-    if turns.holds.unfinished.finish_known(&id) {
+    if turns.durable.unfinished.finish_known(&id) {
         return Ok(());
     }
     tokio::task::yield_now().await;
     if let Some(held) = partition.held_turn(class, &id.object)? {
-        turns.holds.unfinished.finish(HeldObjectKey {
+        turns.durable.unfinished.finish(LockKey {
             group: id.group,
             class,
-            name: ClassName::parse(&HeldCall::read(&held.turn)?.class.name)?,
+            name: ClassName::parse(&LockRecord::read(&held.turn)?.class.name)?,
             object: id.object,
         });
     }
@@ -124,7 +126,7 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
         if partition.leader_term().is_err() {
             return;
         }
-        let HeldObjectKey {
+        let LockKey {
             group,
             name,
             object,
@@ -174,7 +176,7 @@ enum RunEnd {
 }
 
 /// Whether the object is still held, and this host still leads its partition.
-fn is_held_here(partition: &Partition, key: &HeldObjectKey) -> bool {
+fn is_held_here(partition: &Partition, key: &LockKey) -> bool {
     partition.has_hold_on(key.class, &key.object) && partition.leader_term().is_ok()
 }
 
@@ -214,11 +216,14 @@ async fn replay(
     }
     // The record is read again later, so that a turn does not keep it in memory while it waits for its slots.
     let (depth, bytes) = match partition.held_turn(key.class, &key.object)? {
-        Some(held) => (depth_of(&HeldCall::read(&held.turn)?), held.bytes as usize),
+        Some(held) => (
+            depth_of(&LockRecord::read(&held.turn)?),
+            held.bytes as usize,
+        ),
         None => return Ok(RunEnd::Finished),
     };
     // Only now is it certain that the first run is lost: the search also reports turns that still run.
-    let entry = entry.get_or_insert_with(|| turns.holds.queue.enter(key.class));
+    let entry = entry.get_or_insert_with(|| turns.durable.queue.enter(key.class));
     // An operator who releases the turn needs the ticket, and interrupts this wait.
     let calling_turn = &ticket.pipeline().calling_turn;
     let slots = calling_turn.run(pin!(entry.acquire(depth, bytes))).await;
@@ -228,7 +233,7 @@ async fn replay(
 }
 
 /// The call depth of a hold in the recovery queue. Any other hold may wait for a prepared change, so that is the deepest.
-fn depth_of(call: &HeldCall) -> usize {
+fn depth_of(call: &LockRecord) -> usize {
     match call.transaction {
         Some(TransactionRecord::Prepared(_)) => usize::MAX,
         _ => call.invoke.chain.len(),
@@ -246,7 +251,7 @@ async fn load_and_run(
     let Some(held) = partition.held_turn(key.class, &key.object)? else {
         return Ok(RunEnd::Finished);
     };
-    let call = HeldCall::read(&held.turn)?;
+    let call = LockRecord::read(&held.turn)?;
     if let Some(record) = &call.transaction {
         unfinished.begin_run();
         finish_transaction(turns, partition, key, &ticket, &held, record).await?;
@@ -303,10 +308,10 @@ fn load_journal(
     partition: &Partition,
     unfinished: &UnfinishedTurn,
     held: &HeldTurn,
-    call: &HeldCall,
+    call: &LockRecord,
 ) -> Result<Arc<Journal>, Problem> {
     let key = &unfinished.key;
-    let effects = turns.holds.effects.find(partition, key, held);
+    let effects = turns.durable.effects.find(partition, key, held);
     unfinished.keep_effects(effects.clone());
     let inputs = partition.turn_inputs(key.class, &key.object, held)?;
     Ok(Arc::new(call.journal(&inputs)?.with_effects(effects)))
@@ -321,7 +326,7 @@ pub(super) fn is_too_old(partition: &Partition, held: &HeldTurn) -> bool {
 /// A held turn that is about to run again.
 struct HeldRun {
     held: HeldTurn,
-    call: HeldCall,
+    call: LockRecord,
     class: LoadedClass,
     journal: Arc<Journal>,
     is_last_attempt: bool,
@@ -330,7 +335,7 @@ struct HeldRun {
 async fn run_turn(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
-    key: &HeldObjectKey,
+    key: &LockKey,
     ticket: &mut MailboxTicket,
     run: HeldRun,
 ) -> Result<RunEnd, Problem> {
@@ -348,8 +353,8 @@ async fn run_turn(
     let (request, snapshot) =
         request_and_snapshot(turns, partition, key, &class.class, method_call)?;
     let age = call.invoke.age.unwrap_or_default();
-    let hold = TurnHold::resume(
-        &turns.holds,
+    let hold = DurableTurn::resume(
+        &turns.durable,
         &snapshot,
         held,
         &call,
@@ -394,4 +399,92 @@ fn interrupted() -> Problem {
 fn too_old(last: Option<&Problem>) -> String {
     let last = last.map_or_else(String::new, |problem| format!("; last problem: {problem}"));
     format!("the call was lost, and too much time has passed to repeat what it called{last}")
+}
+
+/// The outcome under a gateway's key is stored for as long as the call could have run.
+const CALL_TIME_MAX: Duration = Duration::from_mins(2);
+
+/// Returns the request of a held turn that runs `class`, and a snapshot of its object.
+///
+/// # Errors
+/// Those of [`take_snapshot`].
+pub(super) fn request_and_snapshot<'a>(
+    turns: &TurnExecutor,
+    partition: &Arc<Partition>,
+    key: &'a LockKey,
+    class: &Class,
+    call: MethodCall<'a>,
+) -> Result<(TurnRequest<'a>, TurnSnapshot), Problem> {
+    let request = TurnRequest::method(&key.name, &key.object, call);
+    let locator = &turns.locator;
+    let mut location = locator.location(&locator.catalog(), class, &key.object, partition.clone());
+    location.class = key.class;
+    let snapshot = take_snapshot(&request, location, None)?;
+    Ok((request, snapshot))
+}
+
+/// Whether the log of the process may get a line about the problem of a held turn. The code of a class can cause many.
+pub(super) fn may_log(turns: &TurnExecutor, key: &LockKey, problem: &Problem) -> bool {
+    let bytes = key.object.as_str().len() + problem.detail.len();
+    let budget = &turns.guests.logs.process_log;
+    budget.admit(key.name.as_str(), bytes)
+}
+
+/// Ends the hold of an object, and stores `problem` as the outcome of the held call, with a dead letter. Only
+/// the holder of the object's mailbox may call this. It needs no component.
+///
+/// # Errors
+/// Why the object may still be held.
+pub(super) async fn give_up(
+    turns: &TurnExecutor,
+    partition: &Arc<Partition>,
+    key: &LockKey,
+    ticket: &mut MailboxTicket,
+    held: &HeldTurn,
+    problem: &Problem,
+) -> Result<(), Problem> {
+    let held_call = LockRecord::read(&held.turn)?;
+    let LockRecord { invoke, class, .. } = &held_call;
+    let method = MethodName::parse(&invoke.method)?;
+    let deadline = Instant::now() + CALL_TIME_MAX;
+    let call = held_call.method_call(&method, deadline);
+    let (request, snapshot) = request_and_snapshot(turns, partition, key, class, call)?;
+    let mut write_set = WriteSet::of_given_up(
+        class,
+        &snapshot,
+        &call,
+        request.key.as_ref(),
+        held.id,
+        problem,
+    );
+    let effects = turns.durable.effects.find(partition, key, held).read();
+    add_dead_letter(&mut write_set.messages, &snapshot, &call, problem, effects);
+    let committed = commit(
+        &turns.durable.tasks,
+        ticket,
+        &snapshot,
+        write_set,
+        request.key.as_ref(),
+    )
+    .await?;
+    match committed {
+        CommitResult::Committed(_) => {
+            let LockKey {
+                group,
+                name,
+                object,
+                ..
+            } = key;
+            let invocation = &held.invocation;
+            if may_log(turns, key, problem) {
+                tracing::warn!(group, class = %name, %object, %method, invocation, %problem, "gave up a held turn");
+            }
+            Ok(())
+        }
+        CommitResult::Rejected(Rejection::HoldEnded) => Ok(()),
+        CommitResult::Rejected(_) | CommitResult::Duplicate(_) => Err(Problem::new(
+            Code::Unavailable,
+            "the end of the held turn had no effect",
+        )),
+    }
 }

@@ -10,8 +10,6 @@ use oprc_types::limits::NESTED_RESULT_BYTES_MAX;
 use oprc_types::wire::Invoke;
 use oprc_wasm::{CallOutput, is_queue_timeout};
 
-use super::transaction::external_effects::ExternalEffects;
-
 /// Whether a run that failed with `problem` has no outcome.
 pub(super) fn is_undecided(problem: &Problem) -> bool {
     problem.kind() == Code::CallTimeout
@@ -148,6 +146,21 @@ pub(super) fn after_external_effects(problem: Problem) -> Problem {
             Problem::new(Code::Unavailable, detail).with_execution(Execution::Unknown)
         }
         _ => problem,
+    }
+}
+
+/// How often a run had an effect outside its own object. These effects stay if the run fails.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct ExternalEffects {
+    /// Nested calls. If the run is repeated, stored outcomes answer them.
+    pub(crate) calls: u64,
+    /// HTTP requests, and writes of a function to buckets. If the run is repeated, those whose responses are not stored are sent again.
+    pub(crate) requests: u64,
+}
+
+impl ExternalEffects {
+    pub(crate) fn any(self) -> bool {
+        self != Self::default()
     }
 }
 

@@ -1,8 +1,8 @@
 //! The hold of one running turn: begins before its first effect, and stores its inputs before each further one.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use oprc_odgm::{
@@ -18,18 +18,19 @@ use oprc_wasm::journal::Journal;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
+use uuid::Uuid;
 
-use super::effect_fence::EffectFence;
-use super::held_call::HeldCall;
-use super::held_effects::HoldInTerm;
-use super::hold_context::{HoldContext, late, lost_inputs, new_hold_id, too_many_holds};
-use super::unfinished_turns::HeldObjectKey;
-use crate::turn::commit::empty_commit;
+use super::lock_record::LockRecord;
+use super::registry::{
+    DurableTurns, HoldInTerm, LockKey, late, lost_inputs, new_lock_id, too_many_locks,
+};
+use crate::components::class_registry::LoadedClass;
+use crate::turn::commit::{FollowedCommit, empty_commit};
 use crate::turn::commit_pipeline::InFlightCommit;
-use crate::turn::follow_commit::FollowedCommit;
 use crate::turn::idempotency::planned_outcome;
 use crate::turn::output_gate::OutputGate;
 use crate::turn::request::TurnSource;
+use crate::turn::run_outcome::took_too_long;
 use crate::turn::snapshot::TurnSnapshot;
 
 /// The changes of a hold that are not known to be committed. A guest that gives up a request cancels their commit at any point.
@@ -42,12 +43,12 @@ struct PendingChanges {
 }
 
 /// A turn that may hold its object.
-pub(crate) struct TurnHold {
-    context: Arc<HoldContext>,
+pub(crate) struct DurableTurn {
+    context: Arc<DurableTurns>,
     partition: Arc<Partition>,
     gate: OutputGate,
     term: u64,
-    key: HeldObjectKey,
+    key: LockKey,
     revision: u64,
     base: Tag,
     age: TurnAge,
@@ -57,7 +58,7 @@ pub(crate) struct TurnHold {
     turn: Bytes,
     outcome: Option<PlannedOutcome>,
     journal: Arc<Journal>,
-    /// See [`HeldCall::key_salt`].
+    /// See [`LockRecord::key_salt`].
     pub(in crate::turn) key_salt: Bytes,
     /// An earlier run of the turn has begun the hold.
     is_resumed: bool,
@@ -78,10 +79,10 @@ pub(crate) struct TurnHold {
     changes: tokio::sync::Mutex<PendingChanges>,
 }
 
-impl TurnHold {
+impl DurableTurn {
     /// The hold of a turn that starts from `snapshot`. Nothing is held yet.
     pub(in crate::turn) fn new(
-        context: &Arc<HoldContext>,
+        context: &Arc<DurableTurns>,
         snapshot: &TurnSnapshot,
         class: &Class,
         call: &CallContext,
@@ -90,7 +91,7 @@ impl TurnHold {
         journal: Arc<Journal>,
     ) -> Self {
         let seed = journal.seed();
-        let held_call = HeldCall::new(class, &snapshot.object, call, source, age, &seed);
+        let held_call = LockRecord::new(class, &snapshot.object, call, source, age, &seed);
         let message = source.delivery().map(|delivery| delivery.ready);
         let turn = held_call.encode_to_vec().into();
         let mut new = Self::with(
@@ -112,10 +113,10 @@ impl TurnHold {
 
     /// The hold that an earlier run of the turn has begun.
     pub(in crate::turn) fn resume(
-        context: &Arc<HoldContext>,
+        context: &Arc<DurableTurns>,
         snapshot: &TurnSnapshot,
         held: HeldTurn,
-        call: &HeldCall,
+        call: &LockRecord,
         journal: Arc<Journal>,
         is_last_attempt: bool,
     ) -> Self {
@@ -136,7 +137,7 @@ impl TurnHold {
     }
 
     fn with(
-        context: &Arc<HoldContext>,
+        context: &Arc<DurableTurns>,
         snapshot: &TurnSnapshot,
         age: TurnAge,
         invocation: String,
@@ -150,7 +151,7 @@ impl TurnHold {
             partition: location.partition.clone(),
             gate: OutputGate::of(snapshot),
             term: snapshot.term,
-            key: HeldObjectKey {
+            key: LockKey {
                 group: location.partition.group(),
                 class: location.class,
                 name: snapshot.class.clone(),
@@ -293,7 +294,7 @@ impl TurnHold {
     }
 
     fn begin(&self, inputs: Bytes) -> BeginHold {
-        let id = new_hold_id();
+        let id = new_lock_id();
         // Before the commit is proposed: if the run is lost then, the object may be held.
         self.id.store(id, Ordering::Release);
         self.context.effects.add(
@@ -395,7 +396,7 @@ impl TurnHold {
                 return Ok(());
             }
             Ok(CommitReply::Rejected(Rejection::TooManyHolds)) => {
-                too_many_holds(self.key.name.as_str())
+                too_many_locks(self.key.name.as_str())
             }
             // The call took effect before: the next attempt finds its outcome.
             Ok(CommitReply::Duplicate(_)) => self.reject(Rejection::Base { current: self.base }),
@@ -437,7 +438,7 @@ impl TurnHold {
     }
 }
 
-impl Drop for TurnHold {
+impl Drop for DurableTurn {
     /// A run that is lost leaves a held object: the turn must be finished.
     fn drop(&mut self) {
         let Some(id) = self.id() else { return };
@@ -452,6 +453,167 @@ impl Drop for TurnHold {
     }
 }
 
+/// What a run needs to be finished by another one.
+pub(crate) struct TurnDurability {
+    origin: TurnOrigin,
+    journal: OnceLock<Arc<Journal>>,
+    hold: OnceLock<Arc<DurableTurn>>,
+}
+
+/// Where a turn comes from.
+pub(crate) struct TurnOrigin {
+    pub(crate) context: Arc<DurableTurns>,
+    pub(crate) class: LoadedClass,
+    pub(crate) source: TurnSource,
+    /// See [`crate::turn::request::TurnRequest::age`].
+    pub(crate) age: TurnAge,
+}
+
+impl TurnDurability {
+    /// The first run of a turn.
+    pub(crate) fn new(origin: TurnOrigin) -> Self {
+        Self {
+            origin,
+            journal: OnceLock::new(),
+            hold: OnceLock::new(),
+        }
+    }
+
+    /// A run that finishes the turn of `hold`.
+    pub(crate) fn resume(origin: TurnOrigin, hold: DurableTurn) -> Self {
+        let journal = OnceLock::from(hold.journal().clone());
+        Self {
+            origin,
+            journal,
+            hold: OnceLock::from(Arc::new(hold)),
+        }
+    }
+
+    /// Whether the run finishes a held turn.
+    pub(crate) fn is_resumed(&self) -> bool {
+        self.hold.get().is_some_and(|hold| hold.is_resumed())
+    }
+
+    /// Whether the run holds its object, or has had effects.
+    pub(crate) fn is_held(&self) -> bool {
+        let hold = self.hold.get();
+        hold.is_some_and(|hold| hold.id().is_some() || hold.has_effects())
+    }
+
+    /// Forgets the inputs of a first run that had no effect.
+    pub(crate) fn restart(&mut self) {
+        debug_assert!(self.hold.get().is_none_or(|hold| hold.id().is_none()));
+        self.journal.take();
+        self.hold.take();
+    }
+
+    /// The journal of the run's inputs.
+    pub(crate) fn journal(&self) -> Arc<Journal> {
+        self.journal
+            .get_or_init(|| Arc::new(Journal::new(random_seed())))
+            .clone()
+    }
+
+    /// The size of the journal in memory.
+    pub(crate) fn journal_bytes(&self) -> usize {
+        self.journal.get().map_or(0, |journal| journal.bytes())
+    }
+
+    /// The hold of the run of `call`, which starts from `snapshot`.
+    pub(crate) fn hold(&self, snapshot: &TurnSnapshot, call: &CallContext) -> Arc<DurableTurn> {
+        let begin = || {
+            let TurnOrigin {
+                context,
+                class,
+                source,
+                age,
+            } = &self.origin;
+            Arc::new(DurableTurn::new(
+                context,
+                snapshot,
+                &class.class,
+                call,
+                *source,
+                *age,
+                self.journal(),
+            ))
+        };
+        self.hold.get_or_init(begin).clone()
+    }
+
+    /// Ends the run.
+    pub(crate) fn into_hold(self) -> Option<Arc<DurableTurn>> {
+        self.hold.into_inner().inspect(|hold| hold.fence.close())
+    }
+}
+
+/// 244 random bits.
+fn random_seed() -> [u8; 32] {
+    let halves = [Uuid::new_v4(), Uuid::new_v4()];
+    std::array::from_fn(|n| halves[n / 16].as_bytes()[n % 16])
+}
+
+impl DurableTurn {
+    /// Checks that a run which succeeded got every answer that an earlier run got. Otherwise it is not the same turn.
+    ///
+    /// # Errors
+    /// `nondeterministic-rerun`, and the failure of the run itself.
+    pub(in crate::turn) fn check_repeated<T>(
+        &self,
+        result: Result<T, Problem>,
+    ) -> Result<T, Problem> {
+        let value = result?;
+        if self.journal().is_repeated() {
+            return Ok(value);
+        }
+        let detail = "an earlier run of this turn asked others something that this run did not ask";
+        Err(Problem::new(Code::NondeterministicRerun, detail))
+    }
+
+    /// Whether a run that ended with this result is the last one of the turn: it took too long in its last attempt.
+    pub(in crate::turn) fn is_last_run<T>(&self, result: &Result<T, Problem>) -> bool {
+        result.as_ref().is_err_and(took_too_long) && self.is_last_attempt
+    }
+
+    /// Whether a run that ended with this result shows that each further run would end alike.
+    pub(in crate::turn) fn is_stuck<T>(&self, result: &Result<T, Problem>) -> bool {
+        let is_other_turn = result
+            .as_ref()
+            .is_err_and(|problem| problem.kind() == Code::NondeterministicRerun);
+        self.id().is_some() && (is_other_turn || self.is_last_run(result))
+    }
+
+    /// Whether the host has ended the turn with this result: it is stuck, its class was purged, or one of its messages is refused.
+    pub(in crate::turn) fn is_given_up<T>(&self, result: &Result<T, Problem>) -> bool {
+        self.is_stuck(result)
+            || result
+                .as_ref()
+                .is_err_and(|problem| matches!(problem.kind(), Code::Conflict | Code::Denied))
+    }
+}
+
+/// Closed at the end of a run.
+#[derive(Debug, Default)]
+pub(in crate::turn) struct EffectFence(Mutex<bool>);
+
+impl EffectFence {
+    pub(super) fn close(&self) {
+        *self.0.lock() = true;
+    }
+
+    /// Runs `begin` completely before the end.
+    ///
+    /// # Errors
+    /// `unavailable` after the end. No guest sees it.
+    pub(in crate::turn) fn pass<T>(&self, begin: impl FnOnce() -> T) -> Result<T, Problem> {
+        let has_ended = self.0.lock();
+        if *has_ended {
+            return Err(Problem::new(Code::Unavailable, "the run has ended"));
+        }
+        Ok(begin())
+    }
+}
+
 #[cfg(test)]
-#[path = "turn_hold_tests.rs"]
+#[path = "state_machine_tests.rs"]
 mod tests;

@@ -8,21 +8,24 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use oprc_mesh::Mesh;
 use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Target};
-use oprc_mesh::listings::{ItemPage, PartialAnswer, merge_pages};
+use oprc_mesh::listings::{ItemPage, PartialAnswer, find_page, merge_pages, partition_sets};
 use oprc_odgm::{Odgm, Reader};
+use oprc_telemetry::trace::in_current_span;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{CatalogView, Class, NodeState};
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, FieldKey, NodeId, ObjectId};
+use oprc_types::indexes::ObjectQuery;
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::wire::{
-    Answer, Consistency, FieldRead, ListObjects, ObjectEntry, ObjectPage, Op, ReadField,
+    Answer, Consistency, FieldRead, ListObjects, ObjectEntry, ObjectPage, Op, QueryObjects,
+    QueryPage, ReadField,
 };
 use oprc_wasm::Runtime;
 use oprc_wasm::limits::ClassPool;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
 
-use super::request_task::receive;
 use crate::metrics::Metrics;
 use crate::turn::atomic::undecided_reads::StoredObject;
 use crate::turn::problems::purged;
@@ -469,6 +472,114 @@ pub(super) fn unexpected_answer() -> Problem {
     )
 }
 
+impl ObjectClient {
+    /// A page of the objects that a query finds. It may have fewer than `limit` objects, but has at least one if more follow.
+    ///
+    /// # Errors
+    /// `not-found` for the class; `invalid` for a scan beyond its limits; `call-timeout` if a partition gives no answer, or is still
+    /// building the index.
+    pub(crate) async fn find_objects(
+        self: &Arc<Self>,
+        class: &ClassName,
+        query: ObjectQuery,
+        limit: usize,
+        until: Instant,
+    ) -> Result<QueryPage, Problem> {
+        let catalog = self.catalog();
+        let known = deployed(&catalog, class)?;
+        let grid = catalog
+            .grid(&known.grid)
+            .ok_or_else(|| no_partition(class))?;
+        let plan = query
+            .plan(known)
+            .map_err(|problem| cannot_find(class, problem))?;
+        let plan = &QueryObjects {
+            consistency: Consistency::Lease as i32,
+            revision: known.revision,
+            class_id: known.id,
+            ..plan
+        };
+        let send = |group, query| async move {
+            let target = ReadTarget::Group(group);
+            let read = self.remote_read(target, Op::QueryObjects(query), until);
+            match read.await? {
+                Answer::Matches(page) if page.is_built => Ok(page),
+                Answer::Matches(_) => Err(index_not_ready(class, plan)),
+                _ => Err(unexpected_answer()),
+            }
+        };
+        let sets = partition_sets(grid, plan);
+        drop(catalog);
+        let mut page = find_page(plan, sets, &plan.after, limit, send).await?;
+        plan.end_page(&mut page.items);
+        Ok(QueryPage {
+            items: page.items,
+            more: page.more,
+            is_built: true,
+            ..QueryPage::default()
+        })
+    }
+}
+
+/// The error of a query that needs an index which a partition does not have.
+fn index_not_ready(class: &ClassName, query: &QueryObjects) -> Problem {
+    if query.is_scan {
+        return cannot_find(class, query.scan_too_large());
+    }
+    let detail = format!("the index {} of {class} is being built", query.index.name);
+    Problem::new(Code::CallTimeout, detail).hint("call the method again later")
+}
+
+fn cannot_find(class: &ClassName, problem: Problem) -> Problem {
+    let detail = format!(
+        "the function cannot find objects of {class}: {}",
+        problem.detail
+    );
+    Problem { detail, ..problem }
+}
+
+/// Sends `op` to the leader of `object`, or to this host for a function.
+///
+/// # Errors
+/// What the operation fails with.
+pub(super) async fn send_to_callee(
+    client: &ObjectClient,
+    class: &ClassName,
+    object: Option<&ObjectId>,
+    op: Op,
+    until: Instant,
+) -> Result<Answer, Problem> {
+    let Some(object) = object else {
+        return client.send_to_this_host(op, until).await;
+    };
+    client.send_to_leader(class, object, op, until).await
+}
+
+/// Starts `request` in a task, and returns its answer or error. Dropping the future cancels the task, and the callee's turn too unless
+/// its commit is proposed.
+pub(super) fn receive(
+    request: impl Future<Output = Result<Answer, Problem>> + Send + 'static,
+) -> impl Future<Output = Result<Answer, Problem>> {
+    // boxed, so that the task has only one copy of it
+    let task = AbortOnDropHandle::new(tokio::spawn(in_current_span(Box::pin(request))));
+    async move {
+        let broke_off =
+            |error| Problem::new(Code::Internal, format!("the call broke off: {error}"));
+        task.await.map_err(broke_off)?
+    }
+}
+
+/// Like [`receive`], but fails with `deadline` at `until`.
+pub(super) async fn receive_until(
+    request: impl Future<Output = Result<Answer, Problem>> + Send + 'static,
+    until: Instant,
+) -> Result<Answer, Problem> {
+    let answer = timeout_at(until, receive(request)).await;
+    answer.map_err(|_| {
+        Problem::new(Code::Deadline, "no answer in time").with_execution(Execution::Unknown)
+    })?
+}
+
 #[cfg(test)]
-#[path = "remote_objects_tests.rs"]
+#[path = "object_client_tests.rs"]
 mod tests;

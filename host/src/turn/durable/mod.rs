@@ -11,19 +11,10 @@
 //! Two turns may each wait for the other's object. [`deadlock_prevention`] decides which of them gives way. It then waits
 //! for the [`busy_object`], which its leader may reserve ([`reservation`]).
 
-pub(super) mod busy_object;
-pub(super) mod dead_letter;
-pub(super) mod deadlock_prevention;
-mod effect_fence;
-mod given_up_turn;
-pub(super) mod held_call;
-pub(super) mod held_effects;
-pub(crate) mod hold_context;
-pub(crate) mod lazy_hold;
+pub(crate) mod lock_record;
 pub(crate) mod operator_actions;
 pub(crate) mod recovery;
 mod recovery_queue;
+pub(crate) mod registry;
 pub(crate) mod reservation;
-mod stuck_turn;
-pub(crate) mod turn_hold;
-pub(crate) mod unfinished_turns;
+pub(crate) mod state_machine;

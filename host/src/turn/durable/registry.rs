@@ -1,20 +1,94 @@
-//! The held turns of this host that are to be finished, and those who wait for their end.
+//! What all holds of a host share: their context, their ids, and their errors.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
+use oprc_odgm::{HeldTurn, Partition};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::DEADLINE_MS_MAX;
-use oprc_wasm::journal::EffectList;
+use oprc_wasm::journal::{EffectList, stored_effects};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use uuid::Uuid;
+
+use super::recovery_queue::RecoveryQueue;
+use crate::metrics::Metrics;
+use crate::turn::commit::PipelinedCommit;
+use crate::turn::mailbox::{MailboxGuard, Mailboxes};
+
+/// What all holds of a host have in common.
+pub(crate) struct DurableTurns {
+    pub(in crate::turn) mailboxes: Arc<Mailboxes>,
+    /// Follows commits whose callers may be gone.
+    pub(in crate::turn) tasks: TaskTracker,
+    pub(in crate::turn) metrics: Arc<Metrics>,
+    pub(crate) unfinished: UnfinishedTurns,
+    pub(super) queue: RecoveryQueue,
+    pub(in crate::turn) effects: HeldEffects,
+}
+
+impl DurableTurns {
+    pub(in crate::turn) fn new(
+        mailboxes: Arc<Mailboxes>,
+        tasks: TaskTracker,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        Self {
+            mailboxes,
+            tasks,
+            metrics,
+            unfinished: UnfinishedTurns::default(),
+            queue: RecoveryQueue::default(),
+            effects: HeldEffects::default(),
+        }
+    }
+
+    /// Adds a change of a hold to the pipeline of its object. No turn may build on it.
+    pub(in crate::turn) fn add_to_pipeline(&self, key: &LockKey, term: u64) -> PipelinedCommit {
+        let guard = self.mailbox(key);
+        let commit = guard.pipeline().push(term, None, Vec::new(), "");
+        PipelinedCommit { guard, commit }
+    }
+
+    /// The mailbox of a held object.
+    pub(in crate::turn) fn mailbox(&self, key: &LockKey) -> MailboxGuard {
+        self.mailboxes.guard(key.class, &key.object)
+    }
+}
+
+/// A random id. Never 0.
+pub(in crate::turn) fn new_lock_id() -> u64 {
+    (Uuid::new_v4().as_u128() as u64).max(1)
+}
+
+/// The problem of a turn whose class cannot hold another object of the partition.
+pub(in crate::turn) fn too_many_locks(class: &str) -> Problem {
+    let detail = format!(
+        "too many turns of class {class} or its team wait for others: all classes of a partition share its room for such \
+         turns, and one class or team can use up to half of it"
+    );
+    Problem::new(Code::Overloaded, detail)
+        .with_execution(Execution::NotRun)
+        .retry_after_ms(1_000)
+}
+
+/// The problem of a hold whose commit takes too long.
+pub(super) fn late() -> Problem {
+    Problem::new(Code::CallTimeout, "the object could not be held in time")
+}
+
+/// The problem of an effect after a change of its hold has failed.
+pub(super) fn lost_inputs() -> Problem {
+    Problem::new(Code::Unavailable, "the inputs of the turn were not stored")
+}
 
 /// An object that a turn holds, or may hold.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct HeldObjectKey {
+pub(crate) struct LockKey {
     /// The Raft group of its partition.
     pub(crate) group: u64,
     /// The number of its class.
@@ -23,9 +97,9 @@ pub(crate) struct HeldObjectKey {
     pub(crate) object: ObjectId,
 }
 
-impl HeldObjectKey {
-    fn id(&self) -> HeldObjectId {
-        HeldObjectId {
+impl LockKey {
+    fn id(&self) -> LockedObjectId {
+        LockedObjectId {
             group: self.group,
             class: self.class,
             object: self.object.clone(),
@@ -33,9 +107,9 @@ impl HeldObjectKey {
     }
 }
 
-/// The part of a [`HeldObjectKey`] that is known without reading the turn.
+/// The part of a [`LockKey`] that is known without reading the turn.
 #[derive(PartialEq, Eq, Hash)]
-pub(super) struct HeldObjectId {
+pub(super) struct LockedObjectId {
     pub(super) group: u64,
     pub(super) class: u64,
     pub(super) object: ObjectId,
@@ -43,7 +117,7 @@ pub(super) struct HeldObjectId {
 
 /// A held turn that is to be finished.
 pub(crate) struct UnfinishedTurn {
-    pub(crate) key: HeldObjectKey,
+    pub(crate) key: LockKey,
     reported: Instant,
     /// Notified when another turn waits for it.
     pub(super) wanted: Notify,
@@ -72,7 +146,7 @@ pub(crate) struct FinishingRuns {
 }
 
 impl UnfinishedTurn {
-    fn new(key: HeldObjectKey) -> Self {
+    fn new(key: LockKey) -> Self {
         let runs = watch::Sender::new(FinishingRuns::default());
         Self {
             key,
@@ -163,7 +237,7 @@ impl UnfinishedTurn {
     }
 
     fn needs_operator(&self, problem: Option<Problem>) -> Problem {
-        let HeldObjectKey { name, object, .. } = &self.key;
+        let LockKey { name, object, .. } = &self.key;
         let problem = problem.map_or_else(String::new, |problem| format!(" ({problem})"));
         // The command must not contain the id: clients choose it, and operators paste the command into a shell.
         let detail = format!(
@@ -178,7 +252,7 @@ impl UnfinishedTurn {
 
 /// The held turns that are to be finished. [`super::recovery`] works on them.
 pub(crate) struct UnfinishedTurns {
-    by_object: Mutex<HashMap<HeldObjectId, Arc<UnfinishedTurn>>>,
+    by_object: Mutex<HashMap<LockedObjectId, Arc<UnfinishedTurn>>>,
     queue: mpsc::UnboundedSender<Arc<UnfinishedTurn>>,
     /// Taken by the recovery.
     received: Mutex<Option<mpsc::UnboundedReceiver<Arc<UnfinishedTurn>>>>,
@@ -197,7 +271,7 @@ impl Default for UnfinishedTurns {
 
 impl UnfinishedTurns {
     /// Requests that the turn that holds an object be finished soon. The queue is as long as there are held objects.
-    pub(crate) fn finish(&self, key: HeldObjectKey) -> Arc<UnfinishedTurn> {
+    pub(crate) fn finish(&self, key: LockKey) -> Arc<UnfinishedTurn> {
         let id = key.id();
         let mut by_object = self.by_object.lock();
         if let Some(unfinished) = by_object.get(&id) {
@@ -214,19 +288,19 @@ impl UnfinishedTurns {
     }
 
     /// Like [`Self::finish`] for a turn that is known. Returns `false`, and does nothing, for another one.
-    pub(super) fn finish_known(&self, id: &HeldObjectId) -> bool {
+    pub(super) fn finish_known(&self, id: &LockedObjectId) -> bool {
         let by_object = self.by_object.lock();
         let known = by_object.get(id);
         known.inspect(|known| known.wanted.notify_one()).is_some()
     }
 
     /// Runs a turn again now, also if only an operator can end it. See [`FinishingRuns::repeats_calls`].
-    pub(super) fn retry(&self, key: HeldObjectKey, repeats_calls: bool) {
+    pub(super) fn retry(&self, key: LockKey, repeats_calls: bool) {
         self.finish(key).retry(repeats_calls);
     }
 
     /// The work on a turn. `None` if there was no need for it yet.
-    pub(crate) fn get(&self, key: &HeldObjectKey) -> Option<Arc<UnfinishedTurn>> {
+    pub(crate) fn get(&self, key: &LockKey) -> Option<Arc<UnfinishedTurn>> {
         self.by_object.lock().get(&key.id()).cloned()
     }
 
@@ -247,16 +321,66 @@ impl UnfinishedTurns {
     }
 }
 
+/// The lists of effects on this host.
+#[derive(Default)]
+pub(crate) struct HeldEffects(Mutex<HashMap<HoldInTerm, Weak<EffectList>>>);
+
+/// A list belongs to one term: in another one, another host may have run the turn.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct HoldInTerm {
+    pub(super) hold: u64,
+    pub(super) term: u64,
+}
+
+impl HeldEffects {
+    /// Adds the list of a hold, unless it has one. Returns the hold's list.
+    pub(super) fn add(&self, hold: HoldInTerm, list: Arc<EffectList>) -> Arc<EffectList> {
+        let mut lists = self.0.lock();
+        if let Some(known) = lists.get(&hold).and_then(Weak::upgrade) {
+            return known;
+        }
+        // The map grows only with lists that are in use. The spare room keeps these searches rare.
+        if lists.len() == lists.capacity() {
+            lists.retain(|_, list| list.strong_count() > 0);
+            let in_use = lists.len();
+            lists.reserve(in_use);
+        }
+        lists.insert(hold, Arc::downgrade(&list));
+        list
+    }
+
+    /// The list of a held turn: that of its runs in this term, otherwise the stored one.
+    pub(super) fn find(
+        &self,
+        partition: &Partition,
+        key: &LockKey,
+        held: &HeldTurn,
+    ) -> Arc<EffectList> {
+        let list_key = HoldInTerm {
+            hold: held.id,
+            term: partition.leader_term().unwrap_or_default(),
+        };
+        let known = self.0.lock().get(&list_key).and_then(Weak::upgrade);
+        known.unwrap_or_else(|| {
+            // A stored list says that it is incomplete, so it may also be empty.
+            let inputs = partition
+                .turn_inputs(key.class, &key.object, held)
+                .unwrap_or_default();
+            self.add(list_key, Arc::new(stored_effects(&inputs)))
+        })
+    }
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
-mod tests {
+mod unfinished_turns_tests {
     use futures::FutureExt as _;
 
     use super::*;
 
-    fn key() -> HeldObjectKey {
+    fn key() -> LockKey {
         let name = ClassName::parse("C").unwrap();
-        HeldObjectKey {
+        LockKey {
             group: 1,
             class: 2,
             name,
@@ -329,5 +453,22 @@ mod tests {
         assert_eq!((runs.failed, runs.slow, runs.repeats_calls), (1, 1, true));
         let runs = unfinished.runs_of(2);
         assert_eq!((runs.failed, runs.slow, runs.repeats_calls), (0, 0, false));
+    }
+}
+
+#[cfg(test)]
+mod held_effects_tests {
+    use super::*;
+
+    #[test]
+    fn lists_are_kept_only_while_they_are_in_use() {
+        let effects = HeldEffects::default();
+        let add = |hold, term| effects.add(HoldInTerm { hold, term }, Arc::default());
+        let kept = add(0, 1);
+        for hold in 1..1_000 {
+            add(hold, 1);
+        }
+        assert!(effects.0.lock().len() < 10);
+        assert!(Arc::ptr_eq(&add(0, 1), &kept) && !Arc::ptr_eq(&add(0, 2), &kept));
     }
 }

@@ -15,7 +15,7 @@ use crate::turn::request::{Delivery, MethodCall, TurnSource};
 
 /// The stored form of a turn.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct HeldCall {
+pub(crate) struct LockRecord {
     /// The call, with the object.
     #[prost(message, required, tag = "1")]
     pub(crate) invoke: Invoke,
@@ -85,7 +85,7 @@ pub(super) struct HeldDelivery {
     is_from_outside: bool,
 }
 
-impl HeldCall {
+impl LockRecord {
     /// The stored form of a running turn.
     pub(super) fn new(
         class: &Class,
@@ -297,7 +297,7 @@ mod tests {
         ] {
             let object = ObjectId::parse("o").unwrap();
             let context = call("C", "m").unwrap();
-            let stored = HeldCall::new(
+            let stored = LockRecord::new(
                 &Class::default(),
                 &object,
                 &context,
@@ -305,7 +305,7 @@ mod tests {
                 TurnAge::default(),
                 &[1],
             );
-            let read = HeldCall::read(&stored.encode_to_vec().into()).unwrap();
+            let read = LockRecord::read(&stored.encode_to_vec().into()).unwrap();
             assert_eq!((read.source(), &read), (source, &stored));
         }
     }
@@ -316,9 +316,9 @@ mod tests {
             let object = ObjectId::parse("o").unwrap();
             let context = call("C", "m").unwrap();
             let age = TurnAge::default();
-            let held = HeldCall::new(&Class::default(), &object, &context, source, age, &[seed]);
+            let held = LockRecord::new(&Class::default(), &object, &context, source, age, &[seed]);
             let stored = held.encode_to_vec();
-            HeldCall::read(&stored.into()).unwrap().key_salt()
+            LockRecord::read(&stored.into()).unwrap().key_salt()
         };
         let accepted = |accepted_ms, revived| TurnSource::AsyncInvocation {
             delivery: Delivery::default(),
@@ -342,7 +342,7 @@ mod tests {
             delivery: Delivery::default(),
             trigger_depth: 0,
         };
-        let stored = HeldCall::new(
+        let stored = LockRecord::new(
             &Class::default(),
             &object,
             &context,

@@ -12,10 +12,10 @@ use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{AwaitObject, TurnAge};
 use tokio::time::timeout;
 
-use super::deadlock_prevention::WAIT_MAX;
-use super::unfinished_turns::HeldObjectKey;
+use super::registry::LockKey;
 use crate::turn::executor::TurnExecutor;
 use crate::turn::mailbox::MailboxTicket;
+use crate::turn::wait_die::WAIT_MAX;
 
 /// How long an object is reserved for a turn that gave way twice. The time doubles with each further one.
 const RESERVATION_MIN: Duration = Duration::from_millis(40);
@@ -44,13 +44,13 @@ pub(crate) async fn await_object(
     let location = turns.locator.locate(&class, &object)?;
     location.partition.leader_term()?; // otherwise the turn would wait for nothing
     if can_postpone && location.partition.has_hold_on(location.class, &object) {
-        let key = HeldObjectKey {
+        let key = LockKey {
             group: location.partition.group(),
             class: location.class,
             name: class,
             object: object.clone(),
         };
-        let unfinished = turns.holds.unfinished.get(&key);
+        let unfinished = turns.durable.unfinished.get(&key);
         if let Some(turn) = unfinished.filter(|turn| turn.runs().failed > 0) {
             let detail = format!("{}/{object} is held by an unfinished turn", key.name);
             return Err(Problem::new(Code::Conflict, detail).retry_after_ms(turn.postponement_ms()));
@@ -59,7 +59,7 @@ pub(crate) async fn await_object(
     let entering = turns.mailboxes.enter_by_age(location.class, &object, age);
     let ticket = location.while_serving(entering).await??;
     if let Some(time) = reservation_time(yields) {
-        turns.holds.tasks.spawn(reserve(ticket, age, time));
+        turns.durable.tasks.spawn(reserve(ticket, age, time));
     }
     Ok(())
 }
@@ -85,7 +85,7 @@ mod tests {
 
     use super::*;
     use crate::turn::mailbox::{Mailboxes, QueuedCall};
-    use crate::turn::turn_queue::QueuePlace;
+    use crate::turn::turn_queue::QueuePosition;
 
     fn nested(begun_ms: u64) -> QueuedCall {
         let age = TurnAge {
@@ -94,7 +94,7 @@ mod tests {
         };
         QueuedCall {
             age,
-            place: QueuePlace::ByAge,
+            place: QueuePosition::ByAge,
             may_yield: true,
             description: None,
         }
@@ -129,7 +129,7 @@ mod tests {
             assert!((&mut reservation).now_or_never().is_none());
             let outside = QueuedCall {
                 may_yield: false,
-                place: QueuePlace::Last,
+                place: QueuePosition::Last,
                 ..nested(9)
             };
             let mut outside = Box::pin(mailboxes.enter(1, &object, outside));

@@ -14,7 +14,7 @@ use crate::tests::test_host::{TestHost, soon};
 /// The operations that tokio lets a task make in one poll.
 const TASK_BUDGET: usize = 128;
 
-fn new_hold(host: &TestHost, object: &str) -> TurnHold {
+fn new_hold(host: &TestHost, object: &str) -> DurableTurn {
     let class = ClassName::parse("C").unwrap();
     let object = ObjectId::parse(object).unwrap();
     let location = host.turns.locator.locate(&class, &object).unwrap();
@@ -22,8 +22,8 @@ fn new_hold(host: &TestHost, object: &str) -> TurnHold {
     let snapshot = TurnSnapshot::for_turn(&class, &object, location, term, None).unwrap();
     let journal = Arc::new(Journal::new([0; 32]));
     let age = TurnAge::default();
-    TurnHold::with(
-        &host.turns.holds,
+    DurableTurn::with(
+        &host.turns.durable,
         &snapshot,
         age,
         "k".into(),
@@ -34,8 +34,8 @@ fn new_hold(host: &TestHost, object: &str) -> TurnHold {
 }
 
 /// The journal that a replay would get.
-fn stored_journal(hold: &TurnHold) -> Journal {
-    let HeldObjectKey { class, object, .. } = &hold.key;
+fn stored_journal(hold: &DurableTurn) -> Journal {
+    let LockKey { class, object, .. } = &hold.key;
     let turn = hold.partition.held_turn(*class, object).unwrap().unwrap();
     let inputs = hold.partition.turn_inputs(*class, object, &turn).unwrap();
     Journal::replay([0; 32], &inputs).unwrap()
@@ -79,7 +79,7 @@ async fn no_effect_follows_a_cancelled_change_that_has_failed() {
     let host = TestHost::new().await;
     let hold = new_hold(&host, "o");
     hold.before_effect(false, soon()).await.unwrap();
-    let HeldObjectKey { class, object, .. } = &hold.key;
+    let LockKey { class, object, .. } = &hold.key;
     let guard = hold.context.mailboxes.guard(*class, object);
     let dropped = guard.pipeline().push(hold.term, None, Vec::new(), "");
     guard.pipeline().complete(&dropped, false);

@@ -12,10 +12,9 @@ use oprc_types::wire::{HeldTurnState, HeldTurnStatus};
 use prost::Message as _;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::given_up_turn::{give_up, request_and_snapshot};
-use super::held_call::{HeldCall, TransactionRecord};
-use super::recovery::is_too_old;
-use super::unfinished_turns::HeldObjectKey;
+use super::lock_record::{LockRecord, TransactionRecord};
+use super::recovery::{give_up, is_too_old, request_and_snapshot};
+use super::registry::LockKey;
 use crate::components::class_registry::LoadedClass;
 use crate::turn::atomic::recovery::drop_change;
 use crate::turn::commit::{CommitResult, commit};
@@ -33,12 +32,12 @@ const INTERRUPT_INTERVAL: Duration = Duration::from_millis(50);
 /// `internal` if the stored turn cannot be read.
 pub(crate) fn status(
     turns: &TurnExecutor,
-    key: &HeldObjectKey,
+    key: &LockKey,
     held: &HeldTurn,
 ) -> Result<HeldTurnStatus, Problem> {
-    let call = HeldCall::read(&held.turn)?;
+    let call = LockRecord::read(&held.turn)?;
     let runs = turns
-        .holds
+        .durable
         .unfinished
         .get(key)
         .map(|unfinished| unfinished.runs())
@@ -77,11 +76,11 @@ pub(crate) fn status(
 pub(crate) fn status_with_effects(
     turns: &TurnExecutor,
     partition: &Partition,
-    key: &HeldObjectKey,
+    key: &LockKey,
     held: &HeldTurn,
 ) -> Result<HeldTurnStatus, Problem> {
-    let is_turn = HeldCall::read(&held.turn)?.transaction.is_none();
-    let effects = is_turn.then(|| turns.holds.effects.find(partition, key, held).read());
+    let is_turn = LockRecord::read(&held.turn)?.transaction.is_none();
+    let effects = is_turn.then(|| turns.durable.effects.find(partition, key, held).read());
     Ok(HeldTurnStatus {
         effects,
         ..status(turns, key, held)?
@@ -96,12 +95,12 @@ pub(crate) fn status_with_effects(
 pub(crate) fn retry(
     turns: &TurnExecutor,
     partition: &Partition,
-    key: HeldObjectKey,
+    key: LockKey,
     held: &HeldTurn,
     repeats_calls: bool,
 ) -> Result<(), Problem> {
     check_age(partition, held, repeats_calls)?;
-    turns.holds.unfinished.retry(key, repeats_calls);
+    turns.durable.unfinished.retry(key, repeats_calls);
     Ok(())
 }
 
@@ -113,7 +112,7 @@ pub(crate) fn retry(
 pub(crate) async fn retry_latest(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
-    key: HeldObjectKey,
+    key: LockKey,
     held: &HeldTurn,
     repeats_calls: bool,
     deadline: Instant,
@@ -125,7 +124,7 @@ pub(crate) async fn retry_latest(
         .await?;
     let HeldObject { mut ticket, held } =
         take_over(turns, partition, &key, held.id, deadline).await?;
-    let call = HeldCall::read(&held.turn)?;
+    let call = LockRecord::read(&held.turn)?;
     if call.transaction.is_some() {
         let detail = "the object waits for the decision of an atomic method, not for code";
         return Err(Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun));
@@ -142,12 +141,19 @@ pub(crate) async fn retry_latest(
         hold: Some(HoldChange::Replace(turn)),
         ..WriteSet::unchanged()
     };
-    let committed = commit(&turns.holds.tasks, &mut ticket, &snapshot, write_set, None).await?;
+    let committed = commit(
+        &turns.durable.tasks,
+        &mut ticket,
+        &snapshot,
+        write_set,
+        None,
+    )
+    .await?;
     if !matches!(committed, CommitResult::Committed(_)) {
         return Err(changed_meanwhile());
     }
     drop(ticket);
-    turns.holds.unfinished.retry(key, repeats_calls);
+    turns.durable.unfinished.retry(key, repeats_calls);
     Ok(())
 }
 
@@ -158,13 +164,13 @@ pub(crate) async fn retry_latest(
 pub(crate) async fn release(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
-    key: HeldObjectKey,
+    key: LockKey,
     held: &HeldTurn,
     deadline: Instant,
 ) -> Result<(), Problem> {
     let HeldObject { mut ticket, held } =
         take_over(turns, partition, &key, held.id, deadline).await?;
-    let call = HeldCall::read(&held.turn)?;
+    let call = LockRecord::read(&held.turn)?;
     let end = Box::pin(async {
         if let Some(TransactionRecord::Prepared(change)) = &call.transaction {
             drop_change(turns, partition, &key, &ticket, &held, change).await
@@ -178,7 +184,7 @@ pub(crate) async fn release(
         .await
         .unwrap_or_else(|_| Err(release_is_late()))?;
     drop(ticket);
-    turns.holds.unfinished.retry(key, false); // it finds nothing to do, and lets those continue that wait
+    turns.durable.unfinished.retry(key, false); // it finds nothing to do, and lets those continue that wait
     Ok(())
 }
 
@@ -192,7 +198,7 @@ struct HeldObject {
 async fn take_over(
     turns: &TurnExecutor,
     partition: &Partition,
-    key: &HeldObjectKey,
+    key: &LockKey,
     id: u64,
     deadline: Instant,
 ) -> Result<HeldObject, Problem> {
@@ -217,7 +223,7 @@ async fn take_over(
 }
 
 /// The call, to be run by the code of `class`.
-fn with_code_of(class: &LoadedClass, call: HeldCall) -> Result<HeldCall, Problem> {
+fn with_code_of(class: &LoadedClass, call: LockRecord) -> Result<LockRecord, Problem> {
     let version = class.class.version;
     let method = &call.invoke.method;
     let is_exported = class.component.has_method(method);
@@ -226,7 +232,7 @@ fn with_code_of(class: &LoadedClass, call: HeldCall) -> Result<HeldCall, Problem
         let detail = format!("version {version} of the class has no method {method} that writes");
         return Err(Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun));
     }
-    Ok(HeldCall {
+    Ok(LockRecord {
         class: class.class.without_methods(),
         secret_ids: class.config.secret_ids(),
         ..call

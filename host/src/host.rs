@@ -4,7 +4,6 @@ use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use oprc_mesh::{Mesh, MeshError};
 use oprc_odgm::Odgm;
@@ -15,24 +14,20 @@ use oprc_wasm::{CompilerConfig, Runtime, RuntimeConfig};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::components::backfill;
 use crate::components::class_registry::ClassRegistry;
 use crate::components::deploy::DeployContext;
 use crate::components::deployments::Deployments;
 use crate::components::fetch::ComponentFetcher;
-use crate::components::gc;
-use crate::components::instance_expiry;
-use crate::components::preload;
+use crate::components::{maintenance, preload};
 use crate::events::{EventReader, publish};
 use crate::health_endpoint;
 use crate::health_endpoint::HealthServer;
-use crate::invocations::running_invocations::RunningInvocations;
 use crate::messages::delivery_loop;
 use crate::metrics_exporter::HostMetrics;
 use crate::operation_dispatch::Server;
 use crate::requests::response_streams::ResponseStreams;
 use crate::turn::TurnExecutor;
-use crate::turn::atomic::branch_watch;
+use crate::turn::atomic::recovery::watch_branches;
 use crate::turn::durable::recovery;
 
 /// The configuration of a host.
@@ -79,8 +74,6 @@ pub struct Host {
     runtime: Runtime,
     tasks: TaskTracker,
     stop: CancellationToken,
-    /// Set when the host drains.
-    draining: Arc<AtomicBool>,
     /// Cancelled when the host drains, to end requests that wait for events or logs.
     drain_token: CancellationToken,
     metric_sources: Vec<Arc<dyn MetricSource>>,
@@ -101,135 +94,102 @@ impl Host {
             ..RuntimeConfig::with_memory(config.data_dir, config.compiler, config.memory_mib)
         })
         .map_err(|error| HostError::Runtime(error.to_string()))?;
-        let mut host = Self {
-            odgm: odgm.clone(),
-            runtime: runtime.clone(),
-            tasks: TaskTracker::new(),
-            stop: CancellationToken::new(),
-            draining: Arc::default(),
-            drain_token: CancellationToken::new(),
-            metric_sources: vec![odgm.clone()],
-        };
+        let tasks = TaskTracker::new();
+        let stop = CancellationToken::new();
+        let drain_token = CancellationToken::new();
+        let peers = Arc::new(mesh.clone());
         let fetcher = ComponentFetcher::new(
             odgm.node_id(),
-            Arc::new(mesh.clone()),
+            peers.clone(),
             runtime.components().clone(),
-            host.tasks.clone(),
-            host.stop.clone(),
+            tasks.clone(),
+            stop.clone(),
         );
-        let secret_keys = config.secret_keys;
         let classes = Arc::new(ClassRegistry::new(
             odgm.clone(),
             runtime.clone(),
-            fetcher.clone(),
-            secret_keys.clone(),
+            fetcher,
+            config.secret_keys,
             config.paused_classes,
         ));
-        let turns = Arc::new(TurnExecutor::new(
-            odgm.clone(),
-            mesh.clone(),
-            classes.clone(),
-            host.tasks.clone(),
-        ));
-        host.metric_sources.push(Arc::new(HostMetrics {
+        let turns = TurnExecutor::new(odgm.clone(), mesh.clone(), classes.clone(), tasks.clone());
+        let turns = Arc::new(turns);
+        let metrics = HostMetrics {
             turns: turns.clone(),
             runtime: runtime.clone(),
-            draining: host.draining.clone(),
-        }));
-        let server = host.server(
-            &mesh,
-            &runtime,
-            fetcher.clone(),
-            secret_keys,
-            classes.clone(),
-            turns.clone(),
-        );
+            draining: drain_token.clone(),
+        };
+        let server = Arc::new(Server {
+            odgm: odgm.clone(),
+            deployer: DeployContext {
+                odgm: odgm.clone(),
+                peers,
+                runtime: runtime.clone(),
+                classes: classes.clone(),
+                deployments: Deployments::new(tasks.clone(), stop.clone()),
+            },
+            events: EventReader {
+                odgm: odgm.clone(),
+                classes,
+                drain_token: drain_token.clone(),
+                metrics: turns.metrics.clone(),
+            },
+            turns,
+            invocations: Arc::default(),
+            response_streams: ResponseStreams::new(odgm.node_id()),
+            uploads: Arc::default(),
+        });
+        let host = Self {
+            metric_sources: vec![odgm.clone(), Arc::new(metrics)],
+            odgm,
+            runtime,
+            tasks,
+            stop,
+            drain_token,
+        };
         if let Some(address) = config.health {
-            host.serve_health(address, &mesh)
-                .map_err(|source| HostError::Health { address, source })?;
+            host.serve_health(address, &mesh).await?;
         }
-        mesh.serve(Arc::new(server)).await?;
-        host.tasks.spawn(recovery::run(
-            odgm.clone(),
-            turns.clone(),
-            host.stop.clone(),
-        ));
-        host.tasks.spawn(branch_watch::run(
-            odgm.clone(),
-            turns.clone(),
-            host.stop.clone(),
-        ));
-        host.spawn(publish(mesh.event_publisher().await?, odgm.clone()));
-        host.spawn(preload::run(odgm.clone(), classes, runtime.clone()));
-        host.spawn(backfill::run(odgm.clone(), fetcher));
-        host.spawn(gc::run(odgm.clone(), runtime.clone()));
-        host.spawn(instance_expiry::run(odgm.clone(), runtime.clone()));
-        // before the leaders, because their announcements name the cluster
-        mesh.announce_catalog(odgm.catalog().view());
-        host.spawn(announce_catalog(mesh.clone(), odgm.clone()));
-        host.spawn(announce_stalled_replicas(mesh.clone(), odgm.clone()));
-        host.spawn(announce_leaders(mesh, odgm));
+        mesh.serve(server.clone()).await?;
+        host.start_tasks(&server, mesh).await?;
         Ok(host)
     }
 
-    /// Creates the server for the operations of the mesh, and starts the delivery of messages.
-    fn server(
-        &self,
-        mesh: &Mesh,
-        runtime: &Runtime,
-        fetcher: ComponentFetcher,
-        secret_keys: SecretKeys,
-        classes: Arc<ClassRegistry>,
-        turns: Arc<TurnExecutor>,
-    ) -> Server {
-        let odgm = self.odgm.clone();
-        let invocations = Arc::<RunningInvocations>::default();
-        let delivery = delivery_loop::run(
-            odgm.clone(),
-            turns.clone(),
-            invocations.clone(),
-            self.stop.clone(),
-        );
-        self.tasks.spawn(delivery);
-        let deployer = DeployContext {
-            odgm: odgm.clone(),
-            peers: Arc::new(mesh.clone()),
-            runtime: runtime.clone(),
-            fetcher,
-            secret_keys,
-            deployments: Deployments::new(self.tasks.clone(), self.stop.clone()),
-        };
-        let events = EventReader {
-            odgm: odgm.clone(),
-            classes,
-            drain_token: self.drain_token.clone(),
-            metrics: turns.metrics.clone(),
-        };
-        let response_streams = ResponseStreams::new(odgm.node_id());
-        let draining = self.draining.clone();
-        Server {
-            odgm,
-            deployer,
-            turns,
-            invocations,
-            events,
-            response_streams,
-            uploads: Arc::default(),
-            draining,
-        }
+    /// Starts the work that no request causes.
+    async fn start_tasks(&self, server: &Server, mesh: Mesh) -> Result<(), HostError> {
+        let odgm = || self.odgm.clone();
+        let turns = || server.turns.clone();
+        let stop = || self.stop.clone();
+        let classes = &server.turns.classes;
+        let invocations = server.invocations.clone();
+        // These end by themselves after `stop`, once their own tasks have ended.
+        let tasks = &self.tasks;
+        tasks.spawn(delivery_loop::run(odgm(), turns(), invocations, stop()));
+        tasks.spawn(recovery::run(odgm(), turns(), stop()));
+        tasks.spawn(publish(mesh.event_publisher().await?, odgm(), stop()));
+        self.spawn(watch_branches(turns()));
+        self.spawn(preload::run(classes.clone()));
+        self.spawn(maintenance::backfill(odgm(), classes.fetcher.clone()));
+        self.spawn(maintenance::remove_unused(odgm(), self.runtime.clone()));
+        self.spawn(maintenance::expire_instances(odgm(), self.runtime.clone()));
+        // before the leaders, because their announcements name the cluster
+        mesh.announce_catalog(self.odgm.catalog().view());
+        self.spawn(announce_catalog(mesh.clone(), odgm()));
+        self.spawn(announce_stalled_replicas(mesh.clone(), odgm()));
+        self.spawn(announce_leaders(mesh, odgm()));
+        Ok(())
     }
 
-    fn serve_health(&self, address: SocketAddr, mesh: &Mesh) -> std::io::Result<()> {
+    async fn serve_health(&self, address: SocketAddr, mesh: &Mesh) -> Result<(), HostError> {
         let mesh_metrics: Arc<dyn MetricSource> = Arc::new(mesh.clone());
-        let page = MetricsPage::new(self.sources().into_iter().chain([mesh_metrics]));
         let server = HealthServer {
             address,
             odgm: self.odgm.clone(),
-            draining: self.draining.clone(),
-            page,
+            draining: self.drain_token.clone(),
+            page: MetricsPage::new(self.sources().into_iter().chain([mesh_metrics])),
         };
-        self.tasks
-            .spawn(health_endpoint::serve(server, self.stop.clone())?);
+        let serve = health_endpoint::serve(server, self.stop.clone()).await;
+        self.spawn(serve.map_err(|source| HostError::Health { address, source })?);
         Ok(())
     }
 
@@ -242,7 +202,6 @@ impl Host {
     /// ready, but still serves requests, which it forwards to the new leaders. Compilations end, and gateways repeat their
     /// deployments on another host.
     pub async fn drain(&self) {
-        self.draining.store(true, Ordering::Relaxed);
         self.drain_token.cancel();
         self.runtime.stop_compiler().await;
         if self.odgm.poisoned().borrow().is_some() {

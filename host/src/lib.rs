@@ -1,10 +1,11 @@
 //! The function host: runs WebAssembly components next to the objects that they read and write.
 //!
 //! A call takes this path: [`operation_dispatch`] receives it from the mesh, and [`requests`] decides how it runs. [`turn`] queues it in
-//! its object's mailbox, runs it on a snapshot of the object, and commits its writes. [`wasm`] runs the component,
-//! [`journal`] records its inputs for a later run, and [`value`] converts its arguments and result between JSON and WIT. The host
-//! replies after the commit is durable and applied. [`limits`] keeps a class from using the whole host, and [`configuration`]
-//! has the values and secrets that guests read.
+//! its object's mailbox, runs it on a snapshot of the object, and commits its writes. The crate [`oprc_wasm`] runs the
+//! component within the limits of its class. The host replies after the commit is durable and applied.
+//!
+//! Beside this path, [`components`] deploys and loads classes, [`messages`] delivers messages and asynchronous [`invocations`],
+//! and [`events`] serves the event log.
 
 // The futures of a host are nested more deeply than the compiler lays out by default.
 #![recursion_limit = "256"]

@@ -1,12 +1,12 @@
 //! Counters for the turns and messages of this host. [`crate::metrics_exporter`] exports them.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use oprc_odgm::{Rejection, SettleAction};
 use oprc_telemetry::metrics::{CallMetrics, Counter, SERIES_LIMITS};
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::Code;
+use tokio_util::task::TaskTracker;
 
 /// What a turn runs for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,21 +71,19 @@ pub(crate) struct Metrics {
     pub(crate) calls: CallMetrics,
     /// Calls that got the stored outcome of an earlier call.
     pub(crate) replays: Counter,
-    /// Turns that began anew, because each of two waited for the other.
+    /// Turns that were aborted and retried, because each of two waited for the other.
     pub(crate) yields: Counter,
-    /// Objects that were held for a turn that calls others. Each costs a log entry.
+    /// Objects that were locked for a turn that calls others. Each costs a log entry.
     pub(crate) holds: Counter,
-    /// Those that were free again without an effect, because the turn began anew. Each costs another log entry.
+    /// Those that were free again without an effect, because the turn was aborted. Each costs another log entry.
     pub(crate) holds_given_up: Counter,
     /// Turns that ran again, in the order of [`RETRY_CAUSES`].
     pub(crate) retries: [Counter; RETRY_CAUSES.len()],
     /// Attempts to deliver a message, in the order of [`AttemptResult`].
     pub(crate) attempts: [Counter; AttemptResult::LABELS.len()],
-    event_readers: AtomicUsize,
+    /// Has a token for each request that reads events or waits for them.
+    pub(crate) event_readers: TaskTracker,
 }
-
-/// Counts one event reader until it is dropped.
-pub(crate) struct EventReaderGuard<'m>(&'m Metrics);
 
 impl Default for Metrics {
     fn default() -> Self {
@@ -97,7 +95,7 @@ impl Default for Metrics {
             holds_given_up: Counter::default(),
             retries: Default::default(),
             attempts: Default::default(),
-            event_readers: AtomicUsize::new(0),
+            event_readers: TaskTracker::new(),
         }
     }
 }
@@ -132,22 +130,5 @@ impl Metrics {
     /// Records an attempt to deliver a message.
     pub(crate) fn record_attempt(&self, result: AttemptResult) {
         self.attempts[result as usize].increment();
-    }
-
-    /// Counts an event reader until the guard is dropped.
-    pub(crate) fn count_event_reader(&self) -> EventReaderGuard<'_> {
-        self.event_readers.fetch_add(1, Ordering::Relaxed);
-        EventReaderGuard(self)
-    }
-
-    /// Returns the number of requests that read events or wait for them.
-    pub(crate) fn event_readers(&self) -> usize {
-        self.event_readers.load(Ordering::Relaxed)
-    }
-}
-
-impl Drop for EventReaderGuard<'_> {
-    fn drop(&mut self) {
-        self.0.event_readers.fetch_sub(1, Ordering::Relaxed);
     }
 }

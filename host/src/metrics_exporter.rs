@@ -2,10 +2,10 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use oprc_telemetry::metrics::{CallMetricNames, Counter, Encoder, MetricSource};
 use oprc_wasm::Runtime;
+use tokio_util::sync::CancellationToken;
 
 use crate::metrics::{AttemptResult, CallSource, Metrics, RETRY_CAUSES};
 use crate::turn::TurnExecutor;
@@ -27,102 +27,85 @@ const TURNS: CallMetricNames = CallMetricNames {
 pub(crate) struct HostMetrics {
     pub(crate) turns: Arc<TurnExecutor>,
     pub(crate) runtime: Runtime,
-    pub(crate) draining: Arc<AtomicBool>,
+    pub(crate) draining: CancellationToken,
 }
 
 impl MetricSource for HostMetrics {
-    fn encode(&self, encoder: &mut Encoder<'_>) -> fmt::Result {
+    fn encode(&self, out: &mut Encoder<'_>) -> fmt::Result {
         let view = self.turns.locator.catalog();
         let metrics = &self.turns.metrics;
-        metrics.calls.encode(&view, &TURNS, encoder)?;
+        metrics.calls.encode(&view, &TURNS, out)?;
         let help = "Peak memory of each run.";
         metrics
             .calls
-            .encode_sizes(&view, "oprc_host_guest_memory_peak_bytes", help, encoder)?;
-        self.encode_turns(metrics, encoder)?;
-        self.encode_runtime(encoder)?;
+            .encode_sizes(&view, "oprc_host_guest_memory_peak_bytes", help, out)?;
+        self.encode_turns(metrics, out)?;
+        self.encode_runtime(out)?;
         let attempts = labeled(AttemptResult::LABELS, &metrics.attempts, "result");
         let help = "Runs of messages and asynchronous calls, by result.";
-        encoder.counters("oprc_host_message_attempts", help, attempts)?;
+        out.counters("oprc_host_message_attempts", help, attempts)?;
         let help = "Requests that read events or wait for them.";
-        encoder.gauge("oprc_host_event_readers", help, metrics.event_readers())?;
-        let draining = u64::from(self.draining.load(Ordering::Relaxed));
-        encoder.gauge(
-            "oprc_host_draining",
-            "1 while the host drains before it stops.",
-            draining,
-        )
+        out.gauge("oprc_host_event_readers", help, metrics.event_readers.len())?;
+        let draining = u64::from(self.draining.is_cancelled());
+        let help = "1 while the host drains before it stops.";
+        out.gauge("oprc_host_draining", help, draining)
     }
 }
 
 impl HostMetrics {
-    fn encode_turns(&self, metrics: &Metrics, encoder: &mut Encoder<'_>) -> fmt::Result {
-        let name = "oprc_host_turns_committed";
-        encoder.counter(
-            name,
-            "Committed turns, including writes over REST.",
-            self.turns.committed(),
-        )?;
+    fn encode_turns(&self, metrics: &Metrics, out: &mut Encoder<'_>) -> fmt::Result {
+        let help = "Committed turns, including writes over REST.";
+        out.counter("oprc_host_turns_committed", help, self.turns.committed())?;
         let retries = labeled(RETRY_CAUSES, &metrics.retries, "cause");
         let help = "Turns that ran again, by what had changed since their start.";
-        encoder.counters("oprc_host_turns_retried", help, retries)?;
+        out.counters("oprc_host_turns_retried", help, retries)?;
         let help = "Turns that began anew, because they and another turn waited for each other.";
-        encoder.counter("oprc_host_turns_yielded", help, metrics.yields.get())?;
+        out.counter("oprc_host_turns_yielded", help, metrics.yields.get())?;
         let help = "Holds of objects that began because their turns call others.";
-        encoder.counter("oprc_host_holds", help, metrics.holds.get())?;
+        out.counter("oprc_host_holds", help, metrics.holds.get())?;
         let help = "Holds that ended without an effect, because their turns began anew.";
-        encoder.counter(
+        out.counter(
             "oprc_host_holds_given_up",
             help,
             metrics.holds_given_up.get(),
         )?;
         let help = "Held turns whose run was lost, and that are to be finished.";
-        encoder.gauge(
+        out.gauge(
             "oprc_host_unfinished_turns",
             help,
             self.turns.durable.unfinished.len(),
         )?;
-        let name = "oprc_host_deduplicated_calls";
-        encoder.counter(
-            name,
-            "Calls answered with a stored outcome.",
-            metrics.replays.get(),
-        )?;
+        let help = "Calls answered with a stored outcome.";
+        out.counter("oprc_host_deduplicated_calls", help, metrics.replays.get())?;
         let counts = self.turns.mailbox_counts();
         let help = "Objects with running turns or pending commits.";
-        encoder.gauge("oprc_host_mailboxes", help, counts.mailboxes)?;
+        out.gauge("oprc_host_mailboxes", help, counts.mailboxes)?;
         let help = "Turns that wait for an earlier turn of their object.";
-        encoder.gauge("oprc_host_turns_queued", help, counts.waiting)
+        out.gauge("oprc_host_turns_queued", help, counts.waiting)
     }
 
-    fn encode_runtime(&self, encoder: &mut Encoder<'_>) -> fmt::Result {
+    fn encode_runtime(&self, out: &mut Encoder<'_>) -> fmt::Result {
         let usage = self.runtime.usage();
-        encoder.gauge(
-            "oprc_host_instances_running",
-            "Component instances in use.",
-            usage.instances,
-        )?;
-        encoder.gauge(
-            "oprc_host_instances_max",
-            "Limit on component instances.",
-            usage.instances_max,
-        )?;
+        let help = "Component instances in use.";
+        out.gauge("oprc_host_instances_running", help, usage.instances)?;
+        let help = "Limit on component instances.";
+        out.gauge("oprc_host_instances_max", help, usage.instances_max)?;
         let help = "Memory of all running guests.";
-        encoder.gauge(
+        out.gauge(
             "oprc_host_guest_memory_used_bytes",
             help,
             usage.memory_bytes,
         )?;
         let help = "Limit on the memory of all running guests.";
-        encoder.gauge(
+        out.gauge(
             "oprc_host_guest_memory_limit_bytes",
             help,
             usage.memory_bytes_max,
         )?;
         let help = "Memory of the loaded components.";
-        encoder.gauge("oprc_host_code_memory_used_bytes", help, usage.code_bytes)?;
+        out.gauge("oprc_host_code_memory_used_bytes", help, usage.code_bytes)?;
         let help = "Limit on the memory of the loaded components.";
-        encoder.gauge(
+        out.gauge(
             "oprc_host_code_memory_limit_bytes",
             help,
             usage.code_bytes_max,
@@ -131,11 +114,11 @@ impl HostMetrics {
             .loads
             .map(|(source, count)| ([("from", source)], count));
         let help = "Loaded components, by source: memory, compiled code on disk, or a compilation.";
-        encoder.counters("oprc_host_module_loads", help, loads)?;
+        out.counters("oprc_host_module_loads", help, loads)?;
         let help = "Components that are being compiled or wait for it.";
-        encoder.gauge("oprc_host_compilations", help, usage.compilations)?;
+        out.gauge("oprc_host_compilations", help, usage.compilations)?;
         let help = "Compilations that ended at a limit, or in a crash.";
-        encoder.counter("oprc_host_compilations_refused", help, usage.refused)
+        out.counter("oprc_host_compilations_refused", help, usage.refused)
     }
 }
 

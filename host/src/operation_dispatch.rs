@@ -1,7 +1,6 @@
 //! Serves the mesh: each operation goes to the part of the host that does it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
@@ -12,34 +11,30 @@ use oprc_types::audit::describe;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::wire::{
-    Answer, AuditedRequest, CallPage, CatalogRead, ClassAddress, ClassStatistics, ClassVersions,
-    Deployed, Empty, HaltedGroup, Initiator, Invocation, ListCalls, LogPage, NodeStatus, Op,
-    PreviewDeployment, ReadCatalog, ReadInvocation, ReadLogs, TransactionRequest, TransactionStep,
+    Answer, CatalogRead, ClassAddress, ClassStatistics, ClassVersions, Empty, HaltedGroup,
+    Initiator, ListCalls, LogPage, NodeStatus, Op, ReadCatalog, ReadLogs, TransactionRequest,
+    TransactionStep,
 };
 use tokio::time::Instant;
 
 use crate::components::deploy;
 use crate::components::deploy::DeployContext;
 use crate::events::EventReader;
-use crate::invocations::running_invocations::RunningInvocations;
-use crate::invocations::status::read_invocation;
-use crate::invocations::submit::submit;
-use crate::messages::dead_letters;
-use crate::requests::administration::{change_catalog, unknown_change};
-use crate::requests::atomic_transactions::run_step;
-use crate::requests::call_listings;
-use crate::requests::class_config;
+use crate::invocations::RunningInvocations;
+use crate::requests::administration::{change_catalog, read_config, unknown_change};
+use crate::requests::async_calls::{read_invocation, submit};
+use crate::requests::call_listings::purge_inbox;
+use crate::requests::cancel_call::cancel_call;
 use crate::requests::class_http::{begin_upload, handle_http};
-use crate::requests::held_turns;
 use crate::requests::invoke::{callee, invoke};
 use crate::requests::query_objects::{count_objects, query_objects};
-use crate::requests::read_object;
+use crate::requests::read_object::{list_fields, list_objects, read_field, read_object};
 use crate::requests::response_streams::ResponseStreams;
-use crate::requests::timers;
 use crate::requests::uploads::Uploads;
-use crate::requests::withdraw_call::withdraw_call;
 use crate::requests::write_object::write_object;
+use crate::requests::{call_listings, dead_letters, held_turns, timers};
 use crate::turn::TurnExecutor;
+use crate::turn::atomic::participant::run_step;
 use crate::turn::durable::reservation::await_object;
 
 /// Serves the operations that other nodes, and this one, send to the host.
@@ -52,8 +47,6 @@ pub(crate) struct Server {
     /// Slow responses of HTTP handlers.
     pub(crate) response_streams: ResponseStreams,
     pub(crate) uploads: Arc<Uploads>,
-    /// Set once the host drains.
-    pub(crate) draining: Arc<AtomicBool>,
 }
 
 impl OperationHandler for Server {
@@ -74,21 +67,13 @@ impl Server {
     async fn answer(&self, op: Op, deadline: Instant) -> Result<Answer, Problem> {
         let turns = &self.turns;
         Ok(match op {
-            Op::ReadObject(read) => {
-                Answer::Object(read_object::read_object(turns, &read, deadline).await?)
-            }
+            Op::ReadObject(read) => Answer::Object(read_object(turns, &read, deadline).await?),
             Op::WriteObject(write) => {
                 Answer::Written(Box::pin(write_object(turns, write, deadline)).await?)
             }
-            Op::ReadField(read) => {
-                Answer::Field(read_object::read_field(turns, &read, deadline).await?)
-            }
-            Op::ListFields(list) => {
-                Answer::Fields(read_object::list_fields(turns, &list, deadline).await?)
-            }
-            Op::ListObjects(list) => {
-                Answer::Objects(read_object::list_objects(turns, &list, deadline).await?)
-            }
+            Op::ReadField(read) => Answer::Field(read_field(turns, &read, deadline).await?),
+            Op::ListFields(list) => Answer::Fields(list_fields(turns, &list, deadline).await?),
+            Op::ListObjects(list) => Answer::Objects(list_objects(turns, &list, deadline).await?),
             // boxed, so that the future of the other operations stays small
             Op::QueryObjects(query) => {
                 Answer::Matches(Box::pin(query_objects(turns, query, deadline)).await?)
@@ -100,97 +85,69 @@ impl Server {
         })
     }
 
-    #[allow(
-        clippy::too_many_lines,
-        reason = "in one match, the compiler finds an operation without an arm"
-    )]
+    /// The operations that [`Self::answer`] leaves out, so that its future stays small.
+    #[allow(clippy::too_many_lines, reason = "one arm for each operation")]
     async fn answer_rare(&self, op: Op, deadline: Instant) -> Result<Answer, Problem> {
+        let Self {
+            odgm,
+            deployer,
+            turns,
+            invocations: running,
+            response_streams: streams,
+            ..
+        } = self;
+        let fetcher = &turns.classes.fetcher;
         Ok(match op {
             Op::ReadStatistics(address) => Answer::Statistics(self.read_statistics(&address)),
-            Op::PreviewDeployment(request) => {
-                Answer::Deployed(Box::new(self.preview(*request, deadline).await?))
-            }
-            Op::PutChunk(chunk) => {
-                Answer::ChunkStored(deploy::upload(&self.deployer, chunk).await?)
-            }
-            Op::ReadChunk(read) => Answer::ChunkRead(self.deployer.fetcher.read_chunk(read).await?),
-            Op::ReadDeployment(read) => deploy::status(&self.deployer, &read)?,
+            Op::PreviewDeployment(request) => deploy::preview(deployer, *request, deadline).await?,
+            Op::PutChunk(chunk) => Answer::ChunkStored(deploy::upload(deployer, chunk).await?),
+            Op::ReadChunk(read) => Answer::ChunkRead(fetcher.read_chunk(read).await?),
+            Op::ReadDeployment(read) => deploy::status(deployer, &read)?,
             Op::FetchComponent(fetch) => {
                 let digest = Digest::from_bytes(&fetch.digest)?;
-                self.deployer
-                    .fetcher
-                    .fetch(digest, Some(NodeId(fetch.from)))
-                    .await?;
+                fetcher.fetch(digest, Some(NodeId(fetch.from))).await?;
                 Answer::ComponentFetched(Empty {})
             }
             Op::Audited(request) => {
-                let AuditedRequest { description, op } = *request;
-                change_catalog(
-                    &self.deployer,
-                    &self.turns,
-                    op.ok_or_else(unknown_change)?,
-                    &description,
-                    deadline,
-                )
-                .await?
-            }
-            // of a gateway whose version does not know the audit log
-            op @ (Op::Deploy(_)
-            | Op::DeployCanary(_)
-            | Op::RollBack(_)
-            | Op::Promote(_)
-            | Op::RemoveClass(_)
-            | Op::SetHost(_)
-            | Op::SplitLog(_)
-            | Op::ChangeKey(_)
-            | Op::ChangeConfig(_)
-            | Op::ChangeSuspension(_)) => {
-                let description = describe(&op, Initiator::default()).unwrap_or_default();
-                change_catalog(&self.deployer, &self.turns, op, &description, deadline).await?
+                let op = request.op.ok_or_else(unknown_change)?;
+                change_catalog(deployer, turns, op, &request.description, deadline).await?
             }
             Op::RecordOperation(operation) => {
-                self.odgm.catalog().record_operation(&operation).await?;
+                odgm.catalog().record_operation(&operation).await?;
                 Answer::OperationRecorded(Empty {})
             }
-            Op::ReadAuditLog(read) => {
-                Answer::AuditLog(self.odgm.catalog().read_audit_log(&read).await?)
-            }
+            Op::ReadAuditLog(read) => Answer::AuditLog(odgm.catalog().read_audit_log(&read).await?),
             Op::ListVersions(address) => {
-                let items = self
-                    .odgm
+                let items = odgm
                     .catalog()
                     .versions(&ClassName::parse(&address.class)?)?;
                 Answer::Versions(ClassVersions { items })
             }
-            Op::ReadConfig(address) => Answer::Config(class_config::read(
-                &self.odgm,
-                &ClassName::parse(&address.class)?,
-            )?),
+            Op::ReadConfig(address) => Answer::Config(read_config(odgm, &address.class)?),
             Op::ReadCatalog(read) => Answer::Catalog(self.read_catalog(read)?),
             Op::ReadStatus(_) => Answer::Status(self.status()),
             Op::ReadEvents(read) => Answer::Events(self.events.read(&read, deadline).await?),
             Op::ListDeadLetters(list) => {
-                Answer::DeadLetters(dead_letters::list(&self.turns, &list, deadline).await?)
+                Answer::DeadLetters(dead_letters::list(turns, &list, deadline).await?)
             }
             Op::ChangeDeadLetters(change) => {
-                Answer::DeadLettersChanged(dead_letters::change(&self.turns, &change).await?)
+                Answer::DeadLettersChanged(dead_letters::change(turns, &change).await?)
             }
-            Op::PurgeInbox(purge) => Answer::InboxPurged(
-                call_listings::purge_inbox(&self.turns, &purge, deadline).await?,
-            ),
+            Op::PurgeInbox(purge) => {
+                Answer::InboxPurged(purge_inbox(turns, &purge, deadline).await?)
+            }
             Op::Submit(request) => {
-                Answer::Submitted(submit(&self.turns, &self.invocations, request, deadline).await?)
+                Answer::Submitted(submit(turns, running, request, deadline).await?)
             }
             Op::ReadInvocation(read) => {
-                Answer::Invocation(self.read_invocation(&read, deadline).await?)
+                let ending = &self.events.drain_token;
+                Answer::Invocation(read_invocation(turns, running, &read, deadline, ending).await?)
             }
             Op::HandleHttp(request) => {
-                let streams = &self.response_streams;
-                Answer::HttpHandled(handle_http(&self.turns, streams, request, deadline).await?)
+                Answer::HttpHandled(handle_http(turns, streams, request, deadline).await?)
             }
             Op::BeginUpload(request) => {
-                let streams = &self.response_streams;
-                let begun = begin_upload(&self.turns, streams, &self.uploads, request, deadline);
+                let begun = begin_upload(turns, streams, &self.uploads, request, deadline);
                 Answer::HttpHandled(begun.await?)
             }
             Op::WriteUpload(write) => {
@@ -198,86 +155,45 @@ impl Server {
                 Answer::UploadWritten(Empty {})
             }
             Op::ReadResponse(read) if read.cancels => {
-                Answer::ResponseRead(self.response_streams.cancel(read.stream))
+                Answer::ResponseRead(streams.cancel(read.stream))
             }
             Op::ReadResponse(read) if read.wants_head => {
-                Answer::HttpHandled(self.response_streams.read_head(read.stream).await?)
+                Answer::HttpHandled(streams.read_head(read.stream).await?)
             }
-            Op::ReadResponse(read) => {
-                Answer::ResponseRead(self.response_streams.read(read.stream).await?)
-            }
+            Op::ReadResponse(read) => Answer::ResponseRead(streams.read(read.stream).await?),
             Op::ReadLogs(read) => Answer::Logs(self.read_logs(read, deadline).await?),
             Op::WithdrawCall(request) => {
-                Answer::CallWithdrawn(withdraw_call(&self.turns, request, deadline).await?)
+                Answer::CallWithdrawn(cancel_call(turns, request, deadline).await?)
             }
-            Op::ListHeldTurns(list) => {
-                Answer::HeldTurns(held_turns::list(&self.turns, &list).await?)
-            }
+            Op::ListHeldTurns(list) => Answer::HeldTurns(held_turns::list(turns, &list).await?),
             Op::ChangeHeldTurn(change) => Answer::HeldTurnChanged(Box::new(
-                held_turns::change(&self.turns, &change, deadline).await?,
+                held_turns::change(turns, &change, deadline).await?,
             )),
-            Op::ListCalls(list) => Answer::Calls(self.list_calls(&list, deadline).await?),
-            Op::ListTimers(list) => {
-                Answer::Timers(timers::list(&self.turns, &list, deadline).await?)
+            Op::ListCalls(list) => {
+                Answer::Calls(call_listings::list(turns, running, &list, deadline).await?)
             }
+            Op::ListTimers(list) => Answer::Timers(timers::list(turns, &list, deadline).await?),
             Op::CancelTimer(cancel) => {
-                Answer::TimerCancelled(timers::cancel(&self.turns, &cancel, deadline).await?)
+                Answer::TimerCancelled(timers::cancel(turns, &cancel, deadline).await?)
             }
             Op::Transaction(request) => {
-                Answer::Transaction(run_step(&self.turns, request, deadline).await?)
+                Answer::Transaction(run_step(turns, request, deadline).await?)
             }
             Op::AwaitObject(request) => {
-                await_object(&self.turns, request).await?;
+                await_object(turns, request).await?;
                 Answer::ObjectFree(Empty {})
             }
             Op::VerifyReplicas(begin) => {
-                Answer::VerificationsBegun(self.odgm.verify_replicas(begin.trusted).await?)
+                Answer::VerificationsBegun(odgm.verify_replicas(begin.trusted).await?)
             }
-            Op::Backup(request) => Answer::Backup(self.odgm.back_up(request).await?),
-            Op::Peer(request) => {
-                Answer::Peer(self.odgm.handle_peer_request(request, deadline).await?)
-            }
-            Op::Invoke(_)
-            | Op::ReadObject(_)
-            | Op::WriteObject(_)
-            | Op::ReadField(_)
-            | Op::ListFields(_)
-            | Op::ListObjects(_)
-            | Op::QueryObjects(_)
-            | Op::CountObjects(_) => {
-                return Err(Problem::new(
-                    Code::Internal,
-                    "a frequent operation was dispatched as a rare one",
-                ));
+            Op::Backup(request) => Answer::Backup(odgm.back_up(request).await?),
+            Op::Peer(request) => Answer::Peer(odgm.handle_peer_request(request, deadline).await?),
+            // A change of the catalog without a description for the audit log.
+            op => {
+                let description = describe(&op, Initiator::default()).unwrap_or_default();
+                change_catalog(deployer, turns, op, &description, deadline).await?
             }
         })
-    }
-
-    async fn read_invocation(
-        &self,
-        read: &ReadInvocation,
-        deadline: Instant,
-    ) -> Result<Invocation, Problem> {
-        read_invocation(
-            &self.turns,
-            &self.invocations,
-            read,
-            deadline,
-            &self.events.drain_token,
-        )
-        .await
-    }
-
-    async fn list_calls(&self, list: &ListCalls, deadline: Instant) -> Result<CallPage, Problem> {
-        call_listings::list(&self.turns, &self.invocations, list, deadline).await
-    }
-
-    async fn preview(
-        &self,
-        request: PreviewDeployment,
-        deadline: Instant,
-    ) -> Result<Deployed, Problem> {
-        deploy::preview(&self.deployer, request, deadline).await
     }
 
     async fn read_logs(&self, mut read: ReadLogs, deadline: Instant) -> Result<LogPage, Problem> {
@@ -326,7 +242,7 @@ impl Server {
             log_entries: log.entries,
             log_bytes: log.bytes,
             commits: self.turns.committed(),
-            draining: self.draining.load(Ordering::Relaxed),
+            draining: self.events.drain_token.is_cancelled(),
             catalog: Some(self.odgm.catalog_status()),
             clock_wrong_by_ms: self.odgm.clock_wrong_by_ms().unwrap_or_default(),
             verifications: self.odgm.verifications(),

@@ -22,9 +22,7 @@ use oprc_wasm::{ClassRevision, LoadPurpose, LoadedComponent, Runtime};
 use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, timeout_at};
 
-use crate::components::fetch::ComponentFetcher;
-use crate::components::load::{component_missing, load_component};
-use crate::components::replaced_definitions::{ReplacedDefinitions, definition_bytes};
+use super::fetch::ComponentFetcher;
 
 /// How long a call waits until the catalog here is as new as the caller's. After that the caller retries.
 const CATALOG_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -38,8 +36,7 @@ pub(crate) struct LoadedClass {
 }
 
 impl LoadedClass {
-    /// Keeps only the component, for a call that waits in a mailbox. Its turn resolves the class again, and there is little
-    /// room for the definitions of old revisions.
+    /// Keeps only the component, for a call that waits in a mailbox. Its turn resolves the class again.
     pub(crate) fn into_component(self) -> Arc<LoadedComponent> {
         self.component
     }
@@ -82,26 +79,20 @@ impl ClassDefinition {
             .binary_search_by(|name| name.as_str().cmp(method.as_str()))
             .is_ok()
     }
-
-    fn bytes(&self) -> usize {
-        definition_bytes(&self.class, &self.config.entries)
-    }
 }
 
 /// The loaded classes of this host: for each called class its newest revision, and its canary if that was called. Loading a
 /// class drops those that are no longer in the catalog.
 pub(crate) struct ClassRegistry {
-    odgm: Arc<Odgm>,
+    pub(super) odgm: Arc<Odgm>,
     runtime: Runtime,
-    fetcher: ComponentFetcher,
-    secret_keys: SecretKeys,
+    pub(crate) fetcher: ComponentFetcher,
+    pub(crate) secret_keys: SecretKeys,
     /// The classes that this host does not load.
     paused: ClassPatterns,
     loaded: RwLock<HashMap<ClassName, Vec<Arc<ClassDefinition>>>>,
     /// The deployed classes at the last load. They include all of `loaded`.
     deployed: Mutex<ClassList>,
-    /// Locked after `loaded`.
-    replaced: Mutex<ReplacedDefinitions<ClassDefinition>>,
 }
 
 impl ClassRegistry {
@@ -121,7 +112,6 @@ impl ClassRegistry {
             paused,
             loaded: RwLock::default(),
             deployed: Mutex::default(),
-            replaced: Mutex::new(ReplacedDefinitions::new()),
         }
     }
 
@@ -151,44 +141,37 @@ impl ClassRegistry {
         Box::pin(self.load_newest(name, target, id)).await
     }
 
-    /// Loads the class with the number `id`. That can take minutes, and many calls can wait. So they keep nothing of the class
-    /// meanwhile, and look it up again afterwards.
+    /// Loads the class with the number `id`. A compilation can take minutes, so the class is looked up again afterwards.
     async fn load_newest(
         &self,
         name: &ClassName,
         target: CallTarget<'_>,
         id: u64,
     ) -> Result<LoadedClass, Problem> {
-        let mut ready: Option<(Digest, Option<Team>, Arc<LoadedComponent>)> = None;
+        let catalog = self.odgm.catalog();
+        let newest = || match find_class(&catalog.view(), name)?.serving(target) {
+            class if class.id == id => Ok(class.without_methods()),
+            _ => Err(not_found(name)),
+        };
         loop {
-            let view = self.odgm.catalog().view();
-            let class = find_class(&view, name)?.serving(target);
-            if class.id != id {
-                return Err(not_found(name));
+            let before = newest()?;
+            let component = self.component(name, &before).await?;
+            let class = newest()?;
+            if class.digest == before.digest && class.settings.team() == before.settings.team() {
+                let set_config = catalog.config_for(&class).ok_or_else(replaced)?;
+                return self.store(self.define(name, &class, &set_config, component)?);
             }
-            if let Some(loaded) = self.get(name, class) {
-                return Ok(loaded);
-            }
-            let digest = Digest::from_bytes(&class.digest)?;
-            let team = class.settings.team();
-            if let Some((ready_digest, ready_team, component)) = ready.take()
-                && ready_digest == digest
-                && ready_team == team
-            {
-                let set_config = self.odgm.catalog().config_for(class).ok_or_else(replaced)?;
-                return self.store(self.define(name, class, &set_config, component)?);
-            }
-            drop(view);
-            let component = self.component(name, &digest, team).await?;
-            ready = Some((digest, team, component));
         }
     }
 
     async fn get_or_load(&self, name: &ClassName, class: &Class) -> Result<LoadedClass, Problem> {
-        match self.get(name, class) {
-            Some(loaded) => Ok(loaded),
-            None => Box::pin(self.load(name, class)).await,
+        if let Some(loaded) = self.get(name, class) {
+            return Ok(loaded);
         }
+        // The configuration is read first, because the revision may be replaced while its component loads.
+        let set_config = self.odgm.catalog().config_for(class).ok_or_else(replaced)?;
+        let component = self.component(name, class).await?;
+        self.store(self.define(name, class, &set_config, component)?)
     }
 
     fn get(&self, name: &ClassName, class: &Class) -> Option<LoadedClass> {
@@ -231,96 +214,72 @@ impl ClassRegistry {
             current.retain(|entry| !entry.is_secret() || is_earlier(entry));
             current
         });
-        // After the read by name, which finds the configuration of the next owner.
+        // Checked after the read: the configuration is stored by name, so after a purge it belongs to another class.
         if catalog.is_purged(class.id) {
             return Err(not_found(name));
         }
-        self.load_component(name, class, set_config).await
+        let component = self.component(name, class).await?;
+        self.define(name, class, &set_config, component)
     }
 
-    async fn load(&self, name: &ClassName, class: &Class) -> Result<LoadedClass, Problem> {
-        // Before the component: it can take minutes to load, and be replaced meanwhile. The configuration is not older than this
-        // revision of the class, because a change of it is a new one.
-        let set_config = self.odgm.catalog().config_for(class).ok_or_else(replaced)?;
-        self.store(self.load_component(name, class, set_config).await?)
-    }
-
-    /// Keeps a definition for later calls, and drops those that it replaces. Fails like [`ReplacedDefinitions::check_room`].
-    fn store(&self, loaded: LoadedClass) -> Result<LoadedClass, Problem> {
-        let name = &loaded.name.clone();
-        let revision = loaded.class.revision;
-        let version = loaded.class.version;
+    /// Keeps a definition for later calls. Drops those of earlier revisions and of removed classes.
+    fn store(&self, mut loaded: LoadedClass) -> Result<LoadedClass, Problem> {
+        let (revision, version) = (loaded.class.revision, loaded.class.version);
         let mut classes = self.loaded.write();
-        let mut in_use = self.replaced.lock();
         let view = self.odgm.catalog().view();
         let before = std::mem::replace(&mut *self.deployed.lock(), view.classes.clone());
         for old in view.classes.changes_since(&before).old {
             if view.class(&old.name).is_none() {
-                let removed = classes.remove(&ClassName::parse(&old.name)?);
-                for definition in removed.iter().flatten() {
-                    in_use.add(definition, definition.name.clone(), definition.bytes());
-                }
+                classes.remove(&ClassName::parse(&old.name)?);
             }
         }
-        if view.class(name.as_str()).is_none() {
+        if view.class(loaded.name.as_str()).is_none() {
             return Ok(loaded);
         }
-        let variants = classes.entry(name.clone()).or_default();
-        // Calls keep their definition. Otherwise each load after an eviction, and each call that waited for it, would add a copy.
-        let known = variants
-            .iter()
-            .find(|other| other.class.is_variant(revision, version));
-        if let Some(known) = known {
-            return Ok(LoadedClass {
-                definition: Arc::clone(known),
-                component: loaded.component,
-            });
-        }
-        in_use.check_room(&loaded.name)?;
-        if variants
-            .iter()
-            .all(|other| other.class.revision <= revision)
-        {
-            for old in variants.extract_if(.., |other| other.class.revision != revision) {
-                in_use.add(&old, old.name.clone(), old.bytes());
-            }
-            variants.push(Arc::clone(&loaded.definition));
+        let known = classes.entry(loaded.name.clone()).or_default();
+        let is_same = |other: &&Arc<ClassDefinition>| other.class.is_variant(revision, version);
+        if let Some(same) = known.iter().find(is_same) {
+            // All calls of a revision share one definition, also after its component was evicted.
+            loaded.definition = same.clone();
+        } else if known.iter().all(|other| other.class.revision <= revision) {
+            known.retain(|other| other.class.revision == revision);
+            known.push(loaded.definition.clone());
         }
         Ok(loaded)
-    }
-
-    async fn load_component(
-        &self,
-        name: &ClassName,
-        class: &Class,
-        set_config: Vec<ConfigEntry>,
-    ) -> Result<LoadedClass, Problem> {
-        let digest = Digest::from_bytes(&class.digest)?;
-        let team = class.settings.team();
-        let component = self.component(name, &digest, team).await?;
-        self.define(name, class, &set_config, component)
     }
 
     async fn component(
         &self,
         name: &ClassName,
-        digest: &Digest,
-        team: Option<Team>,
+        class: &Class,
     ) -> Result<Arc<LoadedComponent>, Problem> {
         if self.paused.contain(name.as_str()) {
             return Err(paused(name));
         }
-        let purpose = LoadPurpose::Calls;
-        let load = load_component(
-            &self.odgm,
-            &self.runtime,
-            &self.fetcher,
-            digest,
-            name,
-            team,
-            purpose,
-        );
-        load.await.map_err(component_missing)
+        let digest = Digest::from_bytes(&class.digest)?;
+        let load = self.load_component(&digest, name, class.settings.team(), LoadPurpose::Calls);
+        Box::pin(load).await.map_err(component_missing)
+    }
+
+    /// Loads a component for `class`, and fetches it from another host if this one does not store it.
+    ///
+    /// # Errors
+    /// `not-found` if the cluster has no other host, `unavailable` if no host provides it, `invalid-component` if it cannot run.
+    pub(super) async fn load_component(
+        &self,
+        digest: &Digest,
+        class: &ClassName,
+        team: Option<Team>,
+        purpose: LoadPurpose,
+    ) -> Result<Arc<LoadedComponent>, Problem> {
+        let has_peers = || self.odgm.catalog().view().nodes.len() > 1;
+        match self.runtime.load(digest, class, team, purpose).await {
+            Err(problem) if problem.kind() == Code::NotFound && has_peers() => {
+                self.fetcher.fetch(*digest, None).await?;
+                self.runtime.load(digest, class, team, purpose).await
+            }
+            loaded => loaded,
+        }
     }
 
     fn define(
@@ -471,4 +430,14 @@ pub(crate) fn not_found(name: &ClassName) -> Problem {
 pub(crate) fn egress_policy(settings: &ClassSettings) -> Result<EgressPolicy, Problem> {
     let policy = EgressPolicy::parse(&settings.http_origins, &settings.http_networks);
     policy.map_err(|error| Problem::new(Code::Invalid, error))
+}
+
+/// Maps `not-found` for the component of a deployed class to `internal`, because the caller named an existing class.
+pub(super) fn component_missing(problem: Problem) -> Problem {
+    if problem.kind() != Code::NotFound {
+        return problem;
+    }
+    Problem::new(Code::Internal, problem.detail)
+        .with_execution(Execution::NotRun)
+        .hint("deploy the class again")
 }

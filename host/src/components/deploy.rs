@@ -3,7 +3,6 @@
 //! Any host can deploy. It checks and compiles the uploaded component and replicates it to the catalog's voters. Only then does
 //! it commit the new revision through the catalog's leader. The audit log then has the given operation.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,24 +13,20 @@ use oprc_mesh::PeerNetwork;
 use oprc_odgm::{NewRevision, Odgm};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::access::Scopes;
-use oprc_types::access::Team;
 use oprc_types::catalog::Class;
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, Digest, NodeId};
+use oprc_types::id::{ClassName, Digest};
 use oprc_types::triggers::check_against_methods;
 use oprc_types::wire::{
-    Answer, AuditedOperation, ChunkStored, Deploy, Deployed, DeploymentStart, FetchComponent, Op,
+    Answer, AuditedOperation, ChunkStored, Deploy, DeploymentStart, FetchComponent, Op,
     PreviewDeployment, Promotion, PutChunk, ReadDeployment, Rollback,
 };
-use oprc_wasm::configuration::SecretKeys;
-use oprc_wasm::{LoadPurpose, LoadedComponent, Runtime};
+use oprc_wasm::{LoadPurpose, Runtime};
 use tokio::time::{Instant, timeout_at};
 
-use crate::components::class_registry::egress_policy;
-use crate::components::deployments::{Deployments, NewDeployment, Progress};
-use crate::components::fetch::ComponentFetcher;
-use crate::components::load::{component_missing, load_component};
+use super::class_registry::{ClassRegistry, component_missing, egress_policy};
+use super::deployments::{Deployments, NewDeployment, Progress};
 
 /// How long the catalog's voters may take to store a component.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -48,8 +43,7 @@ pub(crate) struct DeployContext {
     pub(crate) odgm: Arc<Odgm>,
     pub(crate) peers: Arc<dyn PeerNetwork>,
     pub(crate) runtime: Runtime,
-    pub(crate) fetcher: ComponentFetcher,
-    pub(crate) secret_keys: SecretKeys,
+    pub(crate) classes: Arc<ClassRegistry>,
     pub(crate) deployments: Deployments,
 }
 
@@ -84,18 +78,18 @@ pub(crate) async fn deploy(
         keeps_result: respond_async,
     };
     let start = host.odgm.catalog().deployment_start(&class, now_ms());
-    let work = |progress| {
-        let work = deploy_revision(
-            host.clone(),
-            deploy,
-            canary_percent,
-            start,
-            operation.clone(),
-            progress,
-        );
-        Box::pin(work) // it is large
-    };
-    let waiter = host.deployments.begin(deployment, work)?;
+    let waiter = host.deployments.begin(deployment, |progress| {
+        let (host, operation) = (host.clone(), operation.clone());
+        Box::pin(async move {
+            let prepare = prepare_revision(&host, deploy, canary_percent, &progress);
+            let mut revision = progress.unless_replaced(Box::pin(prepare)).await?;
+            revision.start = Some(start);
+            failpoint("before-revision");
+            let deployed = host.odgm.catalog().deploy(revision, &operation).await;
+            failpoint("after-revision");
+            deployed
+        })
+    })?;
     let until = deadline - RESPONSE_MARGIN;
     if !respond_async {
         let result = waiter.result(until).await.ok_or_else(still_running)?;
@@ -137,36 +131,26 @@ pub(crate) async fn preview(
     host: &DeployContext,
     request: PreviewDeployment,
     deadline: Instant,
-) -> Result<Deployed, Problem> {
+) -> Result<Answer, Problem> {
     let revision = check_revision(host, request.deploy, request.canary_percent, deadline).await?;
-    host.odgm.catalog().preview(revision)
+    let deployed = host.odgm.catalog().preview(revision)?;
+    Ok(Answer::Deployed(Box::new(deployed)))
 }
 
-async fn deploy_revision(
-    host: DeployContext,
+/// The steps of a deployment before its commit: checks the component, and replicates it.
+async fn prepare_revision(
+    host: &DeployContext,
     deploy: Deploy,
     canary_percent: Option<u32>,
-    start: DeploymentStart,
-    operation: AuditedOperation,
-    progress: Progress,
-) -> Result<Deployed, Problem> {
+    progress: &Progress,
+) -> Result<NewRevision, Problem> {
     let deadline = Instant::now() + DEPLOYMENT_TIME_MAX;
-    let steps = async {
-        let revision = check_revision(&host, deploy, canary_percent, deadline).await?;
-        progress.begin_distribution();
-        failpoint("before-spread");
-        let replicated = replicate(&host, &revision.digest, deadline).await;
-        replicated.map_err(|problem| problem.on("deploy", &revision.class))?;
-        Ok(NewRevision {
-            start: Some(start),
-            ..revision
-        })
-    };
-    let revision = progress.unless_replaced(Box::pin(steps)).await?;
-    failpoint("before-revision");
-    let deployed = host.odgm.catalog().deploy(revision, &operation).await;
-    failpoint("after-revision");
-    deployed
+    let revision = check_revision(host, deploy, canary_percent, deadline).await?;
+    progress.begin_distribution();
+    failpoint("before-spread");
+    let replicated = replicate(host, &revision.digest, deadline).await;
+    replicated.map_err(|problem| problem.on("deploy", &revision.class))?;
+    Ok(revision)
 }
 
 /// Compiles the component of a deployment, and checks the settings against it.
@@ -183,27 +167,17 @@ async fn check_revision(
         runtime.forget_refusal(digest).await;
     }
     let team = deploy.settings.team();
-    let component = match load(
-        host,
-        &digest,
-        &class,
-        team,
-        LoadPurpose::Deployment,
-        deadline,
-    )
-    .await
-    {
+    let purpose = LoadPurpose::Deployment;
+    let load = host.classes.load_component(&digest, &class, team, purpose);
+    let component = match load_until(deadline, load).await {
         Ok(component) => component,
-        Err(problem) => {
+        Err(mut problem) => {
             // an invalid component is deleted, unless a class uses it from before a change of the host's checks
             if problem.kind() == Code::InvalidComponent && !odgm.catalog().refers_to(&digest) {
                 runtime.remove(digest).await;
             }
-            return Err(Problem {
-                operation: String::new(),
-                ..problem
-            }
-            .on("deploy", &class));
+            problem.operation.clear();
+            return Err(problem.on("deploy", &class));
         }
     };
     let methods = component.methods(&deploy.settings.readonly)?;
@@ -243,7 +217,7 @@ pub(crate) async fn roll_back(
     request: Rollback,
     operation: &AuditedOperation,
     deadline: Instant,
-) -> Result<Deployed, Problem> {
+) -> Result<Answer, Problem> {
     let class = ClassName::parse(&request.class)?;
     let catalog = host.odgm.catalog();
     let target = catalog.rollback_target(&class, request.version);
@@ -273,7 +247,7 @@ pub(crate) async fn roll_back(
         .rollback(&class, version, now_ms(), operation)
         .await?;
     host.deployments.replace(&class);
-    Ok(deployed)
+    Ok(Answer::Deployed(Box::new(deployed)))
 }
 
 /// Deploys the canary of a class for all its objects.
@@ -286,7 +260,7 @@ pub(crate) async fn promote(
     request: Promotion,
     operation: &AuditedOperation,
     deadline: Instant,
-) -> Result<Deployed, Problem> {
+) -> Result<Answer, Problem> {
     let class = ClassName::parse(&request.class)?;
     let catalog = host.odgm.catalog();
     let canary = catalog
@@ -301,7 +275,7 @@ pub(crate) async fn promote(
     }
     let deployed = catalog.promote(request, now_ms(), operation).await?;
     host.deployments.replace(&class);
-    Ok(deployed)
+    Ok(Answer::Deployed(Box::new(deployed)))
 }
 
 /// Checks that the component of `target` loads on this host, and replicates it to the catalog's voters.
@@ -313,40 +287,26 @@ async fn load_and_replicate(
 ) -> Result<(), Problem> {
     let digest = Digest::from_bytes(&target.digest)?;
     let team = target.settings.team();
-    load(host, &digest, class, team, LoadPurpose::Calls, deadline)
+    let purpose = LoadPurpose::Calls;
+    let load = host.classes.load_component(&digest, class, team, purpose);
+    load_until(deadline, load)
         .await
         .map_err(component_missing)?;
     replicate(host, &digest, deadline).await
 }
 
-/// Loads a component for `class`. At the deadline its compilation goes on, so that the same deployment succeeds later.
-async fn load(
-    host: &DeployContext,
-    digest: &Digest,
-    class: &ClassName,
-    team: Option<Team>,
-    purpose: LoadPurpose,
+/// Waits for the load of a component. At the deadline its compilation goes on, so that the same deployment succeeds later.
+async fn load_until<T>(
     deadline: Instant,
-) -> Result<Arc<LoadedComponent>, Problem> {
-    let load = load_component(
-        &host.odgm,
-        &host.runtime,
-        &host.fetcher,
-        digest,
-        class,
-        team,
-        purpose,
-    );
-    timeout_at(deadline - RESPONSE_MARGIN, load)
-        .await
-        .unwrap_or_else(|_| {
-            let problem = Problem::new(
-                Code::Deadline,
-                "the component is still being compiled, and that goes on",
-            );
-            let hint = "deploy it again: the host then waits for the same compilation";
-            Err(problem.with_execution(Execution::NotRun).hint(hint))
-        })
+    load: impl Future<Output = Result<T, Problem>>,
+) -> Result<T, Problem> {
+    if let Ok(loaded) = timeout_at(deadline - RESPONSE_MARGIN, load).await {
+        return loaded;
+    }
+    let detail = "the component is still being compiled, and that goes on";
+    Err(Problem::new(Code::Deadline, detail)
+        .with_execution(Execution::NotRun)
+        .hint("deploy it again: the host then waits for the same compilation"))
 }
 
 /// Waits until a majority of the catalog's voters store the component durably. So the loss of this host never loses the
@@ -374,7 +334,7 @@ async fn replicate(
     let is_stored_here = host.runtime.components().renew(digest);
     let mut copies = usize::from(is_stored_here && voters.contains(&own_id));
     let mut last_error = String::new();
-    while copies < majority(&voters) {
+    while copies <= voters.len() / 2 {
         match fetches.next().await {
             Some(Ok(Answer::ComponentFetched(_))) => copies += 1,
             Some(Ok(_)) => {}
@@ -389,8 +349,4 @@ async fn replicate(
         }
     }
     Ok(())
-}
-
-fn majority(voters: &BTreeSet<NodeId>) -> usize {
-    voters.len() / 2 + 1
 }

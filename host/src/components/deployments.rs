@@ -2,8 +2,12 @@
 //!
 //! A deployment is a task of its own, so it ends even if its request does not wait. The catalog rejects it if its class
 //! has a later change. A host that has committed such a change also ends the deployment at once. All of this is in memory.
+//!
+//! ```text
+//! Compiling -> Distributing -> Ended      an error or a replacement ends it from either phase
+//! ```
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -26,7 +30,7 @@ use uuid::Uuid;
 
 /// Running deployments; half of them can be of one class. The host rejects further ones with `overloaded`.
 const RUNNING_MAX: usize = 256;
-/// Results of ended deployments. Beyond it, the class with the most results loses its oldest one.
+/// Results of ended deployments. Beyond it, the oldest one is dropped.
 const RESULTS_MAX: usize = 128;
 /// How long the host keeps a result.
 const RESULT_RETENTION: Duration = Duration::from_hours(1);
@@ -249,19 +253,11 @@ impl Table {
         let is_expired = |at: Instant| now - at > RESULT_RETENTION;
         self.entries
             .retain(|_, entry| !entry.ended_at().is_some_and(is_expired));
-        let mut results: HashMap<&ClassName, Vec<(Instant, u64)>> = HashMap::new();
-        for (number, entry) in &self.entries {
-            if let Some(at) = entry.ended_at() {
-                let of_holder = results.entry(&entry.deployment.class).or_default();
-                of_holder.push((at, *number));
-            }
-        }
-        if results.values().map(Vec::len).sum::<usize>() <= RESULTS_MAX {
-            return;
-        }
-        let most = results.values().map(Vec::len).max();
-        let candidates = results.into_values().filter(|own| Some(own.len()) == most);
-        if let Some((_, oldest)) = candidates.flatten().min() {
+        let entries = self.entries.iter();
+        let results = entries.filter_map(|(number, entry)| Some((entry.ended_at()?, *number)));
+        if results.clone().count() > RESULTS_MAX
+            && let Some((_, oldest)) = results.min()
+        {
             self.entries.remove(&oldest);
         }
     }

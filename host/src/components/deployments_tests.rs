@@ -112,7 +112,7 @@ async fn only_a_successful_deployment_replaces_earlier_ones() {
 }
 
 #[tokio::test]
-async fn class_past_its_share_is_rejected() {
+async fn class_past_its_quota_is_rejected() {
     let deployments = deployments();
     let _running: Vec<_> = (0..RUNNING_MAX / 2)
         .map(|_| begin(&deployments, "A").unwrap())
@@ -123,10 +123,10 @@ async fn class_past_its_share_is_rejected() {
 }
 
 #[tokio::test]
-async fn class_with_the_most_results_loses_its_oldest() {
+async fn oldest_result_is_dropped_past_the_limit() {
     let deployments = deployments();
-    let modest = deploy(&deployments, "Modest").await;
     let oldest = deploy(&deployments, "Busy").await;
+    let modest = deploy(&deployments, "Modest").await;
     for _ in 2..RESULTS_MAX {
         deploy(&deployments, "Busy").await;
     }

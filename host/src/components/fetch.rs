@@ -20,8 +20,6 @@ use tokio_util::task::TaskTracker;
 
 /// Concurrent fetches. Further ones wait.
 const CONCURRENT_FETCHES: usize = 4;
-/// Fetches that run or wait. The host rejects further ones with `overloaded`.
-const FETCHES_MAX: usize = 256;
 /// Concurrent reads for other hosts. Further ones wait.
 const CONCURRENT_READS: usize = 8;
 /// The timeout for one chunk.
@@ -35,7 +33,8 @@ struct Shared {
     own_id: NodeId,
     peers: Arc<dyn PeerNetwork>,
     components: ComponentStore,
-    /// The fetches in progress. Concurrent requests for one component share its fetch.
+    /// The fetches in progress. Concurrent requests for one component share its fetch, so there is at most
+    /// one for each component of the catalog or of a deployment.
     fetches: Mutex<HashMap<Digest, FetchResult>>,
     fetch_permits: Semaphore,
     read_permits: Semaphore,
@@ -70,12 +69,12 @@ impl ComponentFetcher {
     /// Fetches the component if this host does not store it. Tries `from` first, then the other live hosts.
     ///
     /// # Errors
-    /// `unavailable` if no live host provides the component, `overloaded` past [`FETCHES_MAX`].
+    /// `unavailable` if no live host provides the component.
     pub(crate) async fn fetch(&self, digest: Digest, from: Option<NodeId>) -> Result<(), Problem> {
         if self.0.components.renew(&digest) {
             return Ok(());
         }
-        let mut result = self.start_or_join(digest, from)?;
+        let mut result = self.start_or_join(digest, from);
         match result.wait_for(Option::is_some).await {
             Ok(result) => result.clone().unwrap_or(Ok(())),
             Err(_) => Err(unavailable("the host is stopping")),
@@ -83,16 +82,12 @@ impl ComponentFetcher {
     }
 
     /// Returns the fetch of the component in progress, or starts one.
-    fn start_or_join(&self, digest: Digest, from: Option<NodeId>) -> Result<FetchResult, Problem> {
+    fn start_or_join(&self, digest: Digest, from: Option<NodeId>) -> FetchResult {
         let mut fetches = self.0.fetches.lock();
         if let Some(result) = fetches.get(&digest) {
-            return Ok(result.clone());
+            return result.clone();
         }
-        if fetches.len() == FETCHES_MAX {
-            let detail = format!("{FETCHES_MAX} component fetches are already in progress");
-            let problem = Problem::new(Code::Overloaded, detail).with_execution(Execution::NotRun);
-            return Err(problem.retry_after_ms(1_000));
-        }
+
         let (sender, result) = watch::channel(None);
         fetches.insert(digest, result.clone());
         let shared = self.0.clone();
@@ -104,7 +99,7 @@ impl ComponentFetcher {
         self.0
             .tasks
             .spawn(self.0.stop.clone().run_until_cancelled_owned(fetch));
-        Ok(result)
+        result
     }
 
     /// Reads a chunk of a component for another host.

@@ -3,20 +3,17 @@
 //!
 //! A compilation can take minutes. So the catalog is followed meanwhile.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use oprc_odgm::Odgm;
 use oprc_types::catalog::{Class, ClassList};
 use oprc_types::id::Digest;
-use oprc_wasm::Runtime;
 use tokio::task::yield_now;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::components::class_registry::ClassRegistry;
+use super::class_registry::ClassRegistry;
 
 /// Classes of one change or start whose components are compiled, and loaded if there is room. Further ones are only fetched.
 const COMPILED_MAX: usize = 64;
@@ -29,8 +26,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Default)]
 struct PreloadState {
     known: ClassList,
-    /// How many of these classes and their canaries run each component.
-    uses: BTreeMap<Digest, usize>,
     /// The preloads that wait for their start, newest class first.
     pending: Vec<Preload>,
     running: usize,
@@ -61,27 +56,15 @@ impl PreloadState {
     /// Adds a preload for each class that has changed since the last update.
     fn update(&mut self, classes: &ClassList) {
         let before = std::mem::replace(&mut self.known, classes.clone());
-        let mut changes = classes.changes_since(&before);
-        for digest in digests(&changes.new) {
-            *self.uses.entry(digest).or_default() += 1;
-        }
-        for digest in digests(&changes.old) {
-            self.uses.entry(digest).and_modify(|uses| *uses -= 1);
-        }
-        self.uses.retain(|_, uses| *uses > 0);
+        let mut changed = classes.changes_since(&before).new;
+
         self.retry_failed();
         self.pending.retain(|preload| preload.is_current(classes));
-        changes
-            .new
-            .sort_unstable_by_key(|class| std::cmp::Reverse(class.revision));
-        let new = changes
-            .new
-            .into_iter()
-            .enumerate()
-            .map(|(index, class)| Preload {
-                class: class.clone(),
-                compile: index < COMPILED_MAX,
-            });
+        changed.sort_unstable_by_key(|class| std::cmp::Reverse(class.revision));
+        let new = (0..).zip(changed).map(|(index, class)| Preload {
+            class: class.clone(),
+            compile: index < COMPILED_MAX,
+        });
         self.pending.splice(..0, new);
     }
 
@@ -107,14 +90,15 @@ impl PreloadState {
     }
 }
 
-fn digests(classes: &[&Arc<Class>]) -> impl Iterator<Item = Digest> {
+/// The components of the classes and their canaries.
+fn digests(classes: &ClassList) -> impl Iterator<Item = Digest> {
     let variants = classes.iter().flat_map(|class| class.variants());
     variants.filter_map(|variant| Digest::from_bytes(&variant.digest).ok())
 }
 
 /// Preloads classes whenever the catalog changes. Returns when the catalog closes.
-pub(crate) async fn run(odgm: Arc<Odgm>, classes: Arc<ClassRegistry>, runtime: Runtime) {
-    let mut views = odgm.catalog().watch();
+pub(crate) async fn run(classes: Arc<ClassRegistry>) {
+    let mut views = classes.odgm.catalog().watch();
     let mut state = PreloadState::default();
     let mut attempts = FuturesUnordered::new();
     let mut retries = interval(RETRY_INTERVAL);
@@ -128,7 +112,7 @@ pub(crate) async fn run(odgm: Arc<Odgm>, classes: Arc<ClassRegistry>, runtime: R
                 }
                 let view = views.borrow_and_update().clone();
                 state.update(&view.classes);
-                runtime.set_deployed(state.uses.keys().copied().collect());
+                classes.runtime().set_deployed(digests(&view.classes).collect());
             }
             Some((preload, is_complete)) = attempts.next() => {
                 state.finish(preload, is_complete);
@@ -173,10 +157,6 @@ mod tests {
             .iter()
             .map(|preload| (preload.class.revision, preload.compile));
         assert_eq!(pending.collect::<Vec<_>>(), [(100, true), (0, false)]);
-        assert_eq!(state.uses.len(), 2);
-        classes.remove("C2");
-        state.update(&classes);
-        assert!(state.uses.keys().eq([&Digest::of(b"one")]));
     }
 
     fn start_all(state: &mut PreloadState) -> Vec<Preload> {

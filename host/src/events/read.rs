@@ -11,7 +11,7 @@ use oprc_types::wire::{Consistency, EventPage, ReadEvents};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::values::{add_values, read_page_values};
+use super::values::add_values;
 use crate::components::class_registry::{ClassRegistry, find_class};
 use crate::metrics::Metrics;
 
@@ -38,7 +38,7 @@ impl EventReader {
         read: &ReadEvents,
         deadline: Instant,
     ) -> Result<EventPage, Problem> {
-        let _reader = self.metrics.count_event_reader();
+        let _reader = self.metrics.event_readers.token();
         let name = ClassName::parse(&read.class)?;
         self.classes
             .wait_for_class(&name, read.revision, deadline)
@@ -65,8 +65,7 @@ impl EventReader {
             .next_page(&partition, class, read, after, deadline)
             .await?;
         if read.values || !read.conditions.is_empty() {
-            let values = read_page_values(&partition, &page.items, &read.conditions)?;
-            add_values(&mut page, values, &read.conditions);
+            add_values(&partition, &mut page, &read.conditions)?;
         }
         Ok(page)
     }

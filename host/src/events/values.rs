@@ -16,91 +16,67 @@ use prost::Message as _;
 /// event with which its reads exceed this size, because omitted and compared values do not count for its own size.
 const READ_BYTES_MAX: usize = 4 * MIB;
 
-/// Reads the values for the first events of a page; with `conditions`, whether the objects meet them. Returns those of at
-/// least one event, and ends early if the values or the reads are large.
+/// Adds the values to the events of a page; with `conditions`, whether the objects meet them. Ends the page early if the values
+/// or the reads are large, but keeps at least one event.
 ///
 /// # Errors
 /// The database cannot be read.
-pub(super) fn read_page_values(
+pub(super) fn add_values(
     partition: &Partition,
-    events: &[Event],
+    page: &mut EventPage,
     conditions: &[Condition],
-) -> Result<Vec<EventValues>, Problem> {
+) -> Result<(), Problem> {
     let read_end = bytes_read() + READ_BYTES_MAX as u64;
-    let mut page = Vec::with_capacity(events.len());
     let mut bytes = 0;
-    for event in events {
-        let values = if conditions.is_empty() {
-            read_values(partition, event)?
-        } else {
-            check_conditions(partition, event, conditions)?
-        };
+    let mut count = 0;
+    for event in &mut page.items {
+        let values = read_values(partition, event, conditions)?;
         bytes += values.encoded_len();
-        if bytes > EVENT_PAGE_BYTES_MAX && !page.is_empty() {
+        if bytes > EVENT_PAGE_BYTES_MAX && count > 0 {
             break;
         }
-        page.push(values);
-        if bytes_read() > read_end {
-            break;
-        }
-    }
-    Ok(page)
-}
-
-/// Adds the result of [`read_page_values`] to its page, and ends the page after the last event with values.
-pub(super) fn add_values(page: &mut EventPage, values: Vec<EventValues>, conditions: &[Condition]) {
-    if values.len() < page.items.len() {
-        page.items.truncate(values.len());
-        page.read_up_to = page.items.last().map_or(page.read_up_to, |last| last.seq);
-        page.more = true;
-    }
-    for (event, values) in page.items.iter_mut().zip(values) {
         event.values = Some(values);
         if !conditions.is_empty() {
             event.changes = Vec::new();
             event.unlisted = 0;
             event.emitted = Vec::new();
         }
+        count += 1;
+        if bytes_read() > read_end {
+            break;
+        }
     }
+    if count < page.items.len() {
+        page.items.truncate(count);
+        page.read_up_to = page.items.last().map_or(page.read_up_to, |last| last.seq);
+        page.more = true;
+    }
+    Ok(())
 }
 
-/// Checks whether the object of an event meets the conditions now.
-fn check_conditions(
+/// Reads the fields that an event changed, all from the same state of the object; or checks the conditions, if there are any.
+fn read_values(
     partition: &Partition,
     event: &Event,
     conditions: &[Condition],
 ) -> Result<EventValues, Problem> {
     let object = ObjectId::parse(&event.object)?;
     let reader = partition.object_snapshot(event.class, &object)?;
+    let mut values = EventValues::default();
     let Some(head) = reader.head(event.class, &object)? else {
-        return Ok(EventValues {
-            is_match: Some(false),
-            ..EventValues::default()
-        });
+        values.is_match = (!conditions.is_empty()).then_some(false);
+        return Ok(values);
     };
-    let is_match = reader.meets(event.class, &object, &head, conditions)?;
-    Ok(EventValues {
-        tag: head.tag,
-        is_match: Some(is_match),
-        ..EventValues::default()
-    })
-}
-
-/// Reads the values of the fields that an event changed, all from the same state of the object.
-fn read_values(partition: &Partition, event: &Event) -> Result<EventValues, Problem> {
-    let object = ObjectId::parse(&event.object)?;
-    let reader = partition.object_snapshot(event.class, &object)?;
-    let Some(head) = reader.head(event.class, &object)? else {
-        return Ok(EventValues::default());
-    };
-    let now_ms = partition.now_ms();
-    let read = |key: &FieldKey| {
-        Ok(reader.live_field(event.class, &object, &head, key.as_str(), now_ms)?)
-    };
-    Ok(EventValues {
-        tag: head.tag,
-        ..select_values(&event.changes, read)?
-    })
+    if conditions.is_empty() {
+        let now_ms = partition.now_ms();
+        values = select_values(&event.changes, |key| {
+            Ok(reader.live_field(event.class, &object, &head, key.as_str(), now_ms)?)
+        })?;
+    } else {
+        values.is_match = Some(reader.meets(event.class, &object, &head, conditions)?);
+    }
+    values.tag = head.tag;
+    Ok(values)
 }
 
 /// Returns the values that fit into an event, and the keys of the others.

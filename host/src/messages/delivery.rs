@@ -2,28 +2,30 @@
 
 use std::sync::Arc;
 
-use oprc_odgm::{CommitOutcome, Message, ReadyMessage, SettleMessage, StoredResult};
+use oprc_odgm::{
+    AsyncInvocation, CommitOutcome, Message, Partition, ReadyMessage, SettleMessage, StoredResult,
+};
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{CatalogView, Class, ClassSettings};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
-use oprc_types::wire::{Invoke, PayloadForm};
+use oprc_types::wire::{Invoke, Invoked, PayloadForm};
 use tokio::time::Instant;
 
 use super::object_expiry::{class_is_removed, delete_expired};
 use super::purged_receivers::{check_receiver, is_for_purged_class};
-use crate::invocations::execute::{ExecutionResult, execute};
-use crate::invocations::running_invocations::RunningInvocations;
+use crate::invocations::{InvocationGuard, InvocationKey, RunningInvocations, cancelled};
 use crate::metrics::CallSource;
 use crate::turn::TurnExecutor;
 use crate::turn::durable::registry::{LockKey, UnfinishedTurn};
 use crate::turn::executor::run_read_only;
 use crate::turn::guest_run::run_function;
+use crate::turn::idempotency::IdempotencyKey;
 use crate::turn::request::{
     FieldExpiry, MethodCall, TurnRequest, TurnSource, check_trigger_depth, receiver,
 };
-use crate::turn::retry_policy::{attempt_deadline, decide_retry};
+use crate::turn::retry_policy::{attempt_deadline, decide_retry, is_final};
 use crate::turn::span_attributes::{describe, partition, run_name};
 
 /// What an attempt to deliver a message came to, if it did not fail.
@@ -41,17 +43,6 @@ pub(super) enum DeliveryOutcome {
     Rejected(Problem),
 }
 
-impl From<ExecutionResult> for DeliveryOutcome {
-    fn from(result: ExecutionResult) -> Self {
-        match result {
-            ExecutionResult::Committed => Self::Settled,
-            ExecutionResult::AlreadyDecided | ExecutionResult::ClassPurged => Self::Ran,
-            ExecutionResult::Decided(outcome) => Self::Decided(outcome),
-            ExecutionResult::Moved(group) => Self::Moved(group),
-        }
-    }
-}
-
 /// Runs a message that the partition of `group` has accepted. The run belongs to the sender's trace. If the message was
 /// delayed, the run begins a trace of its own with a link to the sender.
 ///
@@ -63,17 +54,10 @@ pub(super) async fn deliver(
     group: u64,
     ready: &ReadyMessage,
 ) -> Result<DeliveryOutcome, Problem> {
-    let Message {
-        class,
-        object,
-        method,
-        traceparent,
-        delayed,
-        ..
-    } = &ready.message;
-    let sender = Span::from_traceparent(traceparent);
-    let name = || run_name(class, method);
-    let span = if *delayed {
+    let message = &ready.message;
+    let sender = Span::from_traceparent(&message.traceparent);
+    let name = || run_name(&message.class, &message.method);
+    let span = if message.delayed {
         sender.linked_span(SpanKind::Consumer, name)
     } else {
         sender.child(SpanKind::Consumer, name)
@@ -81,19 +65,12 @@ pub(super) async fn deliver(
     if span.is_none() {
         return run_and_record(turns, invocations, group, ready).await;
     }
-    let object = Some(object.as_str()).filter(|object| !object.is_empty());
-    let invocation = ready
-        .message
-        .async_invocation
-        .as_ref()
-        .map_or(&ready.message.id, |asked| &asked.invocation);
-    describe(&span, class, object, method, invocation);
-    span.set(|| {
-        [
-            KeyValue::new("oprc.attempt", i64::from(ready.attempts) + 1),
-            partition(group),
-        ]
-    });
+    let object = Some(message.object.as_str()).filter(|object| !object.is_empty());
+    let asked = message.async_invocation.as_ref();
+    let invocation = asked.map_or(&message.id, |asked| &asked.invocation);
+    describe(&span, &message.class, object, &message.method, invocation);
+    let attempt = i64::from(ready.attempts) + 1;
+    span.set(|| [KeyValue::new("oprc.attempt", attempt), partition(group)]);
     span.run(Box::pin(run_and_record(turns, invocations, group, ready)))
         .await
 }
@@ -110,10 +87,8 @@ async fn run_and_record(
     }
     let begun = Instant::now();
     let outcome = match &ready.message.async_invocation {
-        Some(invocation) => execute(turns, invocations, group, ready, invocation)
-            .await
-            .map(Into::into),
-        None => run(turns, group, ready).await,
+        Some(invocation) => run_invocation(turns, invocations, group, ready, invocation).await,
+        None => run_message(turns, group, ready).await,
     };
     let failed = match &outcome {
         Ok(DeliveryOutcome::Moved(_)) => return outcome, // nothing ran here
@@ -136,7 +111,7 @@ async fn run_and_record(
 }
 
 /// Runs a message of an object.
-async fn run(
+async fn run_message(
     turns: &TurnExecutor,
     group: u64,
     ready: &ReadyMessage,
@@ -153,29 +128,23 @@ async fn run(
     let method = MethodName::parse(&message.method)?;
     let object = receiver(message)?;
     let invocation = invocation(message);
-    let class = turns
-        .classes
-        .resolve(&name, CallTarget::new(object.as_ref(), &invocation))
-        .await?;
+    let target = CallTarget::new(object.as_ref(), &invocation);
+    let class = turns.classes.resolve(&name, target).await?;
     check_receiver(turns, message, class.class.id)?;
-    let depth_max = class.class.settings.limits.call_depth;
-    // the class may accept fewer senders by now
-    if let Err(denied) = class
-        .access
-        .check_caller(&message.class, &message.from_class)
-    {
-        return Ok(DeliveryOutcome::Rejected(denied));
-    }
     let is_from_outside = is_from_outside(turns, message, &class.class);
-    let public = || {
-        let catalog = turns.locator.catalog();
-        catalog.check_public(&name, object.as_ref(), &method)
+    // Checked again at delivery, because the class may accept fewer senders by now.
+    let check_allowed = || {
+        class
+            .access
+            .check_caller(&message.class, &message.from_class)?;
+        if is_from_outside {
+            let catalog = turns.locator.catalog();
+            catalog.check_public(&name, object.as_ref(), &method)?;
+        }
+        check_trigger_depth(message, class.class.settings.limits.call_depth)
     };
-    if is_from_outside && let Err(denied) = public() {
-        return Ok(DeliveryOutcome::Rejected(denied));
-    }
-    if let Err(too_deep) = check_trigger_depth(message, depth_max) {
-        return Ok(DeliveryOutcome::Rejected(too_deep));
+    if let Err(problem) = check_allowed() {
+        return Ok(DeliveryOutcome::Rejected(problem));
     }
     let invoke = Invoke {
         class: message.class.clone(),
@@ -201,13 +170,7 @@ async fn run(
         run_function(&turns.guests, &class, &call).await?;
         return Ok(DeliveryOutcome::Ran);
     };
-    if let Some(other) = new_group(
-        &turns.locator.catalog(),
-        &class.class,
-        &name,
-        &object,
-        group,
-    ) {
+    if let Some(other) = new_group(turns, &class.class, &name, &object, group) {
         return Ok(DeliveryOutcome::Moved(other));
     }
     if class.is_readonly(&method) {
@@ -272,7 +235,7 @@ async fn delete_expired_field(
     };
     let class_id = class.id;
     check_receiver(turns, &ready.message, class_id)?;
-    if let Some(other) = new_group(&catalog, class, &name, &object, group) {
+    if let Some(other) = new_group(turns, class, &name, &object, group) {
         return Ok(DeliveryOutcome::Moved(other));
     }
     let deadline = attempt_deadline(&class.serving(CallTarget::Object(&object)).settings.limits);
@@ -291,16 +254,14 @@ async fn delete_expired_field(
 
 /// The group of the object's partition, if it is not `group` any longer.
 fn new_group(
-    catalog: &CatalogView,
+    turns: &TurnExecutor,
     class: &Class,
     name: &ClassName,
     object: &ObjectId,
     group: u64,
 ) -> Option<u64> {
-    catalog
-        .locate(class, name, object)
-        .map(|info| info.group)
-        .filter(|owner| *owner != group)
+    let owner = turns.locator.catalog().locate(class, name, object)?.group;
+    (owner != group).then_some(owner)
 }
 
 /// The id of the call that a message is run as. It changes when a dead letter is retried: then the nested calls of earlier
@@ -374,4 +335,145 @@ fn receiver_settings<'v>(catalog: &'v CatalogView, message: &Message) -> Option<
     let invocation = invocation(message);
     let target = CallTarget::new(object.as_ref(), &invocation);
     Some(&catalog.class(&message.class)?.serving(target).settings)
+}
+
+/// Runs an invocation that the partition of `group` has accepted.
+///
+/// A client waits for the outcome. So the guest's own error is an outcome, and only failures that may pass are retried.
+///
+/// # Errors
+/// What the run failed with, if it may be retried.
+async fn run_invocation(
+    turns: &TurnExecutor,
+    running: &RunningInvocations,
+    group: u64,
+    ready: &ReadyMessage,
+    invocation: &AsyncInvocation,
+) -> Result<DeliveryOutcome, Problem> {
+    if turns.locator.is_purged(invocation.class) {
+        return Ok(DeliveryOutcome::Ran);
+    }
+    let message = &ready.message;
+    let partition = turns.locator.partition(group)?;
+    let key = InvocationKey::of(message, invocation);
+    // First of all: a cancelled invocation must not fail, or move to another partition.
+    if is_decided(&partition, &key)? {
+        return Ok(DeliveryOutcome::Ran);
+    }
+    let class = ClassName::parse(&message.class)?;
+    let object = receiver(message)?;
+    let id = &invocation.invocation;
+    let target = CallTarget::new(object.as_ref(), id);
+    let loaded = turns.classes.resolve(&class, target).await?;
+    // The name may have got its next class since the first check, or this host may still know the previous one.
+    if loaded.class.id != invocation.class {
+        let detail = format!("the invocation is for another class named {class}");
+        return Err(Problem::new(Code::Unavailable, detail)); // it uses no attempt
+    }
+    let catalog = turns.locator.catalog();
+    let owner = catalog.locate_call(&loaded.class, &class, object.as_ref(), id);
+    if let Some(other) = owner.map(|info| info.group).filter(|owner| *owner != group) {
+        return Ok(DeliveryOutcome::Moved(other));
+    }
+    drop(catalog);
+    let limits = loaded.class.settings.limits;
+    let method = MethodName::parse(&message.method)?;
+    let invoke = call_of(message, invocation);
+    let deadline = attempt_deadline(&limits);
+    let source = TurnSource::of_message(ready);
+    let call = MethodCall {
+        method: &method,
+        invoke: &invoke,
+        source,
+        deadline,
+    };
+    let result = match &object {
+        None => {
+            // A function has no commit that a cancellation could reject, so it is stopped.
+            let running = running.run(key.clone());
+            tokio::select! {
+                biased;
+                decided = until_decided(&partition, &key, &running) => decided.and(Err(cancelled())),
+                result = run_function(&turns.guests, &loaded, &call) => result,
+            }
+        }
+        Some(object) if loaded.is_readonly(&method) => {
+            let _running = running.run(key.clone());
+            run_read_only(turns, &loaded, object, &call).await
+        }
+        Some(object) => {
+            let _component = loaded.into_component();
+            let request = TurnRequest::method(&class, object, call);
+            let turn = async {
+                let queued = turns.queue(&request).await?;
+                let _running = running.run(key.clone()); // only once it leaves the mailbox
+                turns.run(&request, queued).await?.into_invoked()
+            };
+            turn.await
+        }
+    };
+    let partition = turns.locator.partition(group)?;
+    if !partition.is_message_ready(ready.key)? {
+        return result.map(|_| DeliveryOutcome::Settled);
+    }
+    if is_decided(&partition, &key)? {
+        return Ok(DeliveryOutcome::Ran);
+    }
+    let result = match result {
+        Ok(invoked) => StoredResult::Invoked(Invoked {
+            version: None,
+            stale_ms: None,
+            ..invoked
+        }),
+        Err(problem) if is_final(&problem, source) => StoredResult::Failed(problem),
+        Err(problem) => return Err(problem),
+    };
+    let key = IdempotencyKey::of_call(&invoke, deadline)
+        .ok_or_else(|| Problem::new(Code::Internal, "an asynchronous invocation has no id"))?;
+    Ok(DeliveryOutcome::Decided(Box::new(
+        key.outcome(result, &limits),
+    )))
+}
+
+/// Whether the invocation was cancelled, or has a stored outcome.
+fn is_decided(partition: &Partition, key: &InvocationKey) -> Result<bool, Problem> {
+    let pending = key.pending(partition)?;
+    if pending.is_some_and(|pending| pending.is_cancelled) {
+        return Ok(true);
+    }
+    let outcome = key.outcome(partition)?;
+    Ok(outcome.is_some())
+}
+
+/// Waits until a running invocation is decided by a cancellation.
+async fn until_decided(
+    partition: &Partition,
+    key: &InvocationKey,
+    running: &InvocationGuard<'_>,
+) -> Result<(), Problem> {
+    loop {
+        let changed = running.changed.notified(); // before the read, so that no change is missed
+        if is_decided(partition, key)? {
+            return Ok(());
+        }
+        changed.await;
+    }
+}
+
+fn call_of(message: &Message, invocation: &AsyncInvocation) -> Invoke {
+    Invoke {
+        class: message.class.clone(),
+        object: Some(message.object.clone()).filter(|object| !object.is_empty()),
+        method: message.method.clone(),
+        payload: message.payload.clone(),
+        form: message.form,
+        result_form: invocation.accept,
+        invocation: invocation.invocation.clone(),
+        keyed: true,
+        class_id: invocation.class,
+        caller: invocation.caller.clone(),
+        headers: invocation.headers.clone(),
+        is_from_outside: invocation.is_from_outside,
+        ..Invoke::default()
+    }
 }

@@ -1,4 +1,12 @@
 //! Delivers the ready messages of the partitions that this host leads, and settles them.
+//!
+//! | A message is | until | and then |
+//! | --- | --- | --- |
+//! | ready | [`DeliveryWindow`] gives it a slot | running, or blocked if an unfinished turn has locked its object |
+//! | blocked, without a slot | that turn ends | ready |
+//! | running | its run ends | settled; or ready after a pause, if the failure was not its own |
+//!
+//! A log entry settles a message: it is consumed, forwarded, made a dead letter, or gets a new key for a later attempt.
 
 use std::collections::{BTreeSet, HashMap};
 use std::future::pending;
@@ -6,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{
-    AsyncInvocation, CommitOutcome, CommitReply, Odgm, OdgmError, Partition, ReadyEntry, ReadyKey,
-    ReadyMessage, SettleAction, SettleMessage, Sleeper,
+    CommitReply, Odgm, OdgmError, Partition, ReadyEntry, ReadyKey, ReadyMessage, SettleAction,
+    SettleMessage, Sleeper,
 };
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::catalog::CatalogView;
@@ -28,8 +36,7 @@ use super::delivery::{
 use super::delivery_tasks::DeliveryTasks;
 use super::delivery_window::{DeliveryEnd, DeliveryWindow};
 use super::lost_runs::{self, ISOLATED_FROM, Isolation, LOST_RUNS_MAX};
-use crate::invocations::execute::notify;
-use crate::invocations::running_invocations::RunningInvocations;
+use crate::invocations::{InvocationKey, RunningInvocations};
 use crate::metrics::AttemptResult;
 use crate::turn::TurnExecutor;
 use crate::turn::durable::registry::UnfinishedTurn;
@@ -247,18 +254,16 @@ impl DeliveryLoop {
         } else {
             self.run_and_settle(&ready).await
         };
-        notify(&self.invocations, &ready.message);
+        if let Some(invocation) = &ready.message.async_invocation {
+            let key = InvocationKey::of(&ready.message, invocation);
+            self.invocations.notify(&key);
+        }
         settled.map(|()| None)
     }
 
     async fn run_and_settle(&self, ready: &ReadyMessage) -> Result<(), Problem> {
-        let outcome = deliver(
-            &self.turns,
-            &self.invocations,
-            self.partition.group(),
-            ready,
-        )
-        .await;
+        let group = self.partition.group();
+        let outcome = deliver(&self.turns, &self.invocations, group, ready).await;
         failpoint("after-turn");
         self.settle(ready, outcome, None).await
     }
@@ -329,6 +334,7 @@ impl DeliveryLoop {
     ) -> Result<(), Problem> {
         let key = ready.key;
         let metrics = &self.turns.metrics;
+        let mut to_store = None;
         let settlement = match outcome {
             Ok(DeliveryOutcome::Settled) => {
                 metrics.record_attempt(AttemptResult::Done);
@@ -345,16 +351,12 @@ impl DeliveryLoop {
                 ..settle(key, SettleAction::Dead)
             },
             Ok(DeliveryOutcome::Decided(outcome)) => {
-                metrics.record_attempt(AttemptResult::Done);
-                return self.store_outcome(ready, *outcome).await;
+                to_store = Some(*outcome);
+                settle(key, SettleAction::Consumed)
             }
             Err(problem) => {
-                let decision = retry_decision(
-                    &self.turns.locator.catalog(),
-                    ready,
-                    &problem,
-                    self.partition.now_ms(),
-                );
+                let catalog = self.turns.locator.catalog();
+                let decision = retry_decision(&catalog, ready, &problem, self.partition.now_ms());
                 // usually the turn has settled it, together with what else it committed for its failure
                 if !self.partition.is_message_ready(key)? {
                     let result = decision.map_or(AttemptResult::Done, |settle| {
@@ -372,37 +374,15 @@ impl DeliveryLoop {
         };
         metrics.record_attempt(AttemptResult::from_action(settlement.action()));
         failpoint("before-settle");
-        let settled = self.partition.settle(self.term, settlement).await.map(drop);
-        failpoint("after-settle");
-        settled
-    }
-
-    /// Stores the outcome of an asynchronous invocation that committed nothing, and settles its message.
-    async fn store_outcome(
-        &self,
-        ready: &ReadyMessage,
-        outcome: CommitOutcome,
-    ) -> Result<(), Problem> {
-        let ReadyMessage { key, message, .. } = ready;
-        let Some(invocation) = &message.async_invocation else {
-            return Ok(());
+        let settled = match (to_store, &ready.message.async_invocation) {
+            (Some(outcome), Some(call)) => {
+                let (object, id) = (&ready.message.object, &call.invocation);
+                self.partition
+                    .settle_invocation(self.term, settlement, call.class, object, id, outcome)
+                    .await
+            }
+            _ => self.partition.settle(self.term, settlement).await.map(drop),
         };
-        failpoint("before-settle");
-        let settlement = settle(*key, SettleAction::Consumed);
-        let AsyncInvocation {
-            class, invocation, ..
-        } = invocation;
-        let settled = self
-            .partition
-            .settle_invocation(
-                self.term,
-                settlement,
-                *class,
-                &message.object,
-                invocation,
-                outcome,
-            )
-            .await;
         failpoint("after-settle");
         settled
     }

@@ -3,7 +3,6 @@
 //! On each partition's leader, [`delivery_loop`] takes the first message of each queue, within bounds, and [`delivery`] runs
 //! it. Waiting messages stay in the database; memory holds only the keys of those that run.
 
-pub(crate) mod dead_letters;
 mod delivery;
 pub(crate) mod delivery_loop;
 mod delivery_tasks;

@@ -11,7 +11,7 @@ use crate::turn::TurnExecutor;
 type Page<K, T> = (Vec<(K, T)>, bool);
 
 /// Whether the message was sent to a class that was purged since.
-pub(super) fn is_for_purged_class(turns: &TurnExecutor, message: &Message) -> bool {
+pub(crate) fn is_for_purged_class(turns: &TurnExecutor, message: &Message) -> bool {
     let class = message.bound_class();
     class.is_some_and(|class| turns.locator.is_purged(class))
         && !is_for_successor(message, turns.locator.catalog().class(&message.class))
@@ -51,17 +51,16 @@ fn is_for_successor(message: &Message, successor: Option<&Class>) -> bool {
 
 /// Reads a page without the records of purged classes. It is empty only at the end of the listing.
 ///
-/// `read` returns the page after a position, or the first requested page for `None`. `finish` converts the result.
+/// `read` returns the page after a position, or the first requested page for `None`.
 ///
 /// # Errors
-/// Those of `read` and `finish`; `overloaded` if it finds only such records until the deadline.
-pub(crate) async fn visible_page<K, T, R>(
+/// Those of `read`; `overloaded` if it finds only such records until the deadline.
+pub(crate) async fn visible_page<K, T>(
     turns: &TurnExecutor,
     deadline: Instant,
     message: fn(&T) -> &Message,
     read: impl Fn(Option<&K>) -> Result<Page<K, T>, Problem>,
-    finish: impl Fn(Page<K, T>) -> Result<R, Problem>,
-) -> Result<R, Problem> {
+) -> Result<Page<K, T>, Problem> {
     let mut after: Option<K> = None;
     loop {
         let (items, more) = read(after.as_ref())?;
@@ -69,7 +68,7 @@ pub(crate) async fn visible_page<K, T, R>(
             .into_iter()
             .partition(|(_, item)| is_for_purged_class(turns, message(item)));
         if !visible.is_empty() || !more {
-            return finish((visible, more));
+            return Ok((visible, more));
         }
         after = hidden.pop().map(|(position, _)| position);
         if Instant::now() >= deadline {

@@ -1,15 +1,27 @@
 //! Requests of administrators and deployers that change the catalog. The audit log records each together with its effect.
 
+use std::time::Duration;
+
+use oprc_odgm::Odgm;
+use oprc_types::catalog::{ConfigValue, check_new_values, merge_config};
+use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::NodeId;
-use oprc_types::wire::{Answer, AuditedOperation, Op, Revision};
+use oprc_types::id::{ClassName, NodeId};
+use oprc_types::wire::{
+    Answer, AuditedOperation, ChangeConfig, ConfigRead, DrainPartition, Op, RemoveClass, Revision,
+};
 use tokio::time::Instant;
 
+use crate::components::class_registry::find_class;
 use crate::components::deploy;
 use crate::components::deploy::DeployContext;
-use crate::requests::class_config;
-use crate::requests::remove_class::remove_class;
 use crate::turn::TurnExecutor;
+use crate::turn::atomic::grid_drain::drain_grid;
+
+/// How long a purge waits for the partitions of a grid.
+const DRAIN_MAX: Duration = Duration::from_secs(10);
+/// Time before the deadline for the response that the grid is not drained.
+const RESPONSE_MARGIN: Duration = Duration::from_millis(250);
 
 /// Runs an operation that changes the catalog. `description` is for the audit log.
 ///
@@ -29,12 +41,8 @@ pub(crate) async fn change_catalog(
             let percent = Some(canary.percent);
             deploy::deploy(host, canary.deploy, percent, description, deadline).await?
         }
-        Op::RollBack(request) => Answer::Deployed(Box::new(
-            deploy::roll_back(host, request, description, deadline).await?,
-        )),
-        Op::Promote(request) => Answer::Deployed(Box::new(
-            deploy::promote(host, request, description, deadline).await?,
-        )),
+        Op::RollBack(request) => deploy::roll_back(host, request, description, deadline).await?,
+        Op::Promote(request) => deploy::promote(host, request, description, deadline).await?,
         Op::RemoveClass(request) => {
             Answer::Removed(remove_class(host, turns, request, description, deadline).await?)
         }
@@ -51,7 +59,7 @@ pub(crate) async fn change_catalog(
             revision: catalog.change_key(change, description).await?,
         }),
         Op::ChangeConfig(change) => {
-            Answer::ConfigChanged(class_config::change(host, change, description).await?)
+            Answer::ConfigChanged(change_config(host, change, description).await?)
         }
         Op::ChangeSuspension(change) => {
             let revision = catalog.change_suspension(change, description).await?;
@@ -61,11 +69,149 @@ pub(crate) async fn change_catalog(
     })
 }
 
-/// The sender is newer than this build.
+/// The problem of an audited request that contains no change of the catalog.
 pub(crate) fn unknown_change() -> Problem {
     Problem::new(
         Code::Invalid,
         "this host does not know the requested change of the catalog",
     )
     .with_execution(Execution::NotRun)
+}
+
+/// Changes the configuration of a class. Secrets are encrypted here: they leave this function only in this form.
+///
+/// # Errors
+/// `invalid` for a name; `payload-too-large`; `not-found`; `conflict` if the host has no key for secrets, or for a name of the
+/// other kind; `unavailable`, `no-quorum`.
+async fn change_config(
+    host: &DeployContext,
+    mut change: ChangeConfig,
+    operation: &AuditedOperation,
+) -> Result<Revision, Problem> {
+    let class = ClassName::parse(&change.class)?;
+    check_new_values(&change.set)?;
+    let changed_at_ms = now_ms();
+    for entry in &mut change.set {
+        entry.changed_at_ms = changed_at_ms;
+        if let Some(ConfigValue::Text(text)) = &entry.value
+            && change.secret
+        {
+            let keys = &host.classes.secret_keys;
+            let secret = keys.encrypt(&class, &entry.name, text)?;
+            entry.value = Some(ConfigValue::Secret(secret));
+        }
+    }
+    let revision = host.odgm.catalog().change_config(change, operation).await?;
+    Ok(Revision { revision })
+}
+
+/// The configuration of a class with the values in its manifest, but without the data of its secrets.
+///
+/// # Errors
+/// `not-found` for the class.
+pub(crate) fn read_config(odgm: &Odgm, class: &str) -> Result<ConfigRead, Problem> {
+    let class = &ClassName::parse(class)?;
+    let catalog = odgm.catalog();
+    let view = catalog.view();
+    let manifest = &find_class(&view, class)?.settings.config;
+    let mut items = merge_config(manifest, &catalog.class_config(class));
+    for entry in &mut items {
+        if let Some(ConfigValue::Secret(secret)) = &mut entry.value {
+            secret.data.clear();
+        }
+    }
+    Ok(ConfigRead { items })
+}
+
+/// Removes a class. With `purge`, also removes its objects.
+///
+/// A purge deletes the class's own grid, with the decisions of atomic methods that it stores. So it removes the class, drains the
+/// grid, and only then deletes both. If it is interrupted, the class stays removed and keeps its objects.
+///
+/// # Errors
+/// `not-found` for the class, `denied` for a suspended one, `conflict` if it is deployed meanwhile, `unavailable`, `no-quorum`.
+async fn remove_class(
+    host: &DeployContext,
+    turns: &TurnExecutor,
+    request: RemoveClass,
+    operation: &AuditedOperation,
+    deadline: Instant,
+) -> Result<Revision, Problem> {
+    let class = ClassName::parse(&request.class)?;
+    let catalog = host.odgm.catalog();
+    let revision = if request.purge {
+        let is_denied =
+            request.keeps_suspended && catalog.view().suspension(class.as_str()).is_some();
+        let drained_at = if request.force {
+            None
+        } else if is_denied || !has_own_grid(host, &class) {
+            Some(0) // if this host's catalog lags, the purge fails rather than deletes a grid
+        } else {
+            Some(remove_and_drain(host, turns, &class, operation, deadline).await?)
+        };
+        catalog
+            .purge(&class, request.keeps_suspended, drained_at, operation)
+            .await?
+    } else {
+        catalog.remove(&class, operation).await?
+    };
+    host.deployments.replace(&class);
+    Ok(Revision { revision })
+}
+
+fn has_own_grid(host: &DeployContext, class: &ClassName) -> bool {
+    let last = host.odgm.catalog().stored_versions(class).pop();
+    last.is_some_and(|last| last.settings.own_grid.is_some())
+}
+
+/// Returns the revision of the catalog at which the grid is drained; 0 if the class has changed meanwhile.
+async fn remove_and_drain(
+    host: &DeployContext,
+    turns: &TurnExecutor,
+    class: &ClassName,
+    purge: &AuditedOperation,
+    deadline: Instant,
+) -> Result<u64, Problem> {
+    let catalog = host.odgm.catalog();
+    let removal = AuditedOperation {
+        name: "remove-class".to_owned(),
+        ..purge.clone()
+    };
+    match catalog.remove(class, &removal).await {
+        Ok(_) => host.deployments.replace(class),
+        Err(problem) if problem.kind() == Code::NotFound => {} // it was removed before
+        Err(problem) => return Err(problem),
+    }
+    let view = catalog.view();
+    if view.class(class.as_str()).is_some() {
+        let detail = "this host does not know the class as removed";
+        return Err(not_drained(class, detail));
+    }
+    let last = catalog.stored_versions(class).pop();
+    let last = last.filter(|last| last.settings.own_grid.is_some());
+    let Some((id, grid)) = last.and_then(|last| Some((last.id, view.grid(&last.grid)?))) else {
+        return Ok(0);
+    };
+    let revision = view.revision;
+    let partitions = grid.partitions.iter().map(|info| DrainPartition {
+        group: info.group,
+        class: id,
+        revision,
+    });
+    let partitions = partitions.collect();
+    drop(view);
+    let until = (deadline - RESPONSE_MARGIN).min(Instant::now() + DRAIN_MAX);
+    drain_grid(turns, partitions, until)
+        .await
+        .map_err(|problem| not_drained(class, &problem.to_string()))?;
+    Ok(revision)
+}
+
+fn not_drained(class: &ClassName, cause: &str) -> Problem {
+    let detail = format!(
+        "class {class} was removed but not purged, because its grid may have unfinished atomic methods or messages: {cause}"
+    );
+    Problem::new(Code::Unavailable, detail)
+        .with_execution(Execution::Unknown)
+        .hint("repeat the purge when all partitions are available; if one is lost for good, an administrator can add --force")
 }

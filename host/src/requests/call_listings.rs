@@ -12,8 +12,8 @@ use oprc_types::wire::{
 use prost::Message as _;
 use tokio::time::Instant;
 
-use super::read_object::page_limit;
-use crate::invocations::running_invocations::{InvocationKey, RunningInvocations};
+use super::checks::{known_class, led_partition, page_limit};
+use crate::invocations::{InvocationKey, RunningInvocations};
 use crate::messages::purged_receivers::visible_page;
 use crate::turn::TurnExecutor;
 use crate::turn::mailbox::Mailboxes;
@@ -36,76 +36,39 @@ pub(crate) async fn list(
         items: page_limit(list.limit)?,
         bytes: PAGE_BYTES_MAX,
     };
-    let Some(object) = list.object.as_deref().map(ObjectId::parse).transpose()? else {
-        if listing != CallListing::Inbox {
-            return Err(invalid("only the inbox can be listed without an object"));
-        }
-        let partition = turns.locator.partition(list.group)?;
+    let object = list.object.as_deref().map(ObjectId::parse).transpose()?;
+    let partition = if let Some(object) = &object {
+        known_class(turns, &list.class, list.revision, deadline).await?;
+        let location = turns.locator.locate(&class, object)?;
+        let partition = location.partition;
         partition.confirm_leadership(Consistency::Lease).await?;
-        return read_inbox(turns, running, &partition, &class, None, range, deadline).await;
+        match listing {
+            CallListing::Inbox => partition,
+            CallListing::Mailbox => {
+                return mailbox(&turns.mailboxes, location.class, object, range);
+            }
+            CallListing::Outcomes => {
+                let RecordPage { items, more } =
+                    partition.outcome_page(location.class, object, range)?;
+                let listed = |(position, stored)| outcome(object, position, &stored);
+                let items = items.into_iter().map(listed).collect();
+                return Ok(CallPage { items, more });
+            }
+        }
+    } else if listing == CallListing::Inbox {
+        led_partition(turns, list.group).await?
+    } else {
+        return Err(invalid("only the inbox can be listed without an object"));
     };
-    turns
-        .classes
-        .wait_for_class(&class, list.revision, deadline)
-        .await?;
-    let location = turns.locator.locate(&class, &object)?;
-    let partition = &location.partition;
-    partition.confirm_leadership(Consistency::Lease).await?;
-    match listing {
-        CallListing::Inbox => {
-            read_inbox(
-                turns,
-                running,
-                partition,
-                &class,
-                Some(&object),
-                range,
-                deadline,
-            )
-            .await
-        }
-        CallListing::Mailbox => mailbox(&turns.mailboxes, location.class, &object, range),
-        CallListing::Outcomes => {
-            let RecordPage { items, more } =
-                partition.outcome_page(location.class, &object, range)?;
-            let items = items
-                .into_iter()
-                .map(|(position, listed)| outcome(&object, position, &listed));
-            Ok(CallPage {
-                items: items.collect(),
-                more,
-            })
-        }
-    }
-}
-
-/// Reads a page of the inbox of a class in one partition, or of one of its objects.
-async fn read_inbox(
-    turns: &TurnExecutor,
-    running: &RunningInvocations,
-    partition: &Partition,
-    class: &ClassName,
-    object: Option<&ObjectId>,
-    range: PageRange<'_>,
-    deadline: Instant,
-) -> Result<CallPage, Problem> {
     let read_after = |after: Option<&Vec<u8>>| -> Result<_, Problem> {
         let after = after.map_or(range.after, Vec::as_slice);
-        let page = partition.inbox_page(class, object, PageRange { after, ..range })?;
+        let page = partition.inbox_page(&class, object.as_ref(), PageRange { after, ..range })?;
         Ok((page.items, page.more))
     };
-    visible_page(
-        turns,
-        deadline,
-        |message: &Message| message,
-        read_after,
-        |(items, more)| {
-            inbox(RecordPage { items, more }, |call, key| {
-                set_progress(call, partition, running, key)
-            })
-        },
-    )
-    .await
+    let (items, more) = visible_page(turns, deadline, |message| message, read_after).await?;
+    inbox(RecordPage { items, more }, |call, key| {
+        set_progress(call, &partition, running, key)
+    })
 }
 
 /// Lists a page of messages. It ends early if `set_progress` has read large results.
@@ -169,20 +132,15 @@ fn set_progress(
     running: &RunningInvocations,
     key: &InvocationKey,
 ) -> Result<usize, Problem> {
-    let InvocationKey {
-        class,
-        object,
-        invocation,
-    } = key;
     // A cancelled call has an outcome, and stays in its queue until the calls before it are finished.
-    if let Some(stored) = partition.stored_outcome(*class, object, invocation)? {
+    if let Some(stored) = key.outcome(partition)? {
         set_result(call, stored.outcome.result.as_ref());
         return Ok(stored.outcome.encoded_len());
     }
     if running.is_running(key) {
         call.set_state(InvocationState::Running);
     }
-    let pending = partition.pending_invocation(*class, object, invocation)?;
+    let pending = key.pending(partition)?;
     if pending.as_ref().is_some_and(|pending| pending.is_cancelled) {
         call.set_state(InvocationState::Failed); // its outcome has expired
         call.error_code = Some(Code::Conflict.as_str().to_owned());
@@ -261,8 +219,7 @@ pub(crate) async fn purge_inbox(
     deadline: Instant,
 ) -> Result<InboxPurged, Problem> {
     let class = ClassName::parse(&purge.class)?;
-    let partition = turns.locator.partition(purge.group)?;
-    partition.confirm_leadership(Consistency::Lease).await?;
+    let partition = led_partition(turns, purge.group).await?;
     let Ok(count) = tokio::time::timeout_at(deadline, partition.purge_inbox(&class)).await else {
         let problem = Problem::new(
             Code::Deadline,

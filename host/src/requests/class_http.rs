@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::HTTP_HANDLER_METHOD;
 use oprc_types::error::Problem;
@@ -13,10 +14,11 @@ use oprc_wasm::{CallContext, HttpRequest, ReceivedResponse, UploadBody};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::checks::known_class;
+use super::response_streams::{ResponseStreams, RunningHandler, new_stream};
+use super::uploads::{UploadGuard, Uploads};
 use crate::components::class_registry::LoadedClass;
 use crate::metrics::CallSource;
-use crate::requests::response_streams::{ResponseStreams, RunningHandler, new_stream};
-use crate::requests::uploads::Uploads;
 use crate::turn::TurnExecutor;
 use crate::turn::guest_run::run_http_handler;
 use crate::turn::object_location::check_class;
@@ -31,17 +33,9 @@ pub(crate) async fn handle_http(
     request: HandleHttp,
     deadline: Instant,
 ) -> Result<HttpResponse, Problem> {
-    let name = ClassName::parse(&request.class)?;
     let can_stream = request.can_stream;
     let response = Arc::new(ReceivedResponse::for_method(&request.method));
-    let run = Box::pin(run_measured(
-        turns.clone(),
-        name,
-        request,
-        None,
-        response.clone(),
-        deadline,
-    ));
+    let run = run_handler(turns.clone(), request, None, response.clone(), deadline).boxed();
     if can_stream {
         return streams.begin(RunningHandler { run, response }).await;
     }
@@ -60,23 +54,12 @@ pub(crate) async fn begin_upload(
     request: HandleHttp,
     deadline: Instant,
 ) -> Result<HttpResponse, Problem> {
-    let name = ClassName::parse(&request.class)?;
     let stream = new_stream();
     let (sender, first_read) = oneshot::channel();
-    let (body, guard) = uploads.begin(stream, sender);
+    let upload = uploads.begin(stream, sender);
     let response = Arc::new(ReceivedResponse::with_back_pressure());
-    let run = run_measured(
-        turns.clone(),
-        name,
-        request,
-        Some(body),
-        response.clone(),
-        deadline,
-    );
-    let run = Box::pin(async move {
-        let _guard = guard;
-        run.await
-    });
+    let upload = Some(upload);
+    let run = run_handler(turns.clone(), request, upload, response.clone(), deadline).boxed();
     let first_read = async {
         if first_read.await.is_err() {
             pending::<()>().await; // the handler has dropped its body
@@ -87,51 +70,39 @@ pub(crate) async fn begin_upload(
         .await
 }
 
-async fn run_measured(
+/// Runs the handler, and counts the run in the metrics. An upload accepts writes until this ends.
+async fn run_handler(
     turns: Arc<TurnExecutor>,
-    name: ClassName,
     request: HandleHttp,
-    upload: Option<UploadBody>,
+    upload: Option<(UploadBody, UploadGuard)>,
     response: Arc<ReceivedResponse>,
     deadline: Instant,
 ) -> Result<(), Problem> {
+    let (body, _guard) = upload.unzip();
+    let name = ClassName::parse(&request.class)?;
     let begun = Instant::now();
-    let result = run(&turns, &name, request, upload, response, deadline).await;
-    let failed = result.as_ref().err().map(Problem::kind);
+    let run = async {
+        known_class(&turns, &request.class, request.revision, deadline).await?;
+        let target = CallTarget::Function(&request.invocation);
+        let class = turns.classes.resolve(&name, target).await?;
+        check_class(request.class_id, class.class.id)?;
+        let context = context(&class, &request, deadline)?;
+        let mut request = HttpRequest::from_wire(request, response)?;
+        if let Some(body) = body {
+            request.set_upload(body);
+        }
+        run_http_handler(&turns.guests, &class, context, request).await
+    };
+    let result = run.await;
     turns.metrics.record_call(
         &turns.locator.catalog(),
         name.as_str(),
         HTTP_HANDLER_METHOD,
         CallSource::Call,
-        failed,
+        result.as_ref().err().map(Problem::kind),
         begun.elapsed(),
     );
     result
-}
-
-async fn run(
-    turns: &TurnExecutor,
-    name: &ClassName,
-    request: HandleHttp,
-    upload: Option<UploadBody>,
-    response: Arc<ReceivedResponse>,
-    deadline: Instant,
-) -> Result<(), Problem> {
-    turns
-        .classes
-        .wait_for_class(name, request.revision, deadline)
-        .await?;
-    let class = turns
-        .classes
-        .resolve(name, CallTarget::Function(&request.invocation))
-        .await?;
-    check_class(request.class_id, class.class.id)?;
-    let context = context(&class, &request, deadline)?;
-    let mut request = HttpRequest::from_wire(request, response)?;
-    if let Some(body) = upload {
-        request.set_upload(body);
-    }
-    run_http_handler(&turns.guests, &class, context, request).await
 }
 
 fn context(

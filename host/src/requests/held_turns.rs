@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oprc_odgm::{HeldObject, HeldTurn, Partition};
+use oprc_odgm::{HeldObject, Partition};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{
@@ -10,7 +10,7 @@ use oprc_types::wire::{
 };
 use tokio::time::Instant;
 
-use super::read_object::page_limit;
+use super::checks::{led_partition, page_limit};
 use crate::components::class_registry::find_class;
 use crate::turn::TurnExecutor;
 use crate::turn::durable::operator_actions;
@@ -26,34 +26,26 @@ pub(crate) async fn list(
 ) -> Result<HeldTurnPage, Problem> {
     let name = ClassName::parse(&list.class)?;
     if let Some(object) = &list.object {
-        let found = HeldObjectRef::find(turns, name, ObjectId::parse(object)?).await?;
-        return Ok(HeldTurnPage {
-            items: found.held.map(|(_, status)| status).into_iter().collect(),
-            more: false,
-        });
+        let (partition, key) = locate(turns, name, object).await?;
+        let held = partition.held_turn(key.class, &key.object)?;
+        let status = |held| operator_actions::status_with_effects(turns, &partition, &key, held);
+        let items = held.iter().map(status).collect::<Result<_, _>>()?;
+        return Ok(HeldTurnPage { items, more: false });
     }
     let class = find_class(&turns.locator.catalog(), &name)?.id;
     let limit = page_limit(list.limit)?;
-    let partition = turns.locator.partition(list.group)?;
-    partition.confirm_leadership(Consistency::Lease).await?;
+    let partition = led_partition(turns, list.group).await?;
     let status = |HeldObject { object, held, .. }| {
-        let object = ObjectId::parse(&object)?;
-        operator_actions::status(
-            turns,
-            &LockKey {
-                group: list.group,
-                class,
-                name: name.clone(),
-                object,
-            },
-            &held,
-        )
+        let key = LockKey {
+            group: list.group,
+            class,
+            name: name.clone(),
+            object: ObjectId::parse(&object)?,
+        };
+        operator_actions::status(turns, &key, &held)
     };
     let (found, more) = partition.class_held_turns(class, &list.after, limit)?;
-    let items = found
-        .into_iter()
-        .map(status)
-        .collect::<Result<_, Problem>>()?;
+    let items = found.into_iter().map(status).collect::<Result<_, _>>()?;
     Ok(HeldTurnPage { items, more })
 }
 
@@ -67,14 +59,11 @@ pub(crate) async fn change(
     request: &ChangeHeldTurn,
     deadline: Instant,
 ) -> Result<HeldTurnStatus, Problem> {
-    let object = ObjectId::parse(&request.object)?;
-    let found = HeldObjectRef::find(turns, ClassName::parse(&request.class)?, object).await?;
-    let HeldObjectRef {
-        partition,
-        key,
-        held,
-    } = found;
-    let (held, status) = held.ok_or_else(|| not_held(&key))?;
+    let name = ClassName::parse(&request.class)?;
+    let (partition, key) = locate(turns, name, &request.object).await?;
+    let held = partition.held_turn(key.class, &key.object)?;
+    let held = held.ok_or_else(|| not_held(&key))?;
+    let status = operator_actions::status_with_effects(turns, &partition, &key, &held)?;
     let repeats_calls = request.repeats_calls;
     match request.action() {
         HeldTurnAction::Retry => {
@@ -91,42 +80,23 @@ pub(crate) async fn change(
     Ok(status)
 }
 
-/// An object, and the turn that holds it, if there is one.
-struct HeldObjectRef {
-    partition: Arc<Partition>,
-    key: LockKey,
-    /// The status includes the effects.
-    held: Option<(HeldTurn, HeldTurnStatus)>,
-}
-
-impl HeldObjectRef {
-    async fn find(
-        turns: &TurnExecutor,
-        name: ClassName,
-        object: ObjectId,
-    ) -> Result<Self, Problem> {
-        let location = turns.locator.locate(&name, &object)?;
-        let partition = location.partition;
-        partition.confirm_leadership(Consistency::Lease).await?;
-        let key = LockKey {
-            group: partition.group(),
-            class: location.class,
-            name,
-            object,
-        };
-        let held = match partition.held_turn(key.class, &key.object)? {
-            Some(held) => {
-                let status = operator_actions::status_with_effects(turns, &partition, &key, &held)?;
-                Some((held, status))
-            }
-            None => None,
-        };
-        Ok(Self {
-            partition,
-            key,
-            held,
-        })
-    }
+/// Finds an object in a partition that this host leads.
+async fn locate(
+    turns: &TurnExecutor,
+    name: ClassName,
+    object: &str,
+) -> Result<(Arc<Partition>, LockKey), Problem> {
+    let object = ObjectId::parse(object)?;
+    let location = turns.locator.locate(&name, &object)?;
+    let partition = location.partition;
+    partition.confirm_leadership(Consistency::Lease).await?;
+    let key = LockKey {
+        group: partition.group(),
+        class: location.class,
+        name,
+        object,
+    };
+    Ok((partition, key))
 }
 
 fn not_held(key: &LockKey) -> Problem {

@@ -10,7 +10,7 @@ use oprc_types::wire::{QueryCount, QueryObjects, QueryPage};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
-use super::read_object::{class_number, page_limit};
+use super::checks::{class_number, known_class, page_limit};
 use crate::turn::TurnExecutor;
 use crate::turn::read_consistency::confirm_read;
 
@@ -77,23 +77,14 @@ async fn read_log<T: Send + 'static>(
     turns: &TurnExecutor,
     query: QueryObjects,
     deadline: Instant,
-    read: impl Fn(&QueryReader, u64, &QueryObjects) -> Result<Option<T>, OdgmError>
-    + Send
-    + Sync
-    + 'static,
+    read: impl Fn(&QueryReader, u64, &QueryObjects) -> Result<Option<T>, OdgmError> + Send + 'static,
 ) -> Result<LogRead<T>, Problem> {
     let Some((first, others)) = query.groups.split_first() else {
         let problem = Problem::new(Code::Invalid, "the query names no partition");
         return Err(problem.with_execution(Execution::NotRun));
     };
-    let class = class_number(
-        turns,
-        &query.class,
-        query.revision,
-        query.class_id,
-        deadline,
-    )
-    .await?;
+    let name = known_class(turns, &query.class, query.revision, deadline).await?;
+    let class = class_number(turns, &name, query.class_id)?;
     let partition = turns.locator.partition(*first)?;
     let permission = confirm_read(&partition, query.consistency()).await?;
     let local: Vec<Arc<Partition>> = others
@@ -105,7 +96,6 @@ async fn read_log<T: Send + 'static>(
     let mut skipped = others.to_vec();
     skipped.retain(|group| !reader.includes(*group));
     let found = if query.is_scan {
-        let name = ClassName::parse(&query.class)?;
         scan(turns, &name, deadline, move || read(&reader, class, &query)).await?
     } else {
         read(&reader, class, &query)?

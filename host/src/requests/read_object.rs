@@ -1,18 +1,17 @@
 //! Reads of objects and fields from outside: on a snapshot of the committed state, beside the mailboxes.
 
-use oprc_odgm::{FieldRange, Head, Reader};
-use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, FieldKey, ObjectId};
-use oprc_types::limits::{
-    OBJECT_READ_BYTES_MAX, OBJECT_READ_FIELDS_MAX, PAGE_BYTES_MAX, PAGE_ITEMS_MAX,
-};
+use bytes::Bytes;
+use oprc_odgm::{FieldRange, Head, OdgmError, Reader};
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::{FieldKey, ObjectId};
+use oprc_types::limits::{OBJECT_READ_BYTES_MAX, OBJECT_READ_FIELDS_MAX, PAGE_BYTES_MAX};
 use oprc_types::wire::{
-    Consistency, FieldPage, FieldRead, ListFields, ListObjects, Object, ObjectAddress, ObjectPage,
-    ReadField,
+    Consistency, Field, FieldPage, FieldRead, ListFields, ListObjects, Object, ObjectAddress,
+    ObjectPage, ReadField,
 };
 use tokio::time::Instant;
 
-use crate::components::class_registry::find_class;
+use super::checks::{class_number, known_class, page_limit};
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::undecided_reads::StoredObject;
 use crate::turn::object_location::check_class;
@@ -41,6 +40,19 @@ pub(crate) struct ObjectSnapshot {
     pub(crate) stale_ms: Option<u64>,
 }
 
+impl ObjectSnapshot {
+    fn field(&self, key: &FieldKey) -> Result<Option<Bytes>, OdgmError> {
+        let Self { reader, head, .. } = self;
+        reader.live_field(self.class, &self.object, head, key.as_str(), self.now_ms)
+    }
+
+    /// The fields in `range`, and whether more follow.
+    fn fields(&self, range: FieldRange<'_>) -> Result<(Vec<Field>, bool), OdgmError> {
+        let Self { reader, head, .. } = self;
+        reader.live_fields(self.class, &self.object, head, range, self.now_ms)
+    }
+}
+
 /// Takes a snapshot of an object.
 ///
 /// # Errors
@@ -51,25 +63,17 @@ pub(crate) async fn object_snapshot(
     object: &str,
     options: ReadOptions,
 ) -> Result<ObjectSnapshot, Problem> {
-    let class = ClassName::parse(class)?;
     let object = ObjectId::parse(object)?;
-    turns
-        .classes
-        .wait_for_class(&class, options.revision, options.deadline)
-        .await?;
+    let class = known_class(turns, class, options.revision, options.deadline).await?;
     let location = turns.locator.locate(&class, &object)?;
     check_class(options.class_id, location.class)?;
-    let ReadOptions {
-        consistency,
-        deadline,
-        ..
-    } = options;
+
     let stored = StoredObject {
         partition: &location.partition,
         class: location.class,
         id: &object,
     };
-    let permission = confirm_object_read(stored, consistency, deadline).await?;
+    let permission = confirm_object_read(stored, options.consistency, options.deadline).await?;
     let reader = location
         .partition
         .object_snapshot(location.class, &object)?;
@@ -90,27 +94,6 @@ pub(crate) async fn object_snapshot(
     })
 }
 
-/// Waits until this host knows a revision of a class. Returns the number of the class.
-///
-/// # Errors
-/// `not-found`, also if [`check_class`] rejects `class_id`; `stale-class`.
-pub(crate) async fn class_number(
-    turns: &TurnExecutor,
-    class: &str,
-    revision: u64,
-    class_id: u64,
-    deadline: Instant,
-) -> Result<u64, Problem> {
-    let name = ClassName::parse(class)?;
-    turns
-        .classes
-        .wait_for_class(&name, revision, deadline)
-        .await?;
-    let found = find_class(&turns.locator.catalog(), &name)?.id;
-    check_class(class_id, found)?;
-    Ok(found)
-}
-
 /// Reads an object whole.
 ///
 /// # Errors
@@ -127,16 +110,9 @@ pub(crate) async fn read_object(
         deadline,
     };
     let snapshot = object_snapshot(turns, &read.class, &read.object, options).await?;
-    let ObjectSnapshot {
-        reader,
-        class,
-        object,
-        head,
-        stale_ms,
-        now_ms,
-    } = snapshot;
+
     let range = FieldRange::first(OBJECT_READ_FIELDS_MAX, OBJECT_READ_BYTES_MAX);
-    let (fields, more) = reader.live_fields(class, &object, &head, range, now_ms)?;
+    let (fields, more) = snapshot.fields(range)?;
     if more {
         let detail = format!(
             "the object has more than {OBJECT_READ_FIELDS_MAX} fields or {OBJECT_READ_BYTES_MAX} bytes"
@@ -145,9 +121,9 @@ pub(crate) async fn read_object(
             .hint("list its fields page by page: GET .../objects/{id}/fields"));
     }
     Ok(Object {
-        tag: head.tag,
+        tag: snapshot.head.tag,
         fields,
-        stale_ms,
+        stale_ms: snapshot.stale_ms,
     })
 }
 
@@ -168,21 +144,14 @@ pub(crate) async fn read_field(
         deadline,
     };
     let snapshot = object_snapshot(turns, &read.class, &read.object, options).await?;
-    let ObjectSnapshot {
-        reader,
-        class,
-        object,
-        head,
-        stale_ms,
-        now_ms,
-    } = snapshot;
-    let value = reader.live_field(class, &object, &head, key.as_str(), now_ms)?;
+
+    let value = snapshot.field(&key)?;
     let value = value
         .ok_or_else(|| Problem::new(Code::NotFound, format!("the object has no field {key}")))?;
     Ok(FieldRead {
-        tag: head.tag,
+        tag: snapshot.head.tag,
         value,
-        stale_ms,
+        stale_ms: snapshot.stale_ms,
     })
 }
 
@@ -203,26 +172,19 @@ pub(crate) async fn list_fields(
         deadline,
     };
     let snapshot = object_snapshot(turns, &list.class, &list.object, options).await?;
-    let ObjectSnapshot {
-        reader,
-        class,
-        object,
-        head,
-        stale_ms,
-        now_ms,
-    } = snapshot;
+
     let range = FieldRange {
         prefix: &list.prefix,
         after: &list.after,
         items: limit,
         bytes: PAGE_BYTES_MAX,
     };
-    let (items, more) = reader.live_fields(class, &object, &head, range, now_ms)?;
+    let (items, more) = snapshot.fields(range)?;
     Ok(FieldPage {
-        tag: head.tag,
+        tag: snapshot.head.tag,
         items,
         more,
-        stale_ms,
+        stale_ms: snapshot.stale_ms,
     })
 }
 
@@ -236,7 +198,8 @@ pub(crate) async fn list_objects(
     deadline: Instant,
 ) -> Result<ObjectPage, Problem> {
     let limit = page_limit(list.limit)?;
-    let class = class_number(turns, &list.class, list.revision, list.class_id, deadline).await?;
+    let name = known_class(turns, &list.class, list.revision, deadline).await?;
+    let class = class_number(turns, &name, list.class_id)?;
     let partition = turns.locator.partition(list.group)?;
     let permission = confirm_read(&partition, list.consistency()).await?;
     let reader = partition.snapshot();
@@ -246,17 +209,4 @@ pub(crate) async fn list_objects(
         more,
         stale_ms: permission.stale_ms,
     })
-}
-
-/// Checks the size of a page.
-///
-/// # Errors
-/// `invalid` unless it is 1 to 1,000.
-pub(crate) fn page_limit(limit: u32) -> Result<usize, Problem> {
-    let limit = limit as usize;
-    if (1..=PAGE_ITEMS_MAX).contains(&limit) {
-        return Ok(limit);
-    }
-    let detail = format!("a page of {limit} items; it may have 1 to {PAGE_ITEMS_MAX}");
-    Err(Problem::new(Code::Invalid, detail).with_execution(Execution::NotRun))
 }

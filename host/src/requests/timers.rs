@@ -3,12 +3,12 @@
 use oprc_odgm::NamedTimer;
 use oprc_types::catalog::{Class, Schedule};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, FieldKey, ObjectId};
+use oprc_types::id::{FieldKey, ObjectId};
 use oprc_types::schedules::Timetable;
 use oprc_types::wire::{CancelTimer, Consistency, Empty, ListTimers, Timer, TimerPage};
 use tokio::time::Instant;
 
-use super::read_object::page_limit;
+use super::checks::{known_class, page_limit};
 use crate::turn::TurnExecutor;
 
 /// Lists a page of an object's timers, and of the schedules that call it.
@@ -20,19 +20,12 @@ pub(crate) async fn list(
     list: &ListTimers,
     deadline: Instant,
 ) -> Result<TimerPage, Problem> {
-    let class = ClassName::parse(&list.class)?;
     let object = ObjectId::parse(&list.object)?;
     let limit = page_limit(list.limit)?;
-    turns
-        .classes
-        .wait_for_class(&class, list.revision, deadline)
-        .await?;
+    let class = known_class(turns, &list.class, list.revision, deadline).await?;
     let location = turns.locator.locate(&class, &object)?;
-    location
-        .partition
-        .confirm_leadership(Consistency::Lease)
-        .await?;
     let partition = &location.partition;
+    partition.confirm_leadership(Consistency::Lease).await?;
     let (timers, more) = partition.timers(location.class, &object, &list.after, limit)?;
     let catalog = turns.locator.catalog();
     let mut scheduled = catalog
@@ -74,19 +67,13 @@ fn scheduled_calls(class: &Class, object: &ObjectId, now_ms: u64) -> Vec<Timer> 
     here.filter_map(next_call).collect()
 }
 
-fn timer(
-    NamedTimer {
-        name,
-        due_ms,
-        message,
-    }: NamedTimer,
-) -> Timer {
+fn timer(timer: NamedTimer) -> Timer {
     Timer {
-        name,
-        due_ms,
-        class: message.class,
-        object: message.object,
-        method: message.method,
+        name: timer.name,
+        due_ms: timer.due_ms,
+        class: timer.message.class,
+        object: timer.message.object,
+        method: timer.message.method,
     }
 }
 
@@ -100,13 +87,9 @@ pub(crate) async fn cancel(
     request: &CancelTimer,
     deadline: Instant,
 ) -> Result<Empty, Problem> {
-    let class = ClassName::parse(&request.class)?;
     let object = ObjectId::parse(&request.object)?;
     let name = FieldKey::parse(&request.name)?;
-    turns
-        .classes
-        .wait_for_class(&class, request.revision, deadline)
-        .await?;
+    let class = known_class(turns, &request.class, request.revision, deadline).await?;
     let location = turns.locator.locate(&class, &object)?;
     location.catalog().check_writable(&class)?;
     if location

@@ -2,10 +2,11 @@
 
 use oprc_telemetry::trace::{Span, SpanKind};
 use oprc_types::error::Problem;
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::ObjectId;
 use oprc_types::wire::{WriteObject, Written};
 use tokio::time::Instant;
 
+use super::checks::known_class;
 use crate::turn::TurnExecutor;
 use crate::turn::external_write::{check_before_queue, check_fields};
 use crate::turn::request::TurnRequest;
@@ -42,13 +43,9 @@ async fn run(
     write: WriteObject,
     deadline: Instant,
 ) -> Result<Written, Problem> {
-    let class = ClassName::parse(&write.class)?;
     let object = ObjectId::parse(&write.object)?;
     check_fields(&write.fields)?;
-    turns
-        .classes
-        .wait_for_class(&class, write.revision, deadline)
-        .await?;
+    let class = known_class(turns, &write.class, write.revision, deadline).await?;
     if let Some(deployed) = turns.locator.catalog().class(class.as_str()) {
         check_before_queue(&write, deployed)?;
     }

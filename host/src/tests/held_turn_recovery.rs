@@ -19,7 +19,7 @@ use super::nested_calls::CallHandler;
 use super::test_host::{COMPONENT, TestHost, deploy, soon};
 use crate::requests::invoke::invoke;
 use crate::tests::guest;
-use crate::turn::atomic::recovery::held_objects;
+use crate::turn::atomic::two_phase::prepared_objects;
 use crate::turn::durable::registry::LockKey;
 use crate::turn::request::TurnRequest;
 
@@ -179,7 +179,7 @@ async fn prepared_change_is_found_without_reading_other_holds() {
         name: name(),
         object: id("o"),
     };
-    let found = held_objects(&partition, "k").await.unwrap();
+    let found = prepared_objects(&partition, "k").await.unwrap();
     assert_eq!(found, std::slice::from_ref(&key));
 
     let unfinished = host.turns.durable.unfinished.finish(key);

@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::Method;
-use oprc_types::error::Code;
 use oprc_types::id::{ClassName, Digest, ObjectId};
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{Invoke, WriteObject};
@@ -127,29 +126,5 @@ async fn call_that_waits_for_a_load_gets_the_newest_revision() {
     let revision = new_revision("C", digest, Manifest::default().settings);
     let revision = deploy_revision(&host.odgm, revision).await;
     assert_eq!(waiting.await.unwrap().class.revision, revision);
-    host.odgm.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn further_revision_is_not_loaded_while_calls_keep_many_large_ones() {
-    let host = TestHost::new().await;
-    let name = ClassName::parse("C").unwrap();
-    let resolve = || host.classes.resolve(&name, CallTarget::Function("call"));
-    let digest = Digest::of(&wat::parse_str(COMPONENT).unwrap());
-    let mut running = Vec::new();
-    let problem = loop {
-        assert!(running.len() < 64);
-        let mut settings = Manifest::default().settings;
-        settings.readonly = (0..3_072).map(|number| format!("m{number:04}")).collect();
-        settings.message_attempts = u32::try_from(running.len()).unwrap() + 1;
-        deploy_revision(&host.odgm, new_revision("C", digest, settings)).await;
-        match resolve().await {
-            Ok(class) => running.push(class),
-            Err(problem) => break problem,
-        }
-    };
-    assert_eq!(problem.kind(), Code::Overloaded);
-    running.clear();
-    resolve().await.unwrap();
     host.odgm.shutdown().await;
 }

@@ -17,7 +17,7 @@ use oprc_wasm::{BucketRead, BucketWrite, CallContext, Callee, ObjectAccess as _}
 
 use super::held_turns::partition_of;
 use super::test_host::{TestHost, deploy, soon};
-use crate::invocations::running_invocations::RunningInvocations;
+use crate::invocations::RunningInvocations;
 use crate::requests::call_listings;
 use crate::requests::class_http::handle_http;
 use crate::requests::invoke::invoke;

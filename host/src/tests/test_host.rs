@@ -22,7 +22,7 @@ use tokio_util::task::TaskTracker;
 use crate::components::class_registry::ClassRegistry;
 use crate::components::fetch::ComponentFetcher;
 use crate::turn::TurnExecutor;
-use crate::turn::atomic::branch_watch;
+use crate::turn::atomic::recovery::watch_branches;
 use crate::turn::durable::recovery;
 
 /// Two methods that write nothing. `value` is listed as read-only.
@@ -110,7 +110,8 @@ impl TestHost {
             tasks,
         ));
         tokio::spawn(recovery::run(odgm.clone(), turns.clone(), stop.clone()));
-        tokio::spawn(branch_watch::run(odgm.clone(), turns.clone(), stop.clone()));
+        let watch = watch_branches(turns.clone());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(watch));
         Self {
             odgm,
             mesh,

@@ -20,8 +20,8 @@ use oprc_types::wire::{Answer, AwaitObject, Invoked, Op, Tag, TurnAge, WriteObje
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::TaskTracker;
 
-use super::atomic::coordinator::{AtomicCommit, Coordinator};
-use super::atomic::transaction_scope::TransactionScope;
+use super::atomic::coordinator::AtomicCommit;
+use super::atomic::transaction_scope::{TransactionScope, Transactions};
 use super::atomic::undecided_reads::StoredObject;
 use super::commit::{CommitResult, commit};
 use super::commit_pipeline::SpeculativeState;
@@ -66,7 +66,7 @@ pub(crate) struct TurnExecutor {
     /// How turns hold their objects.
     pub(crate) durable: Arc<DurableTurns>,
     /// The transactions of atomic methods.
-    pub(crate) transactions: Coordinator,
+    pub(crate) transactions: Arc<Transactions>,
     /// Turns that committed since the start.
     committed: AtomicU64,
     /// Follows commits whose callers may be gone.
@@ -117,7 +117,7 @@ impl TurnExecutor {
             tasks.clone(),
             metrics.clone(),
         ));
-        let transactions = Coordinator::new(&odgm, objects.clone(), durable.clone());
+        let transactions = Transactions::new(&odgm, objects.clone(), durable.clone());
         Self {
             classes,
             locator: ObjectLocator::new(odgm, mesh),
@@ -494,7 +494,7 @@ pub(super) enum AttemptEnd {
 /// The parts of the executor that end attempts.
 pub(super) struct AttemptFinisher<'a> {
     /// The transactions of atomic methods.
-    pub(super) transactions: &'a Coordinator,
+    pub(super) transactions: &'a Transactions,
     /// Counts the turns that committed.
     pub(super) committed: &'a AtomicU64,
     /// Follows commits whose callers may be gone.

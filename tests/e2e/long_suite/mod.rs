@@ -1,5 +1,5 @@
 //! The end-to-end tests that only `make test-all` runs. They need more than the Rust toolchain (a browser, other languages, an S3 server,
-//! user namespaces), or they take minutes, as those of overload and of fairness between teams do.
+//! user namespaces), or they take minutes, as those of overload and of buggy classes do.
 
 mod accidents;
 mod backup_s3;

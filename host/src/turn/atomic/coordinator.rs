@@ -3,24 +3,22 @@
 use std::sync::{Arc, OnceLock};
 
 use futures::future::try_join_all;
-use oprc_odgm::{BeginHold, Commit, HoldChange, Odgm, Rejection};
+use oprc_odgm::{BeginHold, Commit, HoldChange, Rejection};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{NodeId, ObjectId};
+use oprc_types::id::{ClassName, NodeId, ObjectId};
 use oprc_types::wire::{
-    Answer, Branch, Invoke, Op, PrepareBranch, Transaction, TransactionRequest, TransactionResult,
-    TransactionStep, TransactionStepResult, TurnAge,
+    Answer, Branch, Invoke, PrepareBranch, Transaction, TransactionResult, TransactionStep,
+    TransactionStepResult, TurnAge,
 };
 use prost::Message as _;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::branches::LocalBranches;
-use super::locked_object::{EntryBudget, LockedObject, check_timers};
-use super::problems::lost_branch;
-use super::rollback::BranchRollback;
-use super::running_transactions::{RunningTransaction, RunningTransactions};
-use super::transaction_scope::{AtomicMethod, TransactionScope};
+use super::branch::{EntryBudget, LockedObject, check_timers, lost_branch};
+use super::transaction_scope::{
+    AtomicMethod, RunningTransaction, TransactionScope, Transactions, step_op,
+};
 use crate::turn::commit::{
     CommitResult, ParticipantTurn, Participants, commit_together, empty_commit,
 };
@@ -29,7 +27,6 @@ use crate::turn::durable::registry::{DurableTurns, LockKey, new_lock_id};
 use crate::turn::idempotency::IdempotencyKey;
 use crate::turn::mailbox::MailboxTicket;
 use crate::turn::snapshot::TurnSnapshot;
-use crate::turn::transaction::object_client::ObjectClient;
 use crate::turn::write_set::WriteSet;
 
 /// A commit of an atomic method until it is decided. Then the branches follow, also if the method's client is gone.
@@ -37,30 +34,20 @@ struct UndecidedCommit {
     _running: Option<Arc<RunningTransaction>>,
     /// The record of the decision. `None` if no branch waits for it.
     record: Option<LockKey>,
-    holds: Arc<DurableTurns>,
+    durable: Arc<DurableTurns>,
 }
 
 impl Drop for UndecidedCommit {
     fn drop(&mut self) {
         failpoint("after-decision");
         if let Some(record) = self.record.take() {
-            self.holds.unfinished.finish(record); // it finds nothing to do if the commit had no effect
+            self.durable.unfinished.finish(record); // it finds nothing to do if the commit had no effect
         }
     }
 }
 
 /// The class number of records that belong to a partition, and to no class.
 pub(super) const NO_CLASS: u64 = 0;
-
-/// Runs the transactions of this host.
-pub(crate) struct Coordinator {
-    pub(super) node: NodeId,
-    pub(crate) branches: Arc<LocalBranches>,
-    pub(super) running: Arc<RunningTransactions>,
-    objects: Arc<ObjectClient>,
-    holds: Arc<DurableTurns>,
-    pub(super) rollback: Arc<BranchRollback>,
-}
 
 /// The end of a run of an atomic method.
 pub(in crate::turn) struct AtomicCommit<'a> {
@@ -72,34 +59,10 @@ pub(in crate::turn) struct AtomicCommit<'a> {
     pub(in crate::turn) deadline: Instant,
 }
 
-impl Coordinator {
-    pub(in crate::turn) fn new(
-        odgm: &Odgm,
-        objects: Arc<ObjectClient>,
-        holds: Arc<DurableTurns>,
-    ) -> Self {
-        let node = odgm.node_id();
-        let branches = Arc::<LocalBranches>::default();
-        let tasks = holds.tasks.clone();
-        let rollback = Arc::new(BranchRollback {
-            node,
-            branches: branches.clone(),
-            objects: objects.clone(),
-            tasks,
-        });
-        Self {
-            node,
-            branches,
-            running: Arc::default(),
-            objects,
-            holds,
-            rollback,
-        }
-    }
-
+impl Transactions {
     /// The transaction of a run of an atomic method. It costs nothing until the method calls others.
     pub(in crate::turn) fn begin(
-        &self,
+        self: &Arc<Self>,
         snapshot: &TurnSnapshot,
         age: TurnAge,
     ) -> Arc<TransactionScope> {
@@ -111,17 +74,11 @@ impl Coordinator {
             left_ms: snapshot.location.limits.wall_ms,
         };
         let method = AtomicMethod {
-            running: self.running.clone(),
-            mailboxes: self.holds.mailboxes.clone(),
             class: snapshot.location.class,
             object: snapshot.object.clone(),
             registration: OnceLock::new(),
         };
-        Arc::new(TransactionScope::of_method(
-            transaction,
-            method,
-            self.rollback.clone(),
-        ))
+        self.scope(transaction, Some(method))
     }
 
     /// Commits what an atomic method and everything that it called have changed.
@@ -145,7 +102,7 @@ impl Coordinator {
         // From here on nothing waits for a locked object.
         ticket.pipeline().calling_turn.clear();
         let reads_only = has_failed || (write_set.is_empty() && !scope.has_written());
-        let mut linked = Participants::default();
+        let mut participants = Participants::default();
         let mut objects = Vec::new();
         let mut awaiting = Vec::new();
         let mut is_cross_partition = false;
@@ -165,7 +122,7 @@ impl Coordinator {
                 awaiting.push(branch);
                 continue;
             };
-            let Some(local) = local.filter(|local| local.id() == branch.id) else {
+            let Some(local) = local.filter(|local| local.id == branch.id) else {
                 return Ok(run_again(snapshot));
             };
             objects.extend(local.take_objects()?);
@@ -176,7 +133,7 @@ impl Coordinator {
                 ticket.needs_two_phases = true;
                 return Ok(run_again(snapshot));
             }
-            turns => linked.turns = turns?,
+            turns => participants.turns = turns?,
         }
         let awaiting = match self
             .prepare_all(transaction, awaiting, reads_only, deadline)
@@ -187,25 +144,30 @@ impl Coordinator {
             Err(problem) => return Err(problem),
         };
         failpoint("after-prepare");
+        let mut record = None;
         if !awaiting.is_empty() {
-            linked.record = Some(decision(transaction, snapshot, &awaiting)?);
+            participants.record = Some(decision(transaction, snapshot, &awaiting)?);
+            record = Some(LockKey {
+                group: transaction.coordinator,
+                class: NO_CLASS,
+                name: snapshot.class.clone(),
+                object: ObjectId::parse(&transaction.id)?,
+            });
         }
-        linked.until_decided = Some(Box::new(UndecidedCommit {
+        participants.until_decided = Some(Box::new(UndecidedCommit {
             _running: scope.registration(),
-            record: (!awaiting.is_empty())
-                .then(|| decision_key(transaction, snapshot))
-                .transpose()?,
-            holds: self.holds.clone(),
+            record,
+            durable: self.durable.clone(),
         }));
         // If this future is dropped after the commit was proposed, the branches must not be rolled back.
         scope.take_branches();
-        let tasks = &self.holds.tasks;
-        let result = commit_together(tasks, ticket, snapshot, write_set, key, linked).await;
+        let tasks = &self.durable.tasks;
+        let result = commit_together(tasks, ticket, snapshot, write_set, key, participants).await;
         match &result {
             Ok(CommitResult::Committed(_)) => {}
             Err(problem) if problem.execution() == Execution::Unknown => {} // the branches will ask
             Ok(CommitResult::Duplicate(_) | CommitResult::Rejected(_)) | Err(_) => {
-                self.rollback.roll_back(transaction, awaiting);
+                self.roll_back(transaction, awaiting);
             }
         }
         result
@@ -220,18 +182,9 @@ impl Coordinator {
         until: Instant,
     ) -> Result<Vec<Branch>, Problem> {
         let prepare = |branch: Branch| async move {
-            let step = Some(TransactionStep::Prepare(PrepareBranch {
-                branch,
-                reads_only,
-            }));
-            let op = Op::Transaction(TransactionRequest {
-                transaction: transaction.clone(),
-                step,
-            });
-            let prepared = self
-                .objects
-                .send_to_host(NodeId(branch.node), op, until)
-                .await;
+            let step = TransactionStep::Prepare(PrepareBranch { branch, reads_only });
+            let (node, op) = (NodeId(branch.node), step_op(transaction, step));
+            let prepared = self.objects.send_to_host(node, op, until).await;
             // Whatever has become of it, nothing has taken effect.
             match prepared.map_err(|problem| problem.with_execution(Execution::NotRun))? {
                 Answer::Transaction(TransactionResult {
@@ -261,9 +214,9 @@ fn participant_turns(
     for object in objects {
         turns.push(object.into_turn(has_failed, &mut budget)?);
     }
-    let linked = turns.iter().map(|turn| (&turn.snapshot, &turn.write_set));
-    let all = linked.chain([(snapshot, write_set)]);
-    // Counting reads the database. These objects are not held, so the entry sends none of their other timers.
+    let participants = turns.iter().map(|turn| (&turn.snapshot, &turn.write_set));
+    let all = participants.chain([(snapshot, write_set)]);
+    // Counting reads the database. These objects have no stored lock, so the entry sends none of their other timers.
     let with_timers = all.filter(|(_, write_set)| write_set.changes_timers());
     check_timers(with_timers.map(|(snapshot, _)| snapshot))?;
     Ok(turns)
@@ -296,34 +249,25 @@ fn decision(
         object: Some(snapshot.object.as_str().to_owned()),
         ..Invoke::default()
     };
-    let turn = LockRecord::of_transaction(&snapshot.class, invoke, record)
-        .encode_to_vec()
-        .into();
-    let begin = BeginHold {
-        id: new_lock_id(),
-        message: None,
-        turn,
-        inputs: bytes::Bytes::new(),
-        outcome: None,
-    };
-    let record = empty_commit(
-        NO_CLASS,
-        ObjectId::parse(&transaction.id)?,
-        transaction.id.clone(),
-    );
+    let object = ObjectId::parse(&transaction.id)?;
     Ok(Commit {
         term: snapshot.term,
-        hold: Some(HoldChange::Begin(begin)),
-        ..record
+        hold: Some(begin_lock(new_lock_id(), &snapshot.class, invoke, record)),
+        ..empty_commit(NO_CLASS, object, transaction.id.clone())
     })
 }
 
-/// Where [`decision`] stores the record.
-fn decision_key(transaction: &Transaction, snapshot: &TurnSnapshot) -> Result<LockKey, Problem> {
-    Ok(LockKey {
-        group: transaction.coordinator,
-        class: NO_CLASS,
-        name: snapshot.class.clone(),
-        object: ObjectId::parse(&transaction.id)?,
+/// Stores the record of a transaction as an object lock with this `id`. Operators see `call` as its cause.
+pub(super) fn begin_lock(
+    id: u64,
+    class: &ClassName,
+    call: Invoke,
+    record: TransactionRecord,
+) -> HoldChange {
+    let record = LockRecord::of_transaction(class, call, record);
+    HoldChange::Begin(BeginHold {
+        id,
+        turn: record.encode_to_vec().into(),
+        ..BeginHold::default()
     })
 }

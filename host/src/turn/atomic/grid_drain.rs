@@ -9,11 +9,12 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oprc_odgm::{Commit, CommitReply, Partition, Rejection};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
-use oprc_types::wire::{DrainPartition, Op, Transaction, TransactionRequest, TransactionStep};
+use oprc_types::wire::{DrainPartition, Transaction, TransactionStep};
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::coordinator::NO_CLASS;
+use super::transaction_scope::step_op;
 use crate::turn::TurnExecutor;
 use crate::turn::commit::empty_commit;
 
@@ -32,10 +33,7 @@ pub(crate) async fn drain_grid(
     until: Instant,
 ) -> Result<(), Problem> {
     let drain = |partition: DrainPartition| async move {
-        let op = Op::Transaction(TransactionRequest {
-            transaction: Transaction::default(),
-            step: Some(TransactionStep::Drain(partition)),
-        });
+        let op = step_op(&Transaction::default(), TransactionStep::Drain(partition));
         let objects = &turns.guests.objects;
         let drained = objects.send_to_group(partition.group, op, until).await;
         drained.map(drop)
@@ -91,7 +89,7 @@ async fn fence(partition: &Partition, request: DrainPartition) -> Result<(), Pro
 }
 
 fn has_decision(partition: &Partition) -> bool {
-    // Holds are ordered by class, so decisions come first.
+    // Object locks are ordered by class, so decisions come first.
     let first = partition.held_ids(None, 1);
     first.iter().any(|(class, _)| *class == NO_CLASS)
 }

@@ -1,28 +1,26 @@
 //! Atomic methods: everything that such a method calls commits with it, or not at all.
 //!
 //! The objects that the method calls, directly or through others, stay locked until its transaction ends. Their changes
-//! are buffered, like its own. The objects of each partition are a *branch*. The method's own log entry commits the
-//! branches whose partitions use its log. Any other branch commits in two phases:
+//! are buffered, like its own. The objects of each partition are a [`branch`], which its leader keeps:
 //!
-//! 1. [`prepare_phase`]: one entry holds the branch's objects ([`super::hold`]) and stores their changes.
-//! 2. The method's own commit is the decision. [`coordinator`] adds a record to it that lists the branches.
-//! 3. [`commit_phase`]: the branches commit, and then the record is deleted.
+//! | State | Event | Next state |
+//! | --- | --- | --- |
+//! | none, `Open` | a call runs ([`participant`]) | `Open`: its changes are in memory only |
+//! | `Open` | the method commits, and its partition uses the same log ([`coordinator`]) | `Ended`, by the method's own log entry |
+//! | `Open` | the method commits in another log ([`two_phase::prepare`]) | `Prepared`: one entry stores its changes in object locks |
+//! | `Open` | rollback, timeout, or loss of the coordinator | `Ended`, without an effect |
+//! | `Prepared` | the decision arrives ([`two_phase::finish_branch`]) | `Ended`: one entry applies or drops its changes |
+//! | `Prepared` | timeout, or loss of either host | `Ended` in memory; the stored locks stay until [`recovery`] has the decision |
 //!
-//! A branch that hears nothing asks the coordinator's partition ([`recovery`]). No record there means that the
-//! transaction has not committed, and [`running_transactions`] makes sure that it never will (presumed abort, Mohan and Lindsay 1983).
+//! The method's own commit is the decision. It includes a record of the prepared branches, which is deleted when all have
+//! committed. A branch that hears nothing asks the coordinator's partition. If that has no record and does not run the method
+//! any longer, the transaction has rolled back (presumed abort, Mohan and Lindsay 1983).
 
-pub(crate) mod branch_watch;
-pub(super) mod branches;
-pub(crate) mod commit_phase;
+mod branch;
 pub(crate) mod coordinator;
-mod end_holds;
 pub(crate) mod grid_drain;
-pub(super) mod locked_object;
 pub(crate) mod participant;
-pub(crate) mod prepare_phase;
-mod problems;
 pub(crate) mod recovery;
-mod rollback;
-pub(super) mod running_transactions;
 pub(crate) mod transaction_scope;
+pub(crate) mod two_phase;
 pub(crate) mod undecided_reads;

@@ -1,28 +1,81 @@
-//! Runs the calls of a transaction on this host: each on an object that stays locked until the transaction ends.
+//! Serves the steps of transactions. A call runs on an object that then stays locked until its transaction ends.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_types::canary::CallTarget;
-use oprc_types::error::Problem;
+use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
-use oprc_types::wire::{CalledInTransaction, Invoke, Invoked, Transaction};
+use oprc_types::wire::{
+    CalledInTransaction, Empty, Invoke, Invoked, Transaction, TransactionRequest,
+    TransactionResult, TransactionStep, TransactionStepResult,
+};
+use tokio::task::JoinError;
 use tokio::time::Instant;
 
-use super::branches::LocalBranch;
-use super::locked_object::{LockedObject, check_bytes};
+use super::branch::{LocalBranch, LockedObject, check_bytes};
 use super::transaction_scope::TransactionScope;
 use crate::metrics::CallSource;
 use crate::turn::TurnExecutor;
+use crate::turn::atomic::{grid_drain, recovery, two_phase};
 use crate::turn::executor::{QueuedTurn, take_snapshot};
 use crate::turn::guest_run::{call_context, reply, run_function_in_transaction};
 use crate::turn::object_location::check_class;
 use crate::turn::problems::check_deadline;
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource, readonly_changed};
 use crate::turn::transaction::buffered_changes::BufferedChanges;
-use crate::turn::transaction::turn_transaction::{EndedTransaction, TurnTransaction};
+use crate::turn::transaction::turn_transaction::TurnTransaction;
 use crate::turn::triggers::event_of;
 use crate::turn::wait_die::name_busy_object;
+
+/// Does one step of a transaction.
+///
+/// # Errors
+/// Those of the step.
+pub(crate) async fn run_step(
+    turns: &Arc<TurnExecutor>,
+    request: TransactionRequest,
+    deadline: Instant,
+) -> Result<TransactionResult, Problem> {
+    let TransactionRequest { transaction, step } = request;
+    let result = match step {
+        Some(TransactionStep::Call(invoke)) => {
+            TransactionStepResult::Called(call(turns, transaction, invoke, deadline).await?)
+        }
+        Some(TransactionStep::Prepare(branch)) => {
+            // If the caller is lost meanwhile, this host still has to know what it has prepared.
+            let turns = turns.clone();
+            let prepare = async move { two_phase::prepare(&turns, transaction, branch).await };
+            let prepared = tokio::spawn(prepare).await;
+            TransactionStepResult::Prepared(prepared.map_err(|error| broken_off(&error))??)
+        }
+        Some(TransactionStep::Finish(branch)) => {
+            two_phase::finish_branch(turns, &transaction, branch, deadline).await?;
+            TransactionStepResult::Finished(Empty {})
+        }
+        Some(TransactionStep::ReadDecision(_)) => TransactionStepResult::Decision(
+            recovery::read_decision(turns, &transaction).await? as i32,
+        ),
+        Some(TransactionStep::Drain(partition)) => {
+            grid_drain::drain_partition(turns, partition, deadline).await?;
+            TransactionStepResult::Finished(Empty {})
+        }
+        None => {
+            let detail = "this host does not know the step of the transaction";
+            return Err(Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun));
+        }
+    };
+    Ok(TransactionResult {
+        result: Some(result),
+    })
+}
+
+fn broken_off(error: &JoinError) -> Problem {
+    Problem::new(
+        Code::Internal,
+        format!("the branch of a transaction could not be prepared: {error}"),
+    )
+}
 
 /// Runs a call within a transaction. Nothing of it is committed yet.
 ///
@@ -47,10 +100,7 @@ pub(crate) async fn call(
         source: TurnSource::Caller,
         deadline,
     };
-    let scope = Arc::new(TransactionScope::of_call(
-        transaction,
-        turns.transactions.rollback.clone(),
-    ));
+    let scope = turns.transactions.scope(transaction, None);
     let begun = Instant::now();
     let called = match &object {
         Some(object) => call_object(turns, &scope, &class, object, call).await,
@@ -79,10 +129,8 @@ async fn call_function(
     name: &ClassName,
     call: MethodCall<'_>,
 ) -> Result<CalledInTransaction, Problem> {
-    let class = turns
-        .classes
-        .resolve(name, CallTarget::new(None, &call.invoke.invocation))
-        .await?;
+    let target = CallTarget::Function(&call.invoke.invocation);
+    let class = turns.classes.resolve(name, target).await?;
     check_class(call.invoke.class_id, class.class.id)?;
     let result = run_function_in_transaction(&turns.guests, &class, &call, scope.clone()).await;
     Ok(called(scope, result, false))
@@ -108,13 +156,7 @@ async fn call_object(
     };
     let locked = match known {
         Some(locked) => *locked,
-        None => match lock(
-            turns,
-            &TurnRequest::in_transaction(class, object, call),
-            &call,
-        )
-        .await
-        {
+        None => match lock(turns, class, object, &call).await {
             Ok(locked) => locked,
             Err(problem) => {
                 running.end(None);
@@ -123,17 +165,15 @@ async fn call_object(
             }
         },
     };
-    let CompletedCall {
-        locked,
-        result,
-        has_written,
-    } = run(turns, scope, locked, call).await;
+    let reads_only = locked.class.is_readonly(call.method);
+    let (locked, result) = run(turns, scope, locked, call).await;
+    let has_written = result.is_ok() && !reads_only;
     let too_large = check_bytes(branch.bytes() + locked.bytes()).err();
     running.end(Some(Box::new(locked)));
     let is_too_large = too_large.is_some();
     let mut called = called(scope, too_large.map_or(result, Err), has_written);
     called.must_roll_back |= is_too_large;
-    called.branches.retain(|other| other.id != branch.id());
+    called.branches.retain(|other| other.id != branch.id);
     called
         .branches
         .push(branch.describe(turns.transactions.node));
@@ -193,9 +233,11 @@ impl Drop for RunningCall<'_> {
 /// Waits until an object is free, and locks it.
 async fn lock(
     turns: &TurnExecutor,
-    request: &TurnRequest<'_>,
+    name: &ClassName,
+    object: &ObjectId,
     call: &MethodCall<'_>,
 ) -> Result<LockedObject, Problem> {
+    let request = &TurnRequest::in_transaction(name, object, *call);
     let QueuedTurn {
         mut ticket,
         location,
@@ -209,11 +251,11 @@ async fn lock(
         check_deadline(call.deadline)?;
         let class = turns
             .classes
-            .resolve(request.class, CallTarget::Object(request.object))
+            .resolve(name, CallTarget::Object(object))
             .await?;
         check_class(location.class, class.class.id)?;
         // again, because the call may have waited for the object
-        call.check_allowed(&location.catalog(), request.class, Some(request.object))?;
+        call.check_allowed(&location.catalog(), name, Some(object))?;
         if call
             .invoke
             .readonly
@@ -221,9 +263,7 @@ async fn lock(
         {
             return Err(readonly_changed());
         }
-        let location = turns
-            .locator
-            .locate_for(&class.class, request.class, request.object)?;
+        let location = turns.locator.locate_for(&class.class, name, object)?;
         let snapshot = take_snapshot(request, location, speculative)?;
         if snapshot.is_of_earlier_term() {
             ticket.pipeline().abort();
@@ -251,57 +291,31 @@ async fn lock(
     }
 }
 
-/// A call that has run on its object.
-struct CompletedCall {
-    locked: LockedObject,
-    result: Result<Invoked, Problem>,
-    has_written: bool,
-}
-
 /// Runs a method on a locked object. If it fails, the changes of earlier calls remain.
 async fn run(
     turns: &TurnExecutor,
     scope: &Arc<TransactionScope>,
-    locked: LockedObject,
+    mut locked: LockedObject,
     call: MethodCall<'_>,
-) -> CompletedCall {
-    let LockedObject {
-        ticket,
-        class,
-        snapshot,
-        changes,
-        mut events,
-        call: last_call,
-    } = locked;
-    let before = changes.clone();
+) -> (LockedObject, Result<Invoked, Problem>) {
+    let class = &locked.class;
     let reads_only = class.is_readonly(call.method);
     let client = turns.guests.objects.clone();
+    let (snapshot, changes) = (locked.snapshot, locked.changes.clone());
     let transaction =
         TurnTransaction::in_transaction(client, snapshot, changes, scope.clone(), reads_only);
-    let (result, transaction) = turns
-        .guests
-        .call(&class, call_context(&class, &call), transaction)
-        .await;
-    let EndedTransaction {
-        snapshot, changes, ..
-    } = transaction.end();
-    events.extend(event_of(&class.class, &call, &result).filter(|_| !reads_only));
-    let has_written = result.is_ok() && !reads_only;
-    let changes = if has_written { changes } else { before };
-    let result = result.map(|output| reply(&class, output));
-    let locked = LockedObject {
-        ticket,
-        class,
-        snapshot,
-        changes,
-        events,
-        call: last_call,
-    };
-    CompletedCall {
-        locked,
-        result,
-        has_written,
+    let context = call_context(class, &call);
+    let (result, transaction) = turns.guests.call(class, context, transaction).await;
+    let ended = transaction.end();
+    locked.snapshot = ended.snapshot;
+    if !reads_only {
+        locked.events.extend(event_of(&class.class, &call, &result));
+        if result.is_ok() {
+            locked.changes = ended.changes;
+        }
     }
+    let result = result.map(|output| reply(class, output));
+    (locked, result)
 }
 
 /// The reply to the caller.

@@ -1,36 +1,37 @@
-//! Ends transactions whose coordinator or branch was lost between the two phases. [`crate::turn::durable::recovery`] finds
-//! what they have left.
+//! Ends the transactions whose coordinator or branch was lost. [`watch_branches`] finds those in memory, and
+//! [`crate::turn::durable::recovery`] finds their stored records.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{Commit, HeldTurn, Partition};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::ObjectId;
 use oprc_types::wire::{
-    Answer, Consistency, FinishBranch, Op, Transaction, TransactionDecision, TransactionRequest,
-    TransactionResult, TransactionStep, TransactionStepResult,
+    Answer, Consistency, FinishBranch, Transaction, TransactionDecision, TransactionResult,
+    TransactionStep, TransactionStepResult,
 };
 use tokio::time::Instant;
 
 use super::coordinator::NO_CLASS;
-use super::end_holds::{EndingHold, end_holds};
+use super::transaction_scope::step_op;
+use super::two_phase::{end_locks, leave_to_recovery, unanswered};
 use crate::turn::TurnExecutor;
 use crate::turn::commit::empty_commit;
-use crate::turn::durable::lock_record::{
-    CommittedTransaction, LockRecord, PreparedChange, TransactionRecord,
-};
+use crate::turn::durable::lock_record::{CommittedTransaction, PreparedChange, TransactionRecord};
 use crate::turn::durable::registry::LockKey;
 use crate::turn::mailbox::MailboxTicket;
 
 /// How long another partition may take to answer.
 const REQUEST_MAX: Duration = Duration::from_secs(10);
+/// Interval at which branches are checked while there are any.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Finishes what a transaction has left at an object: its stored change, or its record of the decision.
 ///
 /// # Errors
 /// Another partition gives no answer, or the transaction is not decided yet.
-pub(in crate::turn) async fn finish(
+pub(in crate::turn) async fn finish_transaction(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
     key: &LockKey,
@@ -59,29 +60,18 @@ pub(in crate::turn) async fn finish(
             }
             finished?;
             // The term is set when it is proposed.
-            (
-                empty_commit(key.class, key.object.clone(), held.invocation.clone()),
-                false,
-            )
+            let end = empty_commit(key.class, key.object.clone(), held.invocation.clone());
+            (end, false)
         }
     };
-    end_holds(
-        &turns.durable.tasks,
-        partition,
-        vec![EndingHold {
-            ticket,
-            hold: held.id,
-            change,
-        }],
-        is_committed,
-    )
-    .await
+    let locks = vec![(ticket, held.id, change)];
+    end_locks(turns, partition, locks, is_committed).await
 }
 
 /// Drops a stored change without a decision. The rest of its transaction may have committed.
 ///
 /// # Errors
-/// Why the object may still be held.
+/// Why the object may still be locked.
 pub(in crate::turn) async fn drop_change(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
@@ -90,20 +80,11 @@ pub(in crate::turn) async fn drop_change(
     held: &HeldTurn,
     change: &PreparedChange,
 ) -> Result<(), Problem> {
-    let LockKey {
-        group,
-        name,
-        object,
-        ..
-    } = key;
+    let (group, name, object) = (key.group, &key.name, &key.object);
     let transaction = &change.transaction.id;
     tracing::warn!(group, class = %name, %object, transaction, "dropped a change of an undecided transaction");
-    let ending = EndingHold {
-        ticket,
-        hold: held.id,
-        change: Commit::from_bytes(&change.commit)?,
-    };
-    end_holds(&turns.durable.tasks, partition, vec![ending], false).await
+    let locks = vec![(ticket, held.id, Commit::from_bytes(&change.commit)?)];
+    end_locks(turns, partition, locks, false).await
 }
 
 /// Whether a transaction commits, for the partition that coordinates it. No record of an earlier leader can be missing: this
@@ -131,43 +112,11 @@ pub(crate) async fn read_decision(
     })
 }
 
-/// The objects of a partition that are held for a transaction.
-///
-/// # Errors
-/// The database cannot be read.
-pub(crate) async fn held_objects(
-    partition: &Partition,
-    transaction: &str,
-) -> Result<Vec<LockKey>, Problem> {
-    let mut found = Vec::new();
-    for (class, object) in partition.held_ids_of(transaction) {
-        // Each record can have 16 MiB.
-        tokio::task::yield_now().await;
-        let object = ObjectId::parse(&object)?;
-        let Some(held) = partition.held_turn(class, &object)? else {
-            continue;
-        };
-        let call = LockRecord::read(&held.turn)?;
-        // The decision has this id too, and a client can choose it for a call.
-        if let Some(TransactionRecord::Prepared(change)) = &call.transaction
-            && change.transaction.id == transaction
-        {
-            found.push(LockKey {
-                group: partition.group(),
-                class,
-                name: ClassName::parse(&call.class.name)?,
-                object,
-            });
-        }
-    }
-    Ok(found)
-}
-
 /// Whether a transaction commits.
 ///
 /// # Errors
 /// It is not decided yet, or the coordinating partition gives no answer.
-pub(super) async fn ask_for_decision(
+async fn ask_for_decision(
     turns: &TurnExecutor,
     transaction: &Transaction,
 ) -> Result<bool, Problem> {
@@ -209,16 +158,9 @@ async fn request(
     group: u64,
     step: TransactionStep,
 ) -> Result<TransactionStepResult, Problem> {
-    let op = Op::Transaction(TransactionRequest {
-        transaction: transaction.clone(),
-        step: Some(step),
-    });
-    match turns
-        .guests
-        .objects
-        .send_to_group(group, op, Instant::now() + REQUEST_MAX)
-        .await?
-    {
+    let op = step_op(transaction, step);
+    let until = Instant::now() + REQUEST_MAX;
+    match turns.guests.objects.send_to_group(group, op, until).await? {
         Answer::Transaction(TransactionResult {
             result: Some(result),
         }) => Ok(result),
@@ -226,13 +168,37 @@ async fn request(
     }
 }
 
-/// The error if another partition does not say what has become of a transaction.
-pub(super) fn unanswered() -> Problem {
-    let detail = "another partition of the transaction gave no answer";
-    Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun)
-}
-
 fn undecided() -> Problem {
     Problem::new(Code::Unavailable, "the transaction is not decided yet")
         .with_execution(Execution::NotRun)
+}
+
+/// Ends the branches whose transaction is lost: the host of the atomic method is gone, its time is over, or it has ended without
+/// knowing the branch. Never returns.
+pub(crate) async fn watch_branches(turns: Arc<TurnExecutor>) {
+    let host = &turns.transactions;
+    let is_alive = |node| node == host.node || host.objects.is_alive(node);
+    loop {
+        host.branches.added.notified().await;
+        while !host.branches.is_empty() {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            for branch in host.branches.remove_overdue(is_alive) {
+                leave_to_recovery(&turns, branch.take_prepared());
+            }
+            for (transaction, group) in host.branches.take_unconfirmed() {
+                let confirm = confirm(turns.clone(), transaction, group);
+                host.durable.tasks.spawn(confirm);
+            }
+        }
+    }
+}
+
+/// Ends an open branch if its transaction has ended.
+async fn confirm(turns: Arc<TurnExecutor>, transaction: Transaction, group: u64) {
+    if ask_for_decision(&turns, &transaction).await.is_ok() {
+        turns
+            .transactions
+            .branches
+            .roll_back_open(&transaction.id, group);
+    }
 }

@@ -1,25 +1,31 @@
-//! What a run knows of its transaction, and which branches its calls have used.
+//! The state of transactions in memory: that of the host, and that of each run, with the branches that its calls have used.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
+use oprc_odgm::Odgm;
 use oprc_types::error::Problem;
-use oprc_types::id::ObjectId;
+use oprc_types::id::{NodeId, ObjectId};
 use oprc_types::limits::ATOMIC_OBJECTS_MAX;
-use oprc_types::wire::{Branch, CalledInTransaction, Transaction};
+use oprc_types::wire::{
+    Branch, CalledInTransaction, FinishBranch, Op, Transaction, TransactionRequest, TransactionStep,
+};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
-use super::problems::{check_items, lost_branch, too_many_objects};
-use super::rollback::BranchRollback;
-use super::running_transactions::{RunningTransaction, RunningTransactions};
-use crate::turn::mailbox::Mailboxes;
+use super::branch::{LocalBranches, check_items, lost_branch, too_many_objects};
+use crate::turn::durable::registry::DurableTurns;
+use crate::turn::transaction::object_client::ObjectClient;
+
+/// The timeout of a rollback on another host. A branch that misses it asks for the decision itself.
+const REQUEST_MAX: Duration = Duration::from_secs(2);
 
 /// A run of the atomic method itself, or of a call that it made.
 pub(crate) struct TransactionScope {
     pub(crate) transaction: Transaction,
     used: Mutex<UsedBranches>,
-    /// Ends the branches if the run is lost.
-    rollback: Arc<BranchRollback>,
+    host: Arc<Transactions>,
     /// `None` for a call.
     method: Option<AtomicMethod>,
 }
@@ -59,8 +65,6 @@ impl UsedBranches {
 
 /// The atomic method's own run.
 pub(super) struct AtomicMethod {
-    pub(super) running: Arc<RunningTransactions>,
-    pub(super) mailboxes: Arc<Mailboxes>,
     pub(super) class: u64,
     pub(super) object: ObjectId,
     /// Set by its first call.
@@ -68,30 +72,6 @@ pub(super) struct AtomicMethod {
 }
 
 impl TransactionScope {
-    /// The run of an atomic method. It has made no calls yet.
-    pub(super) fn of_method(
-        transaction: Transaction,
-        method: AtomicMethod,
-        rollback: Arc<BranchRollback>,
-    ) -> Self {
-        Self {
-            transaction,
-            used: Mutex::default(),
-            rollback,
-            method: Some(method),
-        }
-    }
-
-    /// The run of a call within the transaction.
-    pub(super) fn of_call(transaction: Transaction, rollback: Arc<BranchRollback>) -> Self {
-        Self {
-            transaction,
-            used: Mutex::default(),
-            rollback,
-            method: None,
-        }
-    }
-
     /// To be called before each call of the run leaves.
     pub(crate) fn before_call(&self) {
         let Some(method) = &self.method else {
@@ -99,9 +79,10 @@ impl TransactionScope {
         };
         method
             .registration
-            .get_or_init(|| method.running.begin(&self.transaction.id));
-        // Calls that wait for the object may have to give way from now on.
-        let guard = method.mailboxes.guard(method.class, &method.object);
+            .get_or_init(|| self.host.running.begin(&self.transaction.id));
+        // From now on, wait-die may abort the callers that wait for the object.
+        let mailboxes = &self.host.durable.mailboxes;
+        let guard = mailboxes.guard(method.class, &method.object);
         guard
             .pipeline()
             .calling_turn
@@ -110,15 +91,13 @@ impl TransactionScope {
 
     /// Keeps the transaction running until the result of its commit is certain.
     pub(super) fn registration(&self) -> Option<Arc<RunningTransaction>> {
-        self.method
-            .as_ref()
-            .and_then(|method| method.registration.get().cloned())
+        self.method.as_ref()?.registration.get().cloned()
     }
 
     /// Notes that a call leaves. The transaction cannot commit until [`Self::add_call`] or [`Self::add_refused_call`].
     ///
-    /// A call without an answer may have changed objects in branches that the transaction commits. The error that ends the run
-    /// cannot say so, because the guest can cause another one.
+    /// A call without an answer may have changed objects in branches that the transaction commits. This is recorded here, and not
+    /// derived from the run's error, because the guest may end with another error.
     pub(crate) fn await_answer(&self) {
         let mut used = self.used.lock();
         used.must_roll_back |= used.awaits_answer;
@@ -174,7 +153,7 @@ impl TransactionScope {
     /// Unlocks everything that the transaction has called, and drops its changes.
     pub(crate) fn roll_back(&self) {
         let branches = self.take_branches();
-        self.rollback.roll_back(&self.transaction, branches);
+        self.host.roll_back(&self.transaction, branches);
     }
 }
 
@@ -182,6 +161,104 @@ impl Drop for TransactionScope {
     /// Rolls back the branches of a run that was dropped: no other part of the host knows them.
     fn drop(&mut self) {
         self.roll_back();
+    }
+}
+
+/// The transactions that this host coordinates or takes part in.
+pub(crate) struct Transactions {
+    /// This host.
+    pub(super) node: NodeId,
+    pub(super) branches: LocalBranches,
+    pub(super) running: Arc<RunningTransactions>,
+    pub(super) objects: Arc<ObjectClient>,
+    pub(super) durable: Arc<DurableTurns>,
+}
+
+impl Transactions {
+    pub(in crate::turn) fn new(
+        odgm: &Odgm,
+        objects: Arc<ObjectClient>,
+        durable: Arc<DurableTurns>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node: odgm.node_id(),
+            branches: LocalBranches::default(),
+            running: Arc::default(),
+            objects,
+            durable,
+        })
+    }
+
+    /// The scope of a run of the atomic `method`, or with `None` of a call within its transaction.
+    pub(super) fn scope(
+        self: &Arc<Self>,
+        transaction: Transaction,
+        method: Option<AtomicMethod>,
+    ) -> Arc<TransactionScope> {
+        Arc::new(TransactionScope {
+            transaction,
+            used: Mutex::default(),
+            host: self.clone(),
+            method,
+        })
+    }
+
+    /// Rolls back the branches of a transaction. Returns before other hosts have done so.
+    pub(super) fn roll_back(&self, transaction: &Transaction, branches: Vec<Branch>) {
+        for Branch { group, node, .. } in branches {
+            if node == self.node.0 && self.branches.roll_back_open(&transaction.id, group) {
+                continue;
+            }
+            let finish = FinishBranch {
+                group,
+                is_committed: false,
+            };
+            let op = step_op(transaction, TransactionStep::Finish(finish));
+            let objects = self.objects.clone();
+            self.durable.tasks.spawn(async move {
+                let until = Instant::now() + REQUEST_MAX;
+                let _ = objects.send_to_host(NodeId(node), op, until).await; // see `REQUEST_MAX`
+            });
+        }
+    }
+}
+
+/// The operation that asks a host for a step of a transaction.
+pub(super) fn step_op(transaction: &Transaction, step: TransactionStep) -> Op {
+    Op::Transaction(TransactionRequest {
+        transaction: transaction.clone(),
+        step: Some(step),
+    })
+}
+
+/// The ids of the transactions whose atomic methods run on this host. While one is listed, it may still commit.
+#[derive(Default)]
+pub(crate) struct RunningTransactions(Mutex<HashSet<String>>);
+
+/// Keeps a transaction in the list until it is dropped.
+pub(crate) struct RunningTransaction {
+    all: Arc<RunningTransactions>,
+    id: String,
+}
+
+impl RunningTransactions {
+    /// Adds a transaction. To be called before anything of it leaves the host.
+    pub(super) fn begin(self: &Arc<Self>, id: &str) -> Arc<RunningTransaction> {
+        self.0.lock().insert(id.to_owned());
+        Arc::new(RunningTransaction {
+            all: self.clone(),
+            id: id.to_owned(),
+        })
+    }
+
+    pub(super) fn contains(&self, id: &str) -> bool {
+        self.0.lock().contains(id)
+    }
+}
+
+impl Drop for RunningTransaction {
+    fn drop(&mut self) {
+        self.all.0.lock().remove(&self.id);
     }
 }
 
@@ -247,5 +324,16 @@ mod tests {
             used.add(&branch(2, 8, 2)).unwrap_err().kind(),
             Code::WriteLimit
         );
+    }
+
+    #[test]
+    fn transaction_runs_until_its_last_guard_is_dropped() {
+        let all = Arc::<RunningTransactions>::default();
+        let method = all.begin("t");
+        let commit = method.clone();
+        drop(method);
+        assert!(all.contains("t"));
+        drop(commit);
+        assert!(!all.contains("t"));
     }
 }

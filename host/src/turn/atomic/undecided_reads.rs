@@ -24,7 +24,7 @@ pub(crate) struct StoredObject<'a> {
 }
 
 /// Waits until no change of the object waits for a decision. Returns whether it had to wait. This is cheap if no object
-/// of the partition is held.
+/// of the partition is locked.
 ///
 /// # Errors
 /// `deadline` if the decision takes longer than the caller waits.

@@ -22,7 +22,7 @@ use super::recovery_queue::QueueEntry;
 use super::registry::{LockKey, LockedObjectId, UnfinishedTurn};
 use super::state_machine::{DurableTurn, TurnDurability};
 use crate::components::class_registry::LoadedClass;
-use crate::turn::atomic::recovery::finish as finish_transaction;
+use crate::turn::atomic::recovery::finish_transaction;
 use crate::turn::commit::{CommitResult, commit};
 use crate::turn::completed_run::CompletedRun;
 use crate::turn::executor::{AttemptEnd, TurnExecutor, take_snapshot};

@@ -12,8 +12,8 @@ use oprc_types::wire::{
 };
 use tokio::time::Instant;
 
-use super::purged_receivers::{is_for_purged_class, visible_page};
-use crate::requests::read_object::page_limit;
+use super::checks::{led_partition, page_limit};
+use crate::messages::purged_receivers::{is_for_purged_class, visible_page};
 use crate::turn::TurnExecutor;
 
 /// Dead letters that one log entry changes.
@@ -30,20 +30,13 @@ pub(crate) async fn list(
 ) -> Result<DeadLetterPage, Problem> {
     let class = ClassName::parse(&list.class)?;
     let limit = page_limit(list.limit)?;
-    let partition = turns.locator.partition(list.group)?;
-    partition.confirm_leadership(Consistency::Lease).await?;
+    let partition = led_partition(turns, list.group).await?;
     let read_after = |after: Option<&DeadLetterKey>| {
         let after = after.copied().or(list.after.map(key));
         Ok(partition.dead_letters(class.as_str(), after, limit, PAGE_BYTES_MAX)?)
     };
-    let (letters, more) = visible_page(
-        turns,
-        deadline,
-        |letter: &DeadLetterRecord| &letter.message,
-        read_after,
-        Ok,
-    )
-    .await?;
+    let message: fn(&DeadLetterRecord) -> &_ = |letter| &letter.message;
+    let (letters, more) = visible_page(turns, deadline, message, read_after).await?;
     let items = letters
         .into_iter()
         .map(|(key, record)| letter(key, record))
@@ -112,14 +105,7 @@ fn key(id: DeadLetterId) -> DeadLetterKey {
 }
 
 fn letter(key: DeadLetterKey, record: DeadLetterRecord) -> DeadLetter {
-    let DeadLetterRecord {
-        message,
-        attempts,
-        problem,
-        failed_at_ms,
-        effects,
-        is_synchronous,
-    } = record;
+    let message = record.message;
     DeadLetter {
         id: DeadLetterId {
             index: key.index,
@@ -132,11 +118,11 @@ fn letter(key: DeadLetterKey, record: DeadLetterRecord) -> DeadLetter {
         method: message.method,
         payload: message.payload,
         triggered: message.triggered,
-        attempts,
-        problem,
+        attempts: record.attempts,
+        problem: record.problem,
         sent_ms: message.sent_ms,
-        dead_ms: failed_at_ms,
-        effects,
-        is_synchronous,
+        dead_ms: record.failed_at_ms,
+        effects: record.effects,
+        is_synchronous: record.is_synchronous,
     }
 }

@@ -1,4 +1,5 @@
-//! The branches of transactions that this host keeps: the objects that they have locked in partitions which it leads.
+//! The branches on this host: the objects that transactions have locked in the partitions that it leads, with their buffered
+//! changes, and the limits on these. [`super`] describes the states of a branch.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -6,20 +7,27 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use oprc_odgm::{Commit, Partition};
-use oprc_types::error::Problem;
+use oprc_odgm::{Commit, ObjectWrite, Partition, TimerTotals};
+use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{NodeId, ObjectId};
-use oprc_types::limits::ATOMIC_OBJECTS_MAX;
-use oprc_types::wire::{Branch, Transaction};
+use oprc_types::limits::{
+    ATOMIC_ITEMS_MAX, ATOMIC_OBJECTS_MAX, ATOMIC_WRITE_BYTES_MAX, OBJECT_TIMERS_BYTES_MAX,
+    OBJECT_TIMERS_MAX,
+};
+use oprc_types::wire::{Branch, Invoke, Transaction};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::locked_object::LockedObject;
-use super::problems::{lost_branch, too_many_objects};
+use crate::components::class_registry::LoadedClass;
+use crate::turn::commit::ParticipantTurn;
 use crate::turn::durable::registry::LockKey;
 use crate::turn::mailbox::MailboxTicket;
+use crate::turn::snapshot::TurnSnapshot;
+use crate::turn::transaction::buffered_changes::BufferedChanges;
+use crate::turn::triggers::{ReadBudget, TriggeringEvent};
+use crate::turn::write_set::WriteSet;
 
 /// A branch ends this much later than its transaction can.
 const MARGIN: Duration = Duration::from_secs(1);
@@ -34,15 +42,12 @@ pub(crate) struct LocalBranches {
     pub(super) added: Notify,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-struct BranchKey {
-    transaction: String,
-    group: u64,
-}
+/// The id of the transaction, and the group of the partition.
+type BranchKey = (String, u64);
 
 /// A branch that runs calls.
 pub(crate) struct LocalBranch {
-    id: u64,
+    pub(super) id: u64,
     group: u64,
     transaction: Transaction,
     state: Mutex<BranchState>,
@@ -71,18 +76,15 @@ pub(crate) struct PreparedObject {
     /// No other turn begins before the decision.
     pub(super) ticket: MailboxTicket,
     pub(super) key: LockKey,
-    /// The id of the hold.
-    pub(super) hold: u64,
+    /// The id of the object lock.
+    pub(super) lock: u64,
     pub(super) change: Commit,
 }
 
 impl LocalBranches {
     /// The branch of a transaction in the partition of `group`. Begins it if there is none.
     pub(super) fn open(&self, transaction: &Transaction, group: u64) -> Arc<LocalBranch> {
-        let key = BranchKey {
-            transaction: transaction.id.clone(),
-            group,
-        };
+        let key = (transaction.id.clone(), group);
         let mut by_key = self.by_key.lock();
         let branch = by_key.entry(key).or_insert_with(|| {
             self.added.notify_one();
@@ -93,12 +95,7 @@ impl LocalBranches {
                 until,
                 known_open: now,
             };
-            Arc::new(LocalBranch {
-                id: new_id(),
-                group,
-                transaction: transaction.clone(),
-                state: Mutex::new(state),
-            })
+            LocalBranch::new(transaction.clone(), group, state)
         });
         branch.clone()
     }
@@ -110,30 +107,19 @@ impl LocalBranches {
         group: u64,
         objects: Vec<PreparedObject>,
     ) {
-        let key = BranchKey {
-            transaction: transaction.id.clone(),
-            group,
-        };
+        let key = (transaction.id.clone(), group);
         let state = BranchState::Prepared {
             objects,
             until: Instant::now() + DECISION_WAIT,
         };
-        let branch = LocalBranch {
-            id: new_id(),
-            group,
-            transaction,
-            state: Mutex::new(state),
-        };
-        self.by_key.lock().insert(key, Arc::new(branch));
+        let branch = LocalBranch::new(transaction, group, state);
+        self.by_key.lock().insert(key, branch);
         self.added.notify_one();
     }
 
     /// Removes a branch. Its objects are unlocked unless the caller takes them.
     pub(super) fn remove(&self, transaction: &str, group: u64) -> Option<Arc<LocalBranch>> {
-        self.by_key.lock().remove(&BranchKey {
-            transaction: transaction.to_owned(),
-            group,
-        })
+        self.by_key.lock().remove(&(transaction.to_owned(), group))
     }
 
     /// Like [`Self::remove`], but only if the objects of the branch can commit in one entry with those of `partition`.
@@ -143,10 +129,7 @@ impl LocalBranches {
         group: u64,
         partition: &Partition,
     ) -> Option<Arc<LocalBranch>> {
-        let key = BranchKey {
-            transaction: transaction.to_owned(),
-            group,
-        };
+        let key = (transaction.to_owned(), group);
         match self.by_key.lock().entry(key) {
             Entry::Occupied(branch) if branch.get().can_commit_with(partition) => {
                 Some(branch.remove())
@@ -157,10 +140,7 @@ impl LocalBranches {
 
     /// Removes a branch that is not prepared, and unlocks its objects. Returns whether there was one.
     pub(super) fn roll_back_open(&self, transaction: &str, group: u64) -> bool {
-        let key = BranchKey {
-            transaction: transaction.to_owned(),
-            group,
-        };
+        let key = (transaction.to_owned(), group);
         let mut by_key = self.by_key.lock();
         if !by_key.get(&key).is_some_and(|branch| branch.is_open()) {
             return false;
@@ -209,6 +189,18 @@ impl LocalBranches {
 }
 
 impl LocalBranch {
+    fn new(transaction: Transaction, group: u64, state: BranchState) -> Arc<Self> {
+        // The first id is random, so that ids differ between hosts and starts. Counting saves a system call for the others.
+        static NEXT_ID: LazyLock<AtomicU64> =
+            LazyLock::new(|| AtomicU64::new(Uuid::new_v4().as_u64_pair().0));
+        Arc::new(Self {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            group,
+            transaction,
+            state: Mutex::new(state),
+        })
+    }
+
     /// The branch for other hosts. `node` is this one.
     pub(super) fn describe(&self, node: NodeId) -> Branch {
         let objects = match &*self.state.lock() {
@@ -237,10 +229,6 @@ impl LocalBranch {
             }
             BranchState::Prepared { .. } | BranchState::Ended => 0,
         }
-    }
-
-    pub(super) fn id(&self) -> u64 {
-        self.id
     }
 
     /// Begins a call of an object. Returns the object if an earlier call has locked it.
@@ -344,9 +332,206 @@ impl LocalBranch {
     }
 }
 
-/// The first id is random, so that ids differ between hosts and starts. Counting spares the others a system call.
-fn new_id() -> u64 {
-    static NEXT: LazyLock<AtomicU64> =
-        LazyLock::new(|| AtomicU64::new(Uuid::new_v4().as_u64_pair().0));
-    NEXT.fetch_add(1, Ordering::Relaxed)
+/// An object that is locked for a transaction.
+pub(crate) struct LockedObject {
+    /// No other turn of the object runs while this exists.
+    pub(super) ticket: MailboxTicket,
+    /// The code that all calls of the transaction run.
+    pub(super) class: LoadedClass,
+    pub(super) snapshot: TurnSnapshot,
+    pub(super) changes: BufferedChanges,
+    /// Events of the methods that ran, for triggers.
+    pub(super) events: Vec<TriggeringEvent>,
+    /// The call that locked the object, without its payload. Operators see it while the object is prepared.
+    pub(super) call: Invoke,
+}
+
+impl LockedObject {
+    /// Size of the changes and events.
+    pub(super) fn bytes(&self) -> usize {
+        let events: usize = self.events.iter().map(TriggeringEvent::bytes).sum();
+        self.changes.bytes() + events
+    }
+
+    /// Number of the changes and events.
+    pub(super) fn items(&self) -> usize {
+        self.changes.items() + self.events.len()
+    }
+
+    /// What the transaction changes of the object. If it `reads_only`, that is nothing. It counts for the `budget` of its entry.
+    ///
+    /// # Errors
+    /// `write-limit` if triggers would read or send too much, or the entry is too large.
+    pub(super) fn into_turn(
+        self,
+        reads_only: bool,
+        budget: &mut EntryBudget,
+    ) -> Result<ParticipantTurn, Problem> {
+        let (class, snapshot) = (&self.class.class, self.snapshot);
+        let write_set = if reads_only {
+            WriteSet::unchanged()
+        } else {
+            let old_values = &mut budget.old_values;
+            let write_set =
+                WriteSet::of_called(class, &snapshot, self.changes, self.events, old_values)?;
+            budget.take(&snapshot, &write_set)?;
+            write_set
+        };
+        Ok(ParticipantTurn {
+            ticket: self.ticket,
+            snapshot,
+            write_set,
+        })
+    }
+}
+
+/// Limits what an atomic method commits with one log entry. Each object counts before the messages of the next one are built:
+/// triggers can turn a small change into megabytes.
+#[derive(Default)]
+pub(super) struct EntryBudget {
+    written: usize,
+    /// What replicas read for the indexes of the objects.
+    indexed: usize,
+    /// Unlike the count after each call, this includes the method's own object and the messages of triggers.
+    items: usize,
+    old_values: ReadBudget,
+}
+
+impl EntryBudget {
+    /// Counts the write set of an object.
+    ///
+    /// # Errors
+    /// `write-limit`
+    pub(super) fn take(
+        &mut self,
+        snapshot: &TurnSnapshot,
+        write_set: &WriteSet,
+    ) -> Result<(), Problem> {
+        let partition = &snapshot.location.partition;
+        let index_bytes = partition.index_bytes(ObjectWrite {
+            class: snapshot.location.class,
+            object: snapshot.object.as_str(),
+            base: snapshot.base(),
+            change: write_set.change.change,
+            writes: &write_set.change.writes,
+        })?;
+        let bytes = write_set.bytes();
+        self.written += bytes;
+        self.indexed += index_bytes;
+        check_indexed_bytes(self.written, self.indexed)?;
+        self.items += write_set.items();
+        check_items(self.items)
+    }
+}
+
+fn check_indexed_bytes(written: usize, indexed: usize) -> Result<(), Problem> {
+    check_bytes(written)?;
+    if written + indexed <= ATOMIC_WRITE_BYTES_MAX {
+        return Ok(());
+    }
+    let detail = format!(
+        "an atomic method changes {written} bytes in one partition, and the indexes of its objects read {indexed} bytes; \
+         {ATOMIC_WRITE_BYTES_MAX} are allowed together"
+    );
+    Err(Problem::new(Code::WriteLimit, detail)
+        .hint("change fewer objects per call, or index smaller fields"))
+}
+
+/// Checks the number of bytes that an atomic method changes in one partition.
+pub(super) fn check_bytes(bytes: usize) -> Result<(), Problem> {
+    if bytes <= ATOMIC_WRITE_BYTES_MAX {
+        return Ok(());
+    }
+    let detail = format!(
+        "an atomic method changes {bytes} bytes in one partition; {ATOMIC_WRITE_BYTES_MAX} are allowed"
+    );
+    Err(Problem::new(Code::WriteLimit, detail).hint("write less per call"))
+}
+
+/// Checks how many messages of these objects are not due yet. The log entry of an atomic method may cancel or send all of them.
+///
+/// # Errors
+/// `write-limit`
+pub(super) fn check_timers<'a>(
+    objects: impl Iterator<Item = &'a TurnSnapshot>,
+) -> Result<(), Problem> {
+    let mut all = TimerTotals::default();
+    for object in objects {
+        let TimerTotals { timers, bytes } = object.timer_totals()?;
+        all.timers += timers;
+        all.bytes += bytes;
+    }
+    check_totals(all)
+}
+
+fn check_totals(all: TimerTotals) -> Result<(), Problem> {
+    let TimerTotals { timers, bytes } = all;
+    if timers <= OBJECT_TIMERS_MAX && bytes <= OBJECT_TIMERS_BYTES_MAX {
+        return Ok(());
+    }
+    let detail = format!(
+        "the objects that an atomic method uses in one partition have {timers} messages with {bytes} bytes that are not due yet; \
+         {OBJECT_TIMERS_MAX} messages and {OBJECT_TIMERS_BYTES_MAX} bytes are allowed"
+    );
+    Err(Problem::new(Code::WriteLimit, detail).hint("use fewer objects per call"))
+}
+
+/// The error for changes that a host has lost. The method must run again.
+pub(super) fn lost_branch() -> Problem {
+    Problem::new(
+        Code::Unavailable,
+        "a host that took part in the transaction has lost its changes",
+    )
+    .with_execution(Execution::NotRun)
+}
+
+/// The error for a transaction with too many objects.
+pub(super) fn too_many_objects() -> Problem {
+    let detail = format!("an atomic method called more than {ATOMIC_OBJECTS_MAX} objects");
+    Problem::new(Code::WriteLimit, detail).hint("call fewer objects, or send them messages")
+}
+
+/// Checks the number of items that an atomic method changes. Replicas need time for each, however small
+/// it is.
+///
+/// # Errors
+/// `write-limit`
+pub(super) fn check_items(items: usize) -> Result<(), Problem> {
+    if items <= ATOMIC_ITEMS_MAX {
+        return Ok(());
+    }
+    let detail = format!(
+        "an atomic method changes {items} fields, timers, messages and events; {ATOMIC_ITEMS_MAX} are allowed"
+    );
+    Err(Problem::new(Code::WriteLimit, detail).hint("write less per call"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn size_of_a_transaction_is_limited() {
+        assert!(check_bytes(ATOMIC_WRITE_BYTES_MAX).is_ok());
+        let problem = check_bytes(ATOMIC_WRITE_BYTES_MAX + 1).map_err(|problem| problem.kind());
+        assert_eq!(problem, Err(Code::WriteLimit));
+    }
+
+    #[test]
+    fn indexed_fields_count_towards_the_size_of_a_transaction() {
+        assert!(check_indexed_bytes(1, ATOMIC_WRITE_BYTES_MAX - 1).is_ok());
+        let problem =
+            check_indexed_bytes(1, ATOMIC_WRITE_BYTES_MAX).map_err(|problem| problem.kind());
+        assert_eq!(problem, Err(Code::WriteLimit));
+    }
+
+    #[test]
+    fn timers_of_a_transaction_are_limited() {
+        let check = |timers, bytes| {
+            check_totals(TimerTotals { timers, bytes }).map_err(|problem| problem.kind())
+        };
+        assert_eq!(check(OBJECT_TIMERS_MAX, OBJECT_TIMERS_BYTES_MAX), Ok(()));
+        assert_eq!(check(OBJECT_TIMERS_MAX + 1, 0), Err(Code::WriteLimit));
+        assert_eq!(check(1, OBJECT_TIMERS_BYTES_MAX + 1), Err(Code::WriteLimit));
+    }
 }

@@ -1,11 +1,18 @@
-//! The asynchronous invocations that run on this host, and the requests that wait for one to be decided.
+//! Asynchronous invocations: accepted durably, run later, and looked up by their id.
 //!
-//! This is only a notification. The partition has the invocation's state, and a waiting request also polls it.
+//! ```text
+//! Pending <-> Running -> Done | Failed      a cancellation or the last failed attempt leads to Failed
+//! ```
+//!
+//! An accepted invocation is a message without a sender, which [`crate::messages`] delivers. Its outcome is stored like that
+//! of every call with a client's key. [`crate::requests::async_calls`] derives its state from these two records. Only `Running`
+//! is kept in memory, here, together with the notifications for requests that wait.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use oprc_types::error::Problem;
+use oprc_odgm::{AsyncInvocation, Message, Partition, PendingInvocation, StoredOutcome};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_wasm::limits::{ClassPool, LimitReached, Reservation};
 use parking_lot::Mutex;
@@ -27,6 +34,27 @@ pub(crate) struct InvocationKey {
     pub(crate) invocation: String,
 }
 
+impl InvocationKey {
+    /// The key of the invocation that a message carries.
+    pub(crate) fn of(message: &Message, invocation: &AsyncInvocation) -> Self {
+        Self {
+            class: invocation.class,
+            object: message.object.clone(),
+            invocation: invocation.invocation.clone(),
+        }
+    }
+
+    /// Reads the record that exists while the invocation waits, runs, or is a dead letter.
+    pub(crate) fn pending(&self, at: &Partition) -> Result<Option<PendingInvocation>, Problem> {
+        Ok(at.pending_invocation(self.class, &self.object, &self.invocation)?)
+    }
+
+    /// Reads the stored outcome.
+    pub(crate) fn outcome(&self, at: &Partition) -> Result<Option<StoredOutcome>, Problem> {
+        Ok(at.stored_outcome(self.class, &self.object, &self.invocation)?)
+    }
+}
+
 /// The invocations that run, or that requests wait for.
 pub(crate) struct RunningInvocations {
     by_key: Mutex<HashMap<InvocationKey, Entry>>,
@@ -36,26 +64,20 @@ pub(crate) struct RunningInvocations {
 
 #[derive(Default)]
 struct Entry {
+    guards: usize,
+    /// How many of the guards belong to runs.
     running: usize,
-    waiting: usize,
     changed: Arc<Notify>,
 }
 
-/// An invocation counts as running as long as this exists.
-pub(crate) struct RunningGuard<'a> {
+/// Counts a run of an invocation, or a request that waits for it, until it is dropped.
+pub(crate) struct InvocationGuard<'a> {
     invocations: &'a RunningInvocations,
     key: InvocationKey,
     /// Notified when the invocation may have been decided.
     pub(crate) changed: Arc<Notify>,
-}
-
-/// A request waits for an invocation as long as this exists.
-pub(crate) struct WaitingGuard<'a> {
-    invocations: &'a RunningInvocations,
-    key: InvocationKey,
-    /// Notified when the invocation may have been decided.
-    pub(crate) changed: Arc<Notify>,
-    _slot: Reservation,
+    /// The slot of a waiting request. `None` for a run.
+    slot: Option<Reservation>,
 }
 
 impl Default for RunningInvocations {
@@ -69,14 +91,20 @@ impl Default for RunningInvocations {
 
 impl RunningInvocations {
     /// An invocation begins to run.
-    pub(crate) fn run(&self, key: InvocationKey) -> RunningGuard<'_> {
+    pub(crate) fn run(&self, key: InvocationKey) -> InvocationGuard<'_> {
+        self.guard(key, None)
+    }
+
+    fn guard(&self, key: InvocationKey, slot: Option<Reservation>) -> InvocationGuard<'_> {
         let mut by_key = self.by_key.lock();
         let entry = by_key.entry(key.clone()).or_default();
-        entry.running += 1;
-        RunningGuard {
+        entry.guards += 1;
+        entry.running += usize::from(slot.is_none());
+        InvocationGuard {
             invocations: self,
             key,
             changed: entry.changed.clone(),
+            slot,
         }
     }
 
@@ -95,22 +123,9 @@ impl RunningInvocations {
         &self,
         class: &ClassName,
         key: InvocationKey,
-    ) -> Result<WaitingGuard<'_>, Problem> {
-        let slot = self
-            .slots
-            .take(class)
-            .map_err(|reached| overloaded(&reached))?;
-        let mut by_key = self.by_key.lock();
-        let entry = by_key.entry(key.clone()).or_default();
-        entry.waiting += 1;
-        let changed = entry.changed.clone();
-        drop(by_key);
-        Ok(WaitingGuard {
-            invocations: self,
-            key,
-            changed,
-            _slot: slot,
-        })
+    ) -> Result<InvocationGuard<'_>, Problem> {
+        let slot = self.slots.take(class).map_err(|limit| overloaded(&limit))?;
+        Ok(self.guard(key, Some(slot)))
     }
 
     /// Notifies the requests that wait for an invocation: it may have been decided.
@@ -119,29 +134,18 @@ impl RunningInvocations {
             entry.changed.notify_waiters();
         }
     }
+}
 
-    fn update(&self, key: &InvocationKey, change: impl FnOnce(&mut Entry)) {
-        let mut by_key = self.by_key.lock();
-        if let Some(entry) = by_key.get_mut(key) {
-            change(entry);
-            if entry.running == 0 && entry.waiting == 0 {
-                by_key.remove(key);
+impl Drop for InvocationGuard<'_> {
+    fn drop(&mut self) {
+        let mut by_key = self.invocations.by_key.lock();
+        if let Some(entry) = by_key.get_mut(&self.key) {
+            entry.running -= usize::from(self.slot.is_none());
+            entry.guards -= 1;
+            if entry.guards == 0 {
+                by_key.remove(&self.key);
             }
         }
-    }
-}
-
-impl Drop for RunningGuard<'_> {
-    fn drop(&mut self) {
-        self.invocations
-            .update(&self.key, |entry| entry.running -= 1);
-    }
-}
-
-impl Drop for WaitingGuard<'_> {
-    fn drop(&mut self) {
-        self.invocations
-            .update(&self.key, |entry| entry.waiting -= 1);
     }
 }
 
@@ -152,13 +156,17 @@ fn overloaded(reached: &LimitReached) -> Problem {
         .hint("ask without `wait`, or retry later")
 }
 
+/// The outcome of a cancelled invocation.
+pub(crate) fn cancelled() -> Problem {
+    Problem::new(Code::Conflict, "the call was cancelled")
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use crate::tests::test_class;
     use futures::FutureExt as _;
-    use oprc_types::error::Code;
 
     fn class(name: &str) -> ClassName {
         test_class(name)

@@ -1,0 +1,109 @@
+//! Background tasks that keep the stored components and the idle instances in line with the catalog.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use oprc_odgm::Odgm;
+use oprc_types::catalog::{CatalogView, Class};
+use oprc_types::id::Digest;
+use oprc_wasm::{ClassRevision, Runtime};
+use tokio::task::yield_now;
+use tokio::time::sleep;
+
+use super::fetch::ComponentFetcher;
+
+/// The pause before each pass over the components.
+const BACKFILL_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause doubles up to this time while components are missing.
+const BACKFILL_INTERVAL_MAX: Duration = Duration::from_mins(5);
+/// The interval between two runs.
+const REMOVAL_INTERVAL: Duration = Duration::from_mins(10);
+/// The interval between two runs while the catalog does not change.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Fetches the components of earlier versions and removed classes, which rollbacks and backups need.
+///
+/// [`super::preload`] fetches only those of current versions. A host that joins or was down would never get the others, so
+/// replacing all hosts would lose them.
+pub(crate) async fn backfill(odgm: Arc<Odgm>, fetcher: ComponentFetcher) {
+    let mut views = odgm.catalog().watch();
+    let mut stored = BTreeSet::new();
+    let mut pause = BACKFILL_INTERVAL;
+    loop {
+        sleep(pause).await;
+        views.mark_unchanged();
+        let used = odgm.catalog().components();
+        let digests = used
+            .iter()
+            .filter_map(|bytes| Digest::from_bytes(bytes).ok());
+        let used: BTreeSet<_> = digests.collect();
+        stored.retain(|digest| used.contains(digest));
+        for digest in &used - &stored {
+            if fetcher.fetch(digest, None).await.is_ok() {
+                stored.insert(digest);
+            }
+            yield_now().await; // thousands of stored components need no wait
+        }
+        if let Some(first) = used.difference(&stored).next() {
+            let missing = used.len() - stored.len();
+            tracing::warn!(missing, %first, "cannot fetch components that backups and rollbacks need; retrying");
+            pause = BACKFILL_INTERVAL_MAX.min(2 * pause);
+            continue;
+        }
+        pause = BACKFILL_INTERVAL;
+        if views.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Removes components that no class uses: those of failed deployments, ended canaries, dropped versions and purged classes.
+///
+/// A component is stored before the catalog refers to it, so an unused one may be about to be deployed. It stays for an hour
+/// after its last use or upload. The hour counts only up to the time at which the catalog here was current.
+pub(crate) async fn remove_unused(odgm: Arc<Odgm>, runtime: Runtime) {
+    loop {
+        tokio::time::sleep(REMOVAL_INTERVAL).await;
+        // read before the components, which are then at least as new as `as_of`
+        let staleness = odgm.catalog().stale_ms().map(Duration::from_millis);
+        let Some(as_of) = staleness.and_then(|staleness| Instant::now().checked_sub(staleness))
+        else {
+            continue;
+        };
+        let used: Result<BTreeSet<_>, _> = odgm
+            .catalog()
+            .components()
+            .iter()
+            .map(|digest| Digest::from_bytes(digest))
+            .collect();
+        let Ok(used) = used else { continue }; // an invalid digest: remove nothing
+        for digest in runtime.remove_unused(used, as_of).await {
+            tracing::info!(%digest, "removed a component that no class uses");
+        }
+    }
+}
+
+/// Drops idle instances that have expired, and those of classes that were changed or removed.
+pub(crate) async fn expire_instances(odgm: Arc<Odgm>, runtime: Runtime) {
+    let mut views = odgm.catalog().watch();
+    loop {
+        tokio::select! {
+            changed = views.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(EXPIRY_INTERVAL) => {}
+        }
+        let view = views.borrow_and_update().clone();
+        let expired =
+            runtime.take_expired_instances(Instant::now(), |class| is_deployed(&view, class));
+        if !expired.is_empty() {
+            // a panic must not end later expiries
+            let _ = tokio::task::spawn_blocking(move || drop(expired)).await;
+        }
+    }
+}
+
+fn is_deployed(view: &CatalogView, class: &ClassRevision) -> bool {
+    let is_same = |other: &Class| other.is_variant(class.revision, class.version);
+    let deployed = view.class(class.class.as_str());
+    deployed.is_some_and(|deployed| deployed.variants().any(is_same))
+}

@@ -1,0 +1,371 @@
+//! Accepts, reads and cancels asynchronous invocations. [`crate::invocations`] describes their states.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use oprc_odgm::{
+    AsyncInvocation, CommitOutcome, EnqueueResult, Message, Partition, PendingInvocation,
+    StoredOutcome, StoredResult,
+};
+use oprc_telemetry::trace::Span;
+use oprc_types::canary::CallTarget;
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::{ClassName, MethodName, ObjectId};
+use oprc_types::limits::{PENDING_ASYNC_BYTES_MAX, PENDING_ASYNC_CALLS_MAX};
+use oprc_types::wire::{
+    Consistency, FINGERPRINT_BYTES, Invocation, InvocationState, Invoke, ReadInvocation, Submit,
+};
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use super::checks::known_class;
+use crate::components::class_registry::{LoadedClass, find_class};
+use crate::invocations::{InvocationKey, RunningInvocations, cancelled};
+use crate::turn::TurnExecutor;
+use crate::turn::idempotency::{IdempotencyKey, TurnOutcome, client_retention_ms, key_mismatch};
+
+/// The `Retry-After` of an invocation that a full queue rejects.
+const RETRY_AFTER_MS: u64 = 1_000;
+/// A waiting request reads the state this often without a notification: another call, or another host, may decide the
+/// invocation.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Accepts an invocation. Once this returns, it is durable and will run.
+///
+/// # Errors
+/// `not-found` for class or method, `payload-too-large`, `idempotency-mismatch`, `suspended`, `overloaded`, `disk-full`,
+/// `not-leader`, `no-quorum`.
+pub(crate) async fn submit(
+    turns: &TurnExecutor,
+    running: &RunningInvocations,
+    submit: Submit,
+    deadline: Instant,
+) -> Result<Invocation, Problem> {
+    let invoke = Invoke {
+        keyed: true,
+        ..submit.invoke
+    };
+    let method = MethodName::parse(&invoke.method)?;
+    let object = invoke.object.as_deref().map(ObjectId::parse).transpose()?;
+    let class = known_class(turns, &invoke.class, invoke.revision, deadline).await?;
+    let target = CallTarget::new(object.as_ref(), &invoke.invocation);
+    let loaded = turns.classes.resolve(&class, target).await?;
+    check(&loaded, &method, &invoke)?;
+    let key = IdempotencyKey::of_call(&invoke, deadline)
+        .ok_or_else(|| Problem::new(Code::Invalid, "an asynchronous call needs an id"))?;
+    let location = InvocationLocation::find(turns, &class, object.as_ref(), &invoke.invocation)?;
+    let partition = &location.partition;
+    partition.confirm_leadership(Consistency::Lease).await?;
+    if let Some(earlier) = earlier(&location, running, &key)? {
+        return Ok(earlier);
+    }
+    // A call of a quarantined method is refused now. It would wait at the head of its queue, and block the calls of other clients and methods.
+    turns.locator.catalog().check_method(&class, &method)?;
+    let accepted = || in_state(InvocationState::Pending, key.fingerprint());
+    let message = message(&invoke, &key, location.key.class);
+    match partition
+        .enqueue_invocation(message, PENDING_ASYNC_CALLS_MAX, PENDING_ASYNC_BYTES_MAX)
+        .await?
+    {
+        EnqueueResult::Accepted => Ok(accepted()),
+        EnqueueResult::Full => Err(overloaded(&location)),
+        // a concurrent request was first, and its invocation may be decided already
+        EnqueueResult::Duplicate => Ok(earlier(&location, running, &key)?.unwrap_or_else(accepted)),
+        EnqueueResult::Conflict => Err(key_mismatch(&invoke.invocation)),
+    }
+}
+
+/// The same invocation, if it was accepted before.
+fn earlier(
+    location: &InvocationLocation,
+    running: &RunningInvocations,
+    key: &IdempotencyKey<'_>,
+) -> Result<Option<Invocation>, Problem> {
+    match location.read(running, key.fingerprint())? {
+        StoredInvocation::Absent => Ok(None),
+        StoredInvocation::Found(invocation) => Ok(Some(Invocation {
+            replayed: true,
+            ..*invocation
+        })),
+        StoredInvocation::OtherCall => Err(key_mismatch(&location.key.invocation)),
+    }
+}
+
+/// Rejects an invocation that could only fail later.
+fn check(loaded: &LoadedClass, method: &MethodName, invoke: &Invoke) -> Result<(), Problem> {
+    let class = &loaded.class;
+    if !loaded.component.has_method(method.as_str()) {
+        let detail = format!("class {} has no method `{method}`", loaded.name);
+        return Err(Problem::new(Code::NotFound, detail).with_execution(Execution::NotRun));
+    }
+    let bytes_max = class.settings.limits.payload_kib * 1024;
+    if invoke.payload.len() as u64 > bytes_max {
+        let detail = format!(
+            "the request has {} bytes; the class allows {bytes_max}",
+            invoke.payload.len()
+        );
+        return Err(Problem::new(Code::PayloadTooLarge, detail).with_execution(Execution::NotRun));
+    }
+    Ok(())
+}
+
+fn message(invoke: &Invoke, key: &IdempotencyKey<'_>, class: u64) -> Message {
+    let invocation = AsyncInvocation {
+        class,
+        invocation: invoke.invocation.clone(),
+        fingerprint: key.fingerprint().clone(),
+        accept: invoke.result_form,
+        caller: invoke.caller.clone(),
+        headers: invoke.headers.clone(),
+        is_from_outside: invoke.is_from_outside,
+    };
+    let object = invoke.object.clone().unwrap_or_default();
+    Message {
+        // invocations of an object share a queue, in order; those of functions have one each and run concurrently
+        from_object: if object.is_empty() {
+            invoke.invocation.clone()
+        } else {
+            String::new()
+        },
+        class: invoke.class.clone(),
+        object,
+        method: invoke.method.clone(),
+        payload: invoke.payload.clone(),
+        form: invoke.form,
+        async_invocation: Some(invocation),
+        traceparent: Span::current().traceparent().unwrap_or_default(),
+        ..Message::default()
+    }
+}
+
+fn overloaded(location: &InvocationLocation) -> Problem {
+    let class = &location.class;
+    let object = &location.key.object;
+    let of = if object.is_empty() {
+        format!("functions of {class}")
+    } else {
+        format!("{class}/{object}")
+    };
+    let detail = format!(
+        "too many asynchronous calls of {of} are waiting; the limit is {PENDING_ASYNC_CALLS_MAX} calls or {PENDING_ASYNC_BYTES_MAX} bytes"
+    );
+    Problem::new(Code::Overloaded, detail)
+        .with_execution(Execution::NotRun)
+        .retry_after_ms(RETRY_AFTER_MS)
+}
+
+/// Reads the state of an invocation. If the request says so, cancels the invocation first, or waits until it is decided, or
+/// until the host begins to stop (`ending`).
+///
+/// # Errors
+/// `not-found` if the invocation never existed or has expired; `not-leader`, `no-quorum`; `overloaded` if too many requests
+/// wait.
+pub(crate) async fn read_invocation(
+    turns: &TurnExecutor,
+    running: &RunningInvocations,
+    read: &ReadInvocation,
+    deadline: Instant,
+    ending: &CancellationToken,
+) -> Result<Invocation, Problem> {
+    let object = read.object.as_deref().map(ObjectId::parse).transpose()?;
+    let class = known_class(turns, &read.class, read.revision, deadline).await?;
+    let location = InvocationLocation::find(turns, &class, object.as_ref(), &read.invocation)?;
+    if read.cancel {
+        cancel(turns, running, &location, &read.fingerprint).await?;
+    }
+    let until = deadline.min(Instant::now() + Duration::from_millis(read.wait_ms));
+    if read.wait_ms == 0 {
+        return read_now(&location, running, &read.fingerprint).await;
+    }
+    let waiting = running.wait(&location.class, location.key.clone())?;
+    loop {
+        let changed = waiting.changed.notified(); // before the read, so that no change is missed
+        let invocation = read_now(&location, running, &read.fingerprint).await?;
+        let is_decided = matches!(
+            invocation.state(),
+            InvocationState::Done | InvocationState::Failed
+        );
+        if is_decided || Instant::now() >= until || ending.is_cancelled() {
+            return Ok(invocation);
+        }
+        tokio::select! {
+            () = changed => {}
+            () = ending.cancelled() => {}
+            () = sleep_until(until.min(Instant::now() + POLL_INTERVAL)) => {}
+        }
+    }
+}
+
+async fn read_now(
+    location: &InvocationLocation,
+    running: &RunningInvocations,
+    fingerprint: &[u8],
+) -> Result<Invocation, Problem> {
+    let partition = &location.partition;
+    partition.confirm_leadership(Consistency::Lease).await?;
+    match location.read(running, fingerprint)? {
+        StoredInvocation::Found(invocation) => Ok(*invocation),
+        StoredInvocation::OtherCall => Err(not_found("another call has used its key since")),
+        StoredInvocation::Absent => Err(not_found("it never existed, or its result has expired")),
+    }
+}
+
+fn not_found(reason: &str) -> Problem {
+    Problem::new(Code::NotFound, format!("no such invocation: {reason}"))
+        .hint("a result is stored for `idempotency_retention_hours` of the class's manifest, by default 24, and shorter under heavy load")
+}
+
+/// Gives an invocation that has no outcome the outcome `conflict`. If a method runs at the moment, its commit has no effect.
+/// A function that runs is stopped.
+/// An invocation that is decided, or a dead letter, does not change. `fingerprint` is the beginning of its fingerprint.
+///
+/// # Errors
+/// `not-leader`, `no-quorum`, `overloaded`; `unavailable` if its turn has called others and must be finished first.
+async fn cancel(
+    turns: &TurnExecutor,
+    running: &RunningInvocations,
+    location: &InvocationLocation,
+    fingerprint: &[u8],
+) -> Result<(), Problem> {
+    let InvocationLocation { partition, key, .. } = location;
+
+    partition.confirm_leadership(Consistency::Lease).await?;
+    let pending = key.pending(partition)?;
+    let is_same = |stored: &[u8]| !fingerprint.is_empty() && stored.starts_with(fingerprint);
+    let Some(pending) =
+        pending.filter(|pending| pending.dead.is_none() && is_same(&pending.fingerprint))
+    else {
+        return Ok(());
+    };
+    let catalog = turns.locator.catalog();
+    let class = find_class(&catalog, &location.class)?;
+    let outcome = CommitOutcome {
+        fingerprint: pending.fingerprint,
+        retention_ms: client_retention_ms(&class.settings.limits),
+        result: Some(StoredResult::Failed(cancelled())),
+        is_nested: false,
+    };
+    drop(catalog);
+    partition
+        .cancel_invocation(key.class, &key.object, &key.invocation, outcome)
+        .await?;
+    running.notify(key);
+    Ok(())
+}
+
+/// The partition that stores an invocation, and its key there.
+struct InvocationLocation {
+    partition: Arc<Partition>,
+    class: ClassName,
+    key: InvocationKey,
+}
+
+/// What is stored under an invocation id.
+enum StoredInvocation {
+    Absent,
+    /// The invocation with the expected fingerprint.
+    Found(Box<Invocation>),
+    /// Another call under the same id.
+    OtherCall,
+}
+
+impl InvocationLocation {
+    /// Finds the partition of an invocation. `object` is `None` for a function.
+    ///
+    /// # Errors
+    /// `not-found` for the class; `not-leader` if this host has no replica of the partition.
+    fn find(
+        turns: &TurnExecutor,
+        name: &ClassName,
+        object: Option<&ObjectId>,
+        invocation: &str,
+    ) -> Result<Self, Problem> {
+        let catalog = turns.locator.catalog();
+        let class = find_class(&catalog, name)?;
+        let group = catalog
+            .locate_call(class, name, object, invocation)
+            .map_or(0, |info| info.group);
+        let key = InvocationKey {
+            class: class.id,
+            object: object.map_or_else(String::new, |object| object.as_str().to_owned()),
+            invocation: invocation.to_owned(),
+        };
+        Ok(Self {
+            partition: turns.locator.partition(group)?,
+            class: name.clone(),
+            key,
+        })
+    }
+
+    /// Reads what is stored of the invocation. `fingerprint` is the call's fingerprint, or its beginning.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    fn read(
+        &self,
+        running: &RunningInvocations,
+        fingerprint: &[u8],
+    ) -> Result<StoredInvocation, Problem> {
+        let key = &self.key;
+
+        // in this order: the entry that stores the outcome also removes the pending invocation
+        let pending = key.pending(&self.partition)?;
+        let outcome = key.outcome(&self.partition)?;
+        let is_same = |stored: &[u8]| !fingerprint.is_empty() && stored.starts_with(fingerprint);
+        Ok(match (outcome, pending) {
+            (Some(outcome), _) if is_same(&outcome.outcome.fingerprint) => {
+                StoredInvocation::Found(Box::new(decided(outcome)))
+            }
+            (None, Some(pending)) if is_same(&pending.fingerprint) => {
+                StoredInvocation::Found(Box::new(undecided(pending, running.is_running(key))))
+            }
+            (None, None) => StoredInvocation::Absent,
+            _ => StoredInvocation::OtherCall,
+        })
+    }
+}
+
+/// An invocation in this state, without a result.
+fn in_state(state: InvocationState, fingerprint: &[u8]) -> Invocation {
+    let beginning = &fingerprint[..fingerprint.len().min(FINGERPRINT_BYTES)];
+    Invocation {
+        state: state as i32,
+        fingerprint: bytes::Bytes::copy_from_slice(beginning),
+        ..Invocation::default()
+    }
+}
+
+fn undecided(pending: PendingInvocation, is_running: bool) -> Invocation {
+    let (state, attempts, problem) = match (pending.dead, pending.failure) {
+        (Some(dead), _) => {
+            let (attempts, mut problem) = (dead.attempts, dead.problem);
+            problem.detail = format!("{} (given up after {attempts} attempts)", problem.detail);
+            (InvocationState::Failed, attempts, Some(problem))
+        }
+        _ if pending.is_cancelled => (InvocationState::Failed, 0, Some(cancelled())),
+        _ if is_running => (InvocationState::Running, 0, None),
+        (None, Some(last)) => (InvocationState::Pending, last.attempts, Some(last.problem)),
+        (None, None) => (InvocationState::Pending, 0, None),
+    };
+    Invocation {
+        problem,
+        attempts,
+        ..in_state(state, &pending.fingerprint)
+    }
+}
+
+fn decided(stored: StoredOutcome) -> Invocation {
+    let state = match &stored.outcome.result {
+        // a call whose result is not stored is done too: `problem` says so
+        Some(StoredResult::Invoked(_) | StoredResult::TooLarge(_) | StoredResult::Dropped(_)) => {
+            InvocationState::Done
+        }
+        _ => InvocationState::Failed,
+    };
+    let mut invocation = in_state(state, &stored.outcome.fingerprint);
+    match TurnOutcome::replay(stored).and_then(TurnOutcome::into_invoked) {
+        Ok(invoked) => invocation.invoked = Some(invoked),
+        Err(problem) => invocation.problem = Some(problem),
+    }
+    invocation
+}

@@ -24,7 +24,6 @@ mod instance;
 pub mod journal;
 pub mod limits;
 pub mod logs;
-mod outgoing_http;
 mod runtime;
 #[cfg(test)]
 pub mod tests;

@@ -1,12 +1,13 @@
 //! Serves HTTP requests with the `wasi:http/incoming-handler` of a component, or with its `wasi:http/handler` of WASI 0.3.
 //!
-//! The request has a [`RequestBody`], which may still arrive. The response goes to a [`ReceivedResponse`] as the handler sends it.
+//! The body of the request may still arrive. The response goes to a [`ReceivedResponse`] as the handler sends it.
 
 use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::{Either, select};
+use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt as _, Full};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue, TE, TRAILER};
 use hyper::{Request, Response, Uri};
@@ -21,10 +22,8 @@ use wasmtime_wasi_http::p2::types::{HostIncomingRequest, HostResponseOutparam};
 use wasmtime_wasi_http::{DEFAULT_FORBIDDEN_HEADERS, WasiBody, WasiHttpView as _};
 
 use super::async_handler;
+use super::handler_streams::{ReceivedResponse, UploadBody};
 use super::outgoing_handler::headers_bytes;
-use super::received_response::ReceivedResponse;
-use super::request_body::{RequestBody, UploadBody};
-use super::spin_headers::add_spin_headers;
 use crate::backtrace::truncated;
 use crate::call::context::CallContext;
 use crate::call::object_access::ObjectAccess;
@@ -38,7 +37,8 @@ use crate::value::too_large;
 /// A request for the handler of a class.
 #[derive(Debug)]
 pub struct HttpRequest {
-    request: Request<RequestBody>,
+    request: Request<BoxBody<Bytes, wasmtime_wasi_http::Error>>,
+    is_upload: bool,
     scheme: Scheme,
     body_bytes: usize,
     /// Receives the response.
@@ -77,7 +77,7 @@ impl HttpRequest {
         let request = Request::builder()
             .method(wire.method.as_str())
             .uri(uri)
-            .body(RequestBody::Whole(Full::new(wire.body)));
+            .body(Full::new(wire.body).map_err(|never| match never {}).boxed());
         let mut request = request.map_err(|_| invalid("method"))?;
         for HttpHeader { name, value } in wire.headers {
             let name = HeaderName::try_from(name).map_err(|_| invalid("header"))?;
@@ -90,6 +90,7 @@ impl HttpRequest {
         add_spin_headers(&mut request).map_err(|_| invalid("number of headers"))?;
         Ok(Self {
             request,
+            is_upload: false,
             scheme,
             body_bytes,
             response,
@@ -98,15 +99,16 @@ impl HttpRequest {
 
     /// Replaces the body by one that arrives in pieces. The gateway limits its size.
     pub fn set_upload(&mut self, body: UploadBody) {
-        *self.request.body_mut() = RequestBody::Upload(body);
+        *self.request.body_mut() = body.boxed();
+        self.is_upload = true;
     }
 
     /// Returns the limit on the body of the response.
     fn response_bytes_max(&self, call: &CallContext) -> usize {
-        let upload_mib = match self.request.body() {
-            RequestBody::Upload(_) => usize::try_from(call.limits.upload_mib).unwrap_or(usize::MAX),
-            RequestBody::Whole(_) => 0,
-        };
+        if !self.is_upload {
+            return payload_bytes_max(call);
+        }
+        let upload_mib = usize::try_from(call.limits.upload_mib).unwrap_or(usize::MAX);
         payload_bytes_max(call).max(upload_mib.saturating_mul(MIB))
     }
 }
@@ -213,6 +215,21 @@ impl LoadedComponent {
     }
 }
 
+/// Sets the headers from which components for Spin learn their route, as Spin does for the route `/...`. Components trust them, so
+/// they replace those of the client.
+///
+/// Every handler gets them: a component that only serves HTTP has no import or export that tells which host it was built for.
+fn add_spin_headers<B>(request: &mut Request<B>) -> Result<(), hyper::http::Error> {
+    let full_url = HeaderValue::try_from(request.uri().to_string())?;
+    let path = HeaderValue::try_from(request.uri().path())?;
+    let headers = request.headers_mut();
+    headers.try_insert("spin-full-url", full_url)?;
+    headers.try_insert("spin-path-info", path)?;
+    headers.try_insert("spin-component-route", HeaderValue::from_static(""))?;
+    headers.remove("spin-client-addr"); // hosts do not know the address
+    Ok(())
+}
+
 /// Passes on the value of `response-outparam.set`. The text of an error is truncated.
 fn send_response(
     sender: oneshot::Sender<HandlerResponse>,
@@ -273,7 +290,7 @@ async fn copy_response(
                     bytes_max,
                 ));
             }
-            target.has_room().await;
+            target.has_capacity().await;
             target.append(&data);
         }
     }

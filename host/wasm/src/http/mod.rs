@@ -1,27 +1,28 @@
-//! `wasi:http` for guests: [`outgoing_handler`] sends a turn's requests, [`incoming_handler`] serves requests with a class's
-//! own handler. [`async_requests`] and [`async_handler`] connect both to WASI 0.3.
+//! `wasi:http` for guests, in WASI 0.2 and 0.3.
 //!
-//! A turn that may run again gets the same responses in each run: [`response_recording`] puts them into its journal, and
-//! [`response_replay`] gives them to a later run.
+//! A request that a guest sends passes these modules:
+//! 1. [`outgoing_handler`] checks it, adds the host's headers, and waits for the output gate. [`turn_state`] adapts it to WASI 0.3.
+//! 2. [`recording`] answers it from the journal of a durable turn, or records its response there.
+//! 3. [`client`] takes a slot of the host, [`connect`] applies the egress policy to the addresses, and [`exchange`] speaks HTTP.
+//!
+//! [`incoming_handler`] serves requests with a class's own handler, and [`async_handler`] adapts it to WASI 0.3.
 
 mod async_handler;
-mod async_requests;
-mod guest_body;
+mod client;
+mod connect;
+mod exchange;
+mod handler_streams;
 mod head_response;
-mod http_state;
 mod incoming_handler;
+mod limited_stream;
 mod outgoing_handler;
-mod received_response;
-mod repeatable_request;
-mod request_body;
-mod response_recording;
-mod response_replay;
+mod recording;
 #[cfg(test)]
 mod response_tests;
-mod spin_headers;
+mod turn_state;
 
+pub(crate) use client::HttpClient;
+pub use handler_streams::{ReceivedResponse, UploadBody, UploadPiece};
 pub(super) use head_response::add_to_linker as add_head_responses;
-pub(super) use http_state::HttpState;
 pub use incoming_handler::HttpRequest;
-pub use received_response::ReceivedResponse;
-pub use request_body::{UploadBody, UploadPiece};
+pub(super) use turn_state::HttpState;

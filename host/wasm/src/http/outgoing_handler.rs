@@ -25,23 +25,20 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
-use super::repeatable_request;
-use super::response_recording::ResponseRecording;
-use super::response_replay::{BodySink, fail_run, replay};
+use super::client::{HttpClient, PreparedRequest};
+use super::exchange::{REQUEST_TOO_LARGE, ResponseHead, Timeouts};
+use super::recording::{BodySink, Recording, fail_run, replay};
 use crate::call::context::CallContext;
 use crate::call::object_access::{EffectPermission, ObjectAccess, OutgoingContext, RequestEffect};
 use crate::journal::{Journal, NextRequest, PendingEffect};
 use crate::limits::overload::busy;
-use crate::outgoing_http::{HttpClient, ResponseHead, SendOptions, Timeouts};
 
 /// The header that identifies a repeated request.
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// Bytes that a guest can write into the stream of a body at once.
 pub(super) const BODY_CHUNK_BYTES: usize = 64 * 1024;
 /// Length of a method's name.
-pub(super) const METHOD_BYTES_MAX: usize = 64;
-/// Bytes of the path and the query. The same as for requests to a class's own handler.
-const PATH_BYTES_MAX: usize = HTTP_PATH_BYTES_MAX;
+const METHOD_BYTES_MAX: usize = 64;
 
 /// The HTTP requests of one turn.
 pub(crate) struct OutgoingRequests {
@@ -62,39 +59,6 @@ pub(crate) struct OutgoingRequests {
     misuse: Option<Problem>,
     /// The common part of the turn's idempotency keys. Computed at its first use.
     key_hash: Option<Sha256>,
-}
-
-/// A checked request with the host's headers.
-struct PreparedRequest {
-    request: Request<WasiBody>,
-    destination: Destination,
-    timeouts: Timeouts,
-    /// The host's key, also if the guest has set another one. `None` if the request only reads, or no other run repeats it.
-    repeatable_key: Option<HeaderValue>,
-}
-
-impl PreparedRequest {
-    /// Lists the request as an effect of its turn. The query is left out, because it may contain credentials.
-    fn list_in(&self, journal: &Journal) -> PendingEffect {
-        let Self {
-            request,
-            destination: Destination { scheme, host, port },
-            ..
-        } = self;
-        let target = format!(
-            "{} {}://{host}:{port}{}",
-            request.method(),
-            scheme.as_str(),
-            request.uri().path()
-        );
-        let key = request
-            .headers()
-            .get(IDEMPOTENCY_KEY)
-            .map_or(&[][..], HeaderValue::as_bytes);
-        journal
-            .effects()
-            .begin(&target, &String::from_utf8_lossy(key))
-    }
 }
 
 /// The future that [`WasiHttpHooks::send_request`] returns.
@@ -159,11 +123,12 @@ impl OutgoingRequests {
         let repeatable_key =
             (may_run_again && !request.method().is_safe()).then(|| self.idempotency_key(number));
         *request.uri_mut() = origin_form(request.uri())?;
-        let timeouts = Timeouts::from_options(options, self.turn_end);
         Ok(PreparedRequest {
             request,
+            class: self.call.class.clone(),
             destination,
-            timeouts,
+            egress: self.call.egress.clone(),
+            timeouts: Timeouts::from_options(options, self.turn_end),
             repeatable_key,
         })
     }
@@ -179,47 +144,36 @@ impl OutgoingRequests {
     /// Sends a request once it passes the output gate.
     fn send(
         &self,
-        prepared: PreparedRequest,
-        effect: RequestEffect,
+        mut prepared: PreparedRequest,
     ) -> impl Future<Output = Result<ResponseHead, Error>> + Send + use<> {
+        let effect = if prepared.request.method().is_safe() {
+            RequestEffect::Reads
+        } else {
+            RequestEffect::Changes
+        };
         let permit = self.permit();
         let may_change = effect == RequestEffect::Changes && permit.is_ok();
-        let listed = self
-            .journal
-            .as_ref()
-            .filter(|_| may_change)
-            .map(|journal| prepared.list_in(journal));
-        let PreparedRequest {
-            request,
-            destination,
-            timeouts,
-            repeatable_key,
-        } = prepared;
-        let egress = self.call.egress.clone();
-        let class = self.call.class.clone();
+        let journal = self.journal.as_ref().filter(|_| may_change);
+        let listed = journal.map(|journal| list_effect(&prepared, journal));
         let gate = (self.context.gate)(effect, self.turn_end);
         let client = self.client.clone();
         let may_be_resent = effect == RequestEffect::Changes && self.context.may_be_replayed;
         let replay_journal = self.journal.clone().filter(|_| may_be_resent);
         let response = async move {
-            let options = SendOptions {
-                class,
-                destination,
-                egress,
-                timeouts,
-                permit: permit?,
-            };
-            let lock = OptionFuture::from(repeatable_key.map(|key| client.lock_key(key))).await;
+            let permit = permit?;
+            let key = prepared.repeatable_key.take();
+            let lock = OptionFuture::from(key.map(|key| client.lock_key(key))).await;
             // If the gate fails, the state that the turn read was not committed. The turn then runs again, whatever the guest
             // does with this error.
             gate.await
                 .map_err(|problem| Error::InternalError(Some(problem.detail)))?;
             let response = match lock {
-                Some(lock) => repeatable_request::send(client, request, options, lock).await,
-                None => client.send(request, options).await,
+                Some(lock) => lock.send(prepared, permit).await,
+                None => client.send(prepared, permit).await,
             };
             failpoint("after-request");
-            // Other calls use the slots, so a client could choose this failure. A later run gets the server's response.
+            // An earlier run may have sent this request, so the guest must not treat it as failed just because the host is busy.
+            // The turn is retried instead.
             if let (Some(journal), Err(Error::ConnectionLimitReached)) = (replay_journal, &response)
             {
                 let detail =
@@ -305,11 +259,6 @@ impl WasiHttpHooks for OutgoingRequests {
         options: Option<RequestOptions>,
         _: Box<dyn Future<Output = Result<(), Error>> + Send>,
     ) -> PendingResponse {
-        let effect = if request.method().is_safe() {
-            RequestEffect::Reads
-        } else {
-            RequestEffect::Changes
-        };
         let method = request.method().clone();
         let uri = request.uri().to_string();
         let mut prepared = match self.prepare(request, options) {
@@ -317,28 +266,22 @@ impl WasiHttpHooks for OutgoingRequests {
             Err(error) => return Box::new(std::future::ready(Err(error))),
         };
         let Some(journal) = &self.journal else {
-            return Box::new(self.send(prepared, effect));
+            return Box::new(self.send(prepared));
         };
-        let exchange = match journal.request(&[method.as_str().as_bytes(), uri.as_bytes()]) {
-            Ok(NextRequest::New(exchange)) => exchange,
-            Ok(NextRequest::Recorded(recorded)) => {
+        let responses = journal.responses().clone();
+        match journal.request(&[method.as_str().as_bytes(), uri.as_bytes()]) {
+            Ok(NextRequest::New(recorder, earlier)) => {
+                let recording = Recording::new(recorder, earlier);
+                prepared.request = prepared.request.map(|body| recording.request_body(body));
+                let response = self.send(prepared);
+                Box::new(async move { recording.response(response.await) })
+            }
+            Ok(NextRequest::Recorded(record)) => {
                 let body = prepared.request.into_body();
-                return Box::new(replay(
-                    body,
-                    recorded,
-                    journal.responses().clone(),
-                    self.unsent_bodies.clone(),
-                ));
+                Box::new(replay(body, record, responses, self.unsent_bodies.clone()))
             }
-            Err(problem) => {
-                let error = fail_run(journal.responses(), problem);
-                return Box::new(std::future::ready(Err(error)));
-            }
-        };
-        let recording = ResponseRecording::new(exchange);
-        prepared.request = recording.request(prepared.request);
-        let response = self.send(prepared, effect);
-        Box::new(async move { recording.response(response.await) })
+            Err(problem) => Box::new(std::future::ready(Err(fail_run(&responses, problem)))),
+        }
     }
 
     fn p2_outgoing_body_chunk_size(&mut self) -> usize {
@@ -353,6 +296,16 @@ impl Drop for OutgoingRequests {
             journal.responses().end_run();
         }
     }
+}
+
+/// Lists a request as an effect of its turn. The query is left out, because it may contain credentials.
+fn list_effect(prepared: &PreparedRequest, journal: &Journal) -> PendingEffect {
+    let Destination { scheme, host, port } = &prepared.destination;
+    let (method, path) = (prepared.request.method(), prepared.request.uri().path());
+    let target = format!("{method} {}://{host}:{port}{path}", scheme.as_str());
+    let key = prepared.request.headers().get(IDEMPOTENCY_KEY);
+    let key = String::from_utf8_lossy(key.map_or(&[], HeaderValue::as_bytes));
+    journal.effects().begin(&target, &key)
 }
 
 /// Replaces an error that implies an unsent request, for a request that an earlier run may have sent.
@@ -405,7 +358,7 @@ fn origin_form(uri: &Uri) -> Result<Uri, Error> {
     } else {
         format!("/{path}")
     };
-    if path.len() > PATH_BYTES_MAX {
+    if path.len() > HTTP_PATH_BYTES_MAX {
         return Err(Error::HttpRequestUriTooLong);
     }
     Uri::try_from(path).map_err(|_| Error::HttpRequestUriInvalid)
@@ -422,7 +375,7 @@ fn check_size(request: &Request<WasiBody>) -> Result<(), Error> {
         .get(CONTENT_LENGTH)
         .and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
     if content_length.is_some_and(|bytes| bytes > HTTP_BODY_BYTES_MAX) {
-        return Err(Error::HttpRequestBodySize(Some(HTTP_BODY_BYTES_MAX)));
+        return Err(REQUEST_TOO_LARGE);
     }
     Ok(())
 }

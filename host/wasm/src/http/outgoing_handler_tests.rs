@@ -98,10 +98,10 @@ fn oversized_path_headers_or_body_are_rejected() {
     let path = |bytes: usize| format!("https://api.example.com/{}", "x".repeat(bytes - 1));
     assert!(
         requests
-            .prepare(request("GET", &path(PATH_BYTES_MAX)), None)
+            .prepare(request("GET", &path(HTTP_PATH_BYTES_MAX)), None)
             .is_ok()
     );
-    let long = requests.prepare(request("GET", &path(PATH_BYTES_MAX + 1)), None);
+    let long = requests.prepare(request("GET", &path(HTTP_PATH_BYTES_MAX + 1)), None);
     assert!(matches!(long, Err(Error::HttpRequestUriTooLong)));
     let with_headers = |bytes: usize| {
         let mut request = request("GET", "https://api.example.com/");

@@ -29,19 +29,19 @@ use crate::call::context::CallContext;
 use crate::call::object_access::{
     CallOutcome, Callee, ObjectAccess, OutgoingContext, RemoteObjects, TurnError,
 };
+use crate::http::HttpClient;
 use crate::journal::Journal;
-use crate::outgoing_http::HttpClient;
 
 const SEED: [u8; 32] = [7; 32];
 
 /// An object whose turn may run again.
-struct HeldObject {
+struct DurableObject {
     object: MapObject,
     journal: Arc<Journal>,
     may_be_replayed: bool,
 }
 
-impl ObjectAccess for HeldObject {
+impl ObjectAccess for DurableObject {
     fn call(
         &mut self,
         call: &CallContext,
@@ -130,7 +130,7 @@ impl Run {
             egress,
             ..call("C", "m").unwrap()
         });
-        let access = HeldObject {
+        let access = DurableObject {
             object: MapObject::default(),
             journal: journal.clone(),
             may_be_replayed,
@@ -158,9 +158,11 @@ impl Run {
 
     /// Sends a request, and returns the body of the response.
     async fn post(&mut self, body: &'static str) -> Result<Bytes, Error> {
+        let length = body.len();
         let body = Full::new(Bytes::from_static(body.as_bytes()))
             .map_err(|never: Infallible| match never {});
         let request = Request::post(format!("{}/a", self.url))
+            .header("content-length", length)
             .body(body.boxed_unsync())
             .unwrap();
         let response =

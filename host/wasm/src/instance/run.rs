@@ -11,6 +11,7 @@ use wasmtime::{Engine, Store};
 use crate::call::context::CallContext;
 use crate::call::object_access::ObjectAccess;
 use crate::error_mapping;
+use crate::http::HttpClient;
 use crate::instance::idle::{IdleInstance, IdleInstances};
 use crate::instance::stdio;
 use crate::instance::store_data::{StoreData, begin_call, new_store};
@@ -18,7 +19,6 @@ use crate::limits::cpu_time::ExecutionTime;
 use crate::limits::epoch_ticker::{EpochTicker, TickerGuard};
 use crate::limits::scheduler::queued_time;
 use crate::limits::{CallPermit, CallPermits, PermitRequest};
-use crate::outgoing_http::HttpClient;
 use crate::value::too_large;
 
 /// A late run is not at fault if it was queued for more than this part of its time. The extra time of a replay covers a shorter wait.

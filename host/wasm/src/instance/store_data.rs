@@ -19,6 +19,7 @@ use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView};
 
 use crate::call::context::CallContext;
 use crate::call::object_access::{NoAccess, ObjectAccess};
+use crate::http::HttpClient;
 use crate::http::HttpState;
 use crate::instance::event_order::EventOrder;
 use crate::instance::stdio::{GuestOutput, guest_logger};
@@ -29,7 +30,6 @@ use crate::limits::epoch_ticker::TICK;
 use crate::limits::memory_footprint::{ASYNC_ITEMS_MAX, HANDLES_MAX};
 use crate::limits::memory_limiter::MemoryLimiter;
 use crate::limits::scheduler::mark_preempted;
-use crate::outgoing_http::HttpClient;
 
 /// Host resources (streams, pollables, clocks) that one turn may hold.
 const RESOURCES_MAX: usize = 1_024;

@@ -1,33 +1,24 @@
 //! What a turn was given from outside its object, so that it can run again with the same inputs.
 //!
-//! A turn that calls others may have to be finished after a failure, by another host and hours later (see
-//! `turn/hold`). Its second run must do the same as the first one. Fields, arguments and code are the same anyway.
+//! A turn that calls others may have to be finished after a failure, by another host and hours later.
+//! This replay must do the same as the first run. Fields, arguments and code are the same anyway.
 //! The [`Journal`] adds the rest: random numbers, clocks, the configuration, the answers of others, HTTP responses, and the
 //! order in which these became ready.
 
-mod body_digest;
 mod clocks;
 mod effect_list;
-mod http_error;
 mod polls;
-mod receiving_response;
 mod record;
-mod request_fingerprint;
 mod response_journal;
 #[cfg(test)]
 mod response_journal_tests;
-mod response_limits;
 mod response_record;
 mod turn_journal;
 
-pub(crate) use self::body_digest::{BodyComparison, BodyHasher};
 pub(crate) use self::clocks::{MonotonicClock, WallClock};
 pub use self::effect_list::EffectList;
 pub(crate) use self::effect_list::PendingEffect;
-pub(crate) use self::http_error::HttpError;
 pub use self::record::{Answer, OptionalBytes};
-pub(crate) use self::response_journal::{
-    NewExchange, NextRequest, RecordedExchange, RecordedOutcome, ResponseJournal, ResponseRecorder,
-};
-pub(crate) use self::response_record::{PartialResponse, WholeResponse};
+pub(crate) use self::response_journal::{NextRequest, ResponseJournal, ResponseRecorder};
+pub(crate) use self::response_record::{BodyComparison, BodyHasher, ResponseRecord};
 pub use self::turn_journal::{Asked, Clock, Journal, Question, stored_effects};

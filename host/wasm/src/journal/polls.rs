@@ -4,24 +4,10 @@ use std::collections::VecDeque;
 
 use oprc_types::error::{Code, Problem};
 
-use super::request_fingerprint::other_question;
+use super::record::{PollRecord, other_question};
 
 /// Polls of one turn that are recorded, each with the things that were ready. A replay that gets past them fails.
 const POLLS_MAX: usize = 65_536;
-
-/// The result of a poll. It is stored with held turns: tags never change.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct PollRecord {
-    /// Number of things that the turn waited for. 0 stands for all further polls, which are not recorded.
-    #[prost(uint32, tag = "1")]
-    pollables: u32,
-    /// The indexes of those that were ready.
-    #[prost(uint32, repeated, tag = "2")]
-    ready: Vec<u32>,
-    /// How often in a row the turn saw this.
-    #[prost(uint32, tag = "3")]
-    count: u32,
-}
 
 /// The polls of one turn.
 #[derive(Default)]

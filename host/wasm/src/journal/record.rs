@@ -1,4 +1,4 @@
-//! The encoding of inputs. It is stored with held turns: fields may be added, and tags never change.
+//! The encoding of inputs. It is stored with durable turns: fields may be added, and tags never change.
 
 use bytes::Bytes;
 use oprc_types::catalog::ConfigEntry;
@@ -6,11 +6,10 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{ObjectPage, QueryPage, TurnEffect};
 use prost::Message as _;
 
-use super::polls::PollRecord;
 use super::response_record::ResponseRecord;
 
-/// Counted for each answer, and for each object and field that it lists, in addition to their texts. It covers the place
-/// of an encoded answer in the journal. Another value would change the `write-limit` of turns that are held already.
+/// Counted for each answer, and for each object and field that it lists, in addition to their texts. It covers the entry
+/// of an encoded answer in the journal. Another value would change the `write-limit` of turns that have begun already.
 const OVERHEAD_BYTES: usize = 96;
 
 /// Inputs that a turn was given.
@@ -54,6 +53,26 @@ pub(super) struct EffectsRecord {
 pub(super) struct ConfigRecord {
     #[prost(message, repeated, tag = "1")]
     pub(super) entries: Vec<ConfigEntry>,
+}
+
+/// The result of a poll.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(super) struct PollRecord {
+    /// Number of things that the turn waited for. 0 stands for all further polls, which are not recorded.
+    #[prost(uint32, tag = "1")]
+    pub(super) pollables: u32,
+    /// The indexes of those that were ready.
+    #[prost(uint32, repeated, tag = "2")]
+    pub(super) ready: Vec<u32>,
+    /// How often in a row the turn saw this.
+    #[prost(uint32, tag = "3")]
+    pub(super) count: u32,
+}
+
+/// The problem of a run that is not the same turn as the earlier one.
+pub(super) fn other_question() -> Problem {
+    let detail = "an earlier run of this turn asked something else in this place";
+    Problem::new(Code::NondeterministicRerun, detail)
 }
 
 /// One value of a clock, and how often in a row the turn read it.

@@ -16,11 +16,8 @@ use oprc_types::limits::{HTTP_RECORDED_BYTES_MAX, HTTP_RECORDED_REQUESTS_MAX};
 use tokio::time::Instant;
 use wasmtime_wasi_http::Error;
 
-use super::response_journal::{
-    NewExchange, NextRequest, RecordedOutcome, ResponseJournal, ResponseRecorder,
-};
-use super::response_limits::{PARTIAL_RECORD_BYTES, PARTIAL_RECORDS_BYTES_MAX};
-use super::response_record::{ResponseRecord, WholeResponse, part_bytes};
+use super::response_journal::{NextRequest, ResponseJournal, ResponseRecorder};
+use super::response_record::{ResponseRecord, part_bytes};
 use super::turn_journal::{Clock, Journal};
 
 fn head() -> Parts {
@@ -34,10 +31,7 @@ fn data(bytes: usize) -> Frame<Bytes> {
 /// Sends the next request of a first run.
 fn send(journal: &Arc<ResponseJournal>) -> ResponseRecorder {
     match journal.next("a".into()).unwrap() {
-        NextRequest::New(NewExchange {
-            recorder,
-            earlier: None,
-        }) => recorder,
+        NextRequest::New(recorder, None) => recorder,
         _ => panic!("nothing is recorded"),
     }
 }
@@ -50,14 +44,11 @@ fn again(journal: &ResponseJournal) -> Arc<ResponseJournal> {
 /// The recorded body of the next response. `None` if the request must be sent again.
 fn recorded(journal: &Arc<ResponseJournal>) -> Option<Vec<Bytes>> {
     match journal.next("a".into()).unwrap() {
-        NextRequest::New(NewExchange { earlier, .. }) => {
+        NextRequest::New(_, earlier) => {
             assert!(earlier.is_some());
             None
         }
-        NextRequest::Recorded(recorded) => match recorded.outcome {
-            RecordedOutcome::Response(WholeResponse { body, .. }) => Some(body),
-            RecordedOutcome::GivenUp | RecordedOutcome::Failed(_) => panic!("there was a response"),
-        },
+        NextRequest::Recorded(recorded) => Some(recorded.body),
     }
 }
 
@@ -106,64 +97,23 @@ fn turn_with_too_many_headers_cannot_be_repeated() {
     assert_eq!(problem.kind(), Code::NondeterministicRerun);
 }
 
-/// This many partial records of [`large_head`] reach their limit.
-const PARTIAL_RECORDS_MAX: usize = 128;
-
-fn large_head() -> Parts {
-    // the head and its header each count as much as an empty part
-    let overhead = PARTIAL_RECORD_BYTES + part_bytes(&[]) + part_bytes(b"x-a");
-    let value = "x".repeat(PARTIAL_RECORDS_BYTES_MAX / PARTIAL_RECORDS_MAX - overhead);
-    let mut large = head();
-    large.headers.insert("x-a", value.try_into().unwrap());
-    large
-}
-
-/// What this many effects store, with one byte of the response before each.
-fn trickle(recorder: &ResponseRecorder, effects: usize) -> Vec<ResponseRecord> {
-    recorder.begin(&large_head());
-    let effect = |_| {
-        recorder.add(&data(1));
-        recorder.journal().take_new()
-    };
-    (0..effects).flat_map(effect).collect()
-}
-
-/// Repeats the first request after these records.
-fn repeat(stored: &[ResponseRecord]) -> Result<NextRequest, Code> {
-    let journal = Arc::new(ResponseJournal::replay(stored.to_vec()));
-    journal.next("a".into()).map_err(|problem| problem.kind())
-}
-
 #[test]
-fn slow_response_is_stored_with_a_limited_number_of_effects() {
-    let stored = trickle(&send(&Arc::default()), PARTIAL_RECORDS_MAX);
-    assert!(matches!(repeat(&stored), Ok(NextRequest::New(_))));
-
+fn headers_of_a_slow_response_are_stored_with_only_one_effect() {
     let journal = Arc::default();
     let recorder = send(&journal);
-    let mut stored = trickle(&recorder, 1_000);
-    assert_eq!(stored.len(), PARTIAL_RECORDS_MAX + 1);
-    assert!(journal.bytes() > PARTIAL_RECORDS_BYTES_MAX && journal.failure().is_none());
-    assert_eq!(repeat(&stored).err(), Some(Code::NondeterministicRerun));
-    recorder.complete();
-    stored.extend(journal.take_new());
-    assert!(matches!(repeat(&stored), Ok(NextRequest::Recorded(_))));
-}
-
-#[test]
-fn replays_share_the_limit_on_partial_records() {
-    let mut stored = trickle(&send(&Arc::default()), 1);
-    for _ in 0..PARTIAL_RECORDS_MAX {
-        let Ok(NextRequest::New(NewExchange { recorder, .. })) = repeat(&stored) else {
-            panic!("the request is sent again")
-        };
-        recorder.begin(&large_head());
-        recorder.add(&data(HTTP_RECORDED_BYTES_MAX));
-        let journal = recorder.journal().clone();
-        recorder.complete();
-        stored.extend(journal.take_new());
-    }
-    assert_eq!(repeat(&stored).err(), Some(Code::NondeterministicRerun));
+    recorder.begin(&head());
+    let effect = |_| {
+        recorder.add(&data(1));
+        journal.take_new()
+    };
+    let stored: Vec<ResponseRecord> = (0..1_000).flat_map(effect).collect();
+    assert!(stored[1..].iter().all(|record| record.headers.is_none()));
+    let second = Arc::new(ResponseJournal::replay(stored.clone()));
+    let Ok(NextRequest::New(_, Some(earlier))) = second.next("a".into()) else {
+        panic!("the request is sent again")
+    };
+    assert_eq!(earlier.headers, stored[0].headers);
+    assert_eq!(earlier.digest, stored[999].digest);
 }
 
 #[test]
@@ -194,14 +144,19 @@ fn failed_and_abandoned_requests_are_not_sent_again() {
     drop(send(&journal));
     let second = again(&journal);
     let outcome = || match second.next("a".into()).unwrap() {
-        NextRequest::Recorded(recorded) => recorded.outcome,
-        NextRequest::New(_) => panic!("the outcome is recorded"),
+        NextRequest::Recorded(recorded) => recorded,
+        NextRequest::New(..) => panic!("the outcome is recorded"),
     };
-    let RecordedOutcome::Failed(error) = outcome() else {
-        panic!("it has failed")
-    };
+    let error = outcome().failure.unwrap();
     assert!(matches!(error.into_error(), Error::ConnectionRefused));
-    assert!(matches!(outcome(), RecordedOutcome::GivenUp));
+    assert!(matches!(
+        outcome(),
+        ResponseRecord {
+            headers: None,
+            failure: None,
+            ..
+        }
+    ));
 }
 
 #[test]

@@ -9,15 +9,18 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::limits::TURN_ANSWERS_BYTES_MAX;
 use parking_lot::Mutex;
 use prost::Message;
+use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
 use super::effect_list::EffectList;
 use super::polls::Polls;
 use super::record::{
-    Answer, AnswerRecord, ClockReading, ConfigRecord, EffectsRecord, InputsRecord,
+    Answer, AnswerRecord, ClockReading, ConfigRecord, EffectsRecord, InputsRecord, other_question,
 };
-use super::request_fingerprint::{hash, other_question};
 use super::response_journal::{NextRequest, ResponseJournal};
+
+/// Bytes of a question's hash that are stored.
+const HASH_BYTES: usize = 16;
 
 /// The inputs of one turn: what its run was given, and what an earlier run was given before.
 pub struct Journal {
@@ -253,7 +256,7 @@ impl Journal {
         self.inputs.lock().found_timers.push(name.to_owned());
     }
 
-    /// The timers that the run was told about. They are not stored: they must exist when the object is held, and then remain
+    /// The timers that the run was told about. They are not stored: they must exist when the object is locked, and then remain
     /// until the turn ends.
     pub fn found_timers(&self) -> Vec<String> {
         self.inputs.lock().found_timers.clone()
@@ -320,7 +323,7 @@ impl Journal {
     ///
     /// # Errors
     /// Those of [`ResponseJournal::next`].
-    pub fn request(&self, request: &[&[u8]]) -> Result<NextRequest, Problem> {
+    pub(crate) fn request(&self, request: &[&[u8]]) -> Result<NextRequest, Problem> {
         self.responses.next(hash(request))
     }
 
@@ -358,7 +361,7 @@ impl Journal {
         (inputs.encoded_len() > 0).then(|| self.encode(inputs))
     }
 
-    /// Like [`Self::take_new`], for the entry that begins the hold. That is written also without inputs.
+    /// Like [`Self::take_new`], for the entry that locks the object. That is written also without inputs.
     pub fn take_first(&self) -> Bytes {
         let start_ms = self.inputs.lock().start_ms;
         self.encode(InputsRecord {
@@ -401,6 +404,16 @@ impl Journal {
     pub fn is_repeated(&self) -> bool {
         self.inputs.lock().recorded.is_empty() && self.responses.is_repeated()
     }
+}
+
+/// Identifies a question or a request: the beginning of the SHA-256 over the parts, each preceded by its length.
+fn hash(parts: &[&[u8]]) -> Bytes {
+    let mut hash = Sha256::new();
+    for part in parts {
+        hash.update((part.len() as u64).to_le_bytes());
+        hash.update(part);
+    }
+    Bytes::copy_from_slice(&hash.finalize()[..HASH_BYTES])
 }
 
 fn decode<R: Message + Default>(stored: &Bytes) -> Result<R, Problem> {

@@ -1,53 +1,110 @@
-//! The newest log lines of each class on this host, in bounded memory.
+//! Where the log lines of guests go: to the host's memory, to the span of their run, and within a quota to the log of the process.
 //!
-//! Appending a line costs a turn one lock and one copy, and never waits for readers. A reader that has read every line waits
-//! for the next one. A reader that is too slow gets a page with a gap.
+//! Appending a line costs a turn one lock and one copy. A reader that has read every line waits for the next one. A reader that
+//! is too slow gets a page with a gap, so it never slows down a guest.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use oprc_telemetry::trace::{KeyValue, Span};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassName;
-use oprc_types::limits::{LOG_CLASSES_MAX, LOG_PAGE_BYTES_MAX, LOG_TAIL_MAX, LOG_WAIT_MS_MAX};
-use oprc_types::wire::{LogPage, ReadLogs};
+use oprc_types::limits::{KIB, LOG_CLASSES_MAX, LOG_PAGE_BYTES_MAX, LOG_TAIL_MAX, LOG_WAIT_MS_MAX};
+use oprc_types::wire::{LogPage, LogStream, ReadLogs};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::log_line::GuestLogLine;
-use super::process_log_budget::ProcessLogBudget;
-use super::ring_buffer::LogRing;
+use super::ring_buffer::{GuestLogLine, LogRing, LogSource};
 
 /// A waiting reader gets the lines of this period in one page.
 const BATCH_DELAY: Duration = Duration::from_millis(20);
 /// When a reader retries after the host closed its request because it drains.
 const RETRY_AFTER_MS: u64 = 100;
+/// The period of a [`ProcessLogQuota`].
+const PERIOD: Duration = Duration::from_secs(10);
+/// Lines of one class in a period: about a quarter of the log's queue, and the output of two turns at their limit.
+const PERIOD_LINES_MAX: usize = 2_048;
+/// A line counts once more for each multiple of this size.
+const LINE_BYTES: usize = KIB / 2;
+
+/// Where the log lines of a turn go.
+#[derive(Clone, Default)]
+pub struct GuestLogContext {
+    /// The host's memory. `None` in tests and benchmarks.
+    pub logs: Option<Arc<GuestLogs>>,
+    /// The number of the class.
+    pub class_id: u64,
+    /// The span of the run.
+    pub span: Span,
+}
+
+impl GuestLogContext {
+    /// Whether the log of the process may get a line with `bytes` of text that the code of a class has caused.
+    pub(crate) fn admit_to_process_log(&self, class: &str, bytes: usize) -> bool {
+        self.logs
+            .as_ref()
+            .is_none_or(|logs| logs.process_log.admit(class, bytes))
+    }
+}
+
+impl std::fmt::Debug for GuestLogContext {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("GuestLogContext").field(&self.span).finish()
+    }
+}
+
+/// Logs the output of one turn.
+#[derive(Debug, Clone)]
+pub(crate) struct GuestLogger {
+    /// The turn.
+    pub source: Arc<LogSource>,
+    /// Where its lines go.
+    pub context: GuestLogContext,
+}
+
+impl GuestLogger {
+    /// Stores a line for readers of the class's logs.
+    pub(crate) fn store(&self, stream: LogStream, text: &str) {
+        if let Some(logs) = &self.context.logs {
+            let source = self.source.clone();
+            logs.append(GuestLogLine {
+                time_us: now_us(),
+                source,
+                stream,
+                text: text.to_owned(),
+            });
+        }
+    }
+
+    /// Adds a line as an event to the span of the run.
+    pub(crate) fn add_span_event(&self, stream: LogStream, text: &str) {
+        self.context.span.event("log", || {
+            [
+                KeyValue::new("log.iostream", stream.as_str()),
+                KeyValue::new("message", text.to_owned()),
+            ]
+        });
+    }
+}
 
 /// The newest log lines of up to [`LOG_CLASSES_MAX`] classes. Only lines add a class, never readers.
 pub struct GuestLogs {
     classes: Mutex<LoggedClasses>,
-    /// Wakes all waiting readers if a class without lines gets one.
-    class_added: Notify,
+    /// Wakes the waiting readers of all classes. Each of them looks for lines at most once in [`BATCH_DELAY`].
+    appended: Notify,
     /// Limits the lines of classes in the log of the process.
-    pub process_log: ProcessLogBudget,
+    pub process_log: ProcessLogQuota,
 }
 
 struct LoggedClasses {
-    /// Each class has at least one line.
-    by_name: HashMap<String, Arc<ClassLogs>>,
+    /// Each ring has at least one line, and all its lines have the same class id.
+    by_name: HashMap<String, LogRing>,
     /// The number of the first line of the next class: the host's start time in microseconds, or more. Removed lines have lower
     /// numbers, so that readers who missed them get a gap.
     first_number: u64,
-}
-
-struct ClassLogs {
-    /// The number of the class that wrote all these lines.
-    class_id: u64,
-    ring: Mutex<LogRing>,
-    /// Wakes the readers that wait for the next line.
-    appended: Notify,
 }
 
 impl Default for GuestLogs {
@@ -58,92 +115,64 @@ impl Default for GuestLogs {
         };
         Self {
             classes: Mutex::new(classes),
-            class_added: Notify::new(),
-            process_log: ProcessLogBudget::default(),
+            appended: Notify::new(),
+            process_log: ProcessLogQuota::default(),
         }
     }
 }
 
 impl LoggedClasses {
-    /// Returns the logs with this name. Removes those of a class before `class_id`: it was purged, and may have had another owner.
-    fn find(&mut self, class: &str, class_id: u64) -> Option<Arc<ClassLogs>> {
-        let log = self.by_name.get(class)?;
-        if log.class_id >= class_id {
-            return Some(log.clone());
+    /// Returns the lines of a class. Removes those of a class before `class_id`: it was purged, and may have had another owner.
+    fn find(&mut self, class: &str, class_id: u64) -> Option<&mut LogRing> {
+        if self.by_name.get(class)?.class_id() < class_id {
+            self.remove(class);
         }
-        self.remove(class);
-        None
+        self.by_name.get_mut(class)
     }
 
     fn remove(&mut self, class: &str) {
-        if let Some(log) = self.by_name.remove(class) {
-            self.first_number = self.first_number.max(log.ring.lock().next_number());
+        if let Some(ring) = self.by_name.remove(class) {
+            self.first_number = self.first_number.max(ring.next_number());
         }
     }
 
-    /// Adds the class of `line`, which is its first one. At [`LOG_CLASSES_MAX`], it replaces another class.
-    fn add(&mut self, line: GuestLogLine) {
+    /// Appends a line. At [`LOG_CLASSES_MAX`], a new class replaces the one with the oldest last line.
+    fn append(&mut self, line: GuestLogLine) {
+        if let Some(ring) = self.find(&line.source.class, line.source.class_id) {
+            // a turn can outlive the purge of its class
+            if ring.class_id() == line.source.class_id {
+                ring.push(line);
+            }
+            return;
+        }
         if self.by_name.len() >= LOG_CLASSES_MAX
-            && let Some(class) = self.replaced_class()
+            && let Some((oldest, _)) = self.by_name.iter().min_by_key(|(_, ring)| ring.last_us())
         {
-            self.remove(&class);
+            self.remove(&oldest.clone());
         }
-        let class = line.source.class.clone();
-        let class_id = line.source.class_id;
-        let mut ring = LogRing::new(self.first_number);
-        ring.push(line);
-        self.by_name.insert(
-            class,
-            Arc::new(ClassLogs {
-                class_id,
-                ring: Mutex::new(ring),
-                appended: Notify::new(),
-            }),
-        );
+        let entry = self.by_name.entry(line.source.class.clone());
+        entry.or_insert(LogRing::new(self.first_number)).push(line);
     }
 
-    /// Returns the class with the oldest last line.
-    fn replaced_class(&self) -> Option<String> {
-        let last_time = |log: &ClassLogs| log.ring.lock().last_line().map(|line| line.time_us);
-        let oldest = self.by_name.iter().min_by_key(|(_, log)| last_time(log));
-        oldest.map(|(class, _)| class.clone())
+    /// Returns the lines after number `after`, or without it the newest ones.
+    fn page(&mut self, read: &ReadLogs, after: Option<u64>) -> LogPage {
+        let object = read.object.as_deref();
+        match (self.find(&read.class, read.class_id), after) {
+            (Some(ring), Some(after)) => ring.page_after(after, object, LOG_PAGE_BYTES_MAX),
+            (Some(ring), None) => ring.newest(read.tail as usize, object, LOG_PAGE_BYTES_MAX),
+            (None, _) => LogPage {
+                read_up_to: after.unwrap_or(self.first_number - 1),
+                ..LogPage::default()
+            },
+        }
     }
 }
 
 impl GuestLogs {
-    /// Appends a line to the logs of its class, and wakes their readers.
-    pub(super) fn append(&self, line: GuestLogLine) {
-        let mut classes = self.classes.lock();
-        let Some(log) = classes.find(&line.source.class, line.source.class_id) else {
-            classes.add(line);
-            drop(classes);
-            self.class_added.notify_waiters();
-            return;
-        };
-        drop(classes);
-        if line.source.class_id < log.class_id {
-            return; // a turn can outlive the purge of its class
-        }
-        log.ring.lock().push(line);
-        log.appended.notify_waiters();
-    }
-
-    /// Returns the newest lines of a class.
-    fn newest(&self, read: &ReadLogs) -> LogPage {
-        let mut classes = self.classes.lock();
-        let Some(log) = classes.find(&read.class, read.class_id) else {
-            return LogPage {
-                read_up_to: classes.first_number - 1,
-                ..LogPage::default()
-            };
-        };
-        drop(classes);
-        let ring = log.ring.lock();
-        ring.newest(
-            read.tail as usize,
-            read.object.as_deref(),
-            LOG_PAGE_BYTES_MAX,
-        )
+    /// Appends a line to the logs of its class, and wakes the readers.
+    fn append(&self, line: GuestLogLine) {
+        self.classes.lock().append(line);
+        self.appended.notify_waiters();
     }
 
     /// Returns a page of a class's lines: the newest, or those after `read.after`. If there are none after it, waits up to
@@ -157,56 +186,96 @@ impl GuestLogs {
         deadline: Instant,
         draining: &CancellationToken,
     ) -> Result<LogPage, Problem> {
-        let class = ClassName::parse(&read.class)?;
+        ClassName::parse(&read.class)?;
         let tail = read.tail as usize;
         if tail > LOG_TAIL_MAX {
             let detail = format!("{tail} lines were requested; the limit is {LOG_TAIL_MAX}");
             return Err(Problem::new(Code::Invalid, detail).with_execution(Execution::NotRun));
         }
-        let object = read.object.as_deref();
-        let Some(mut after) = read.after else {
-            return Ok(self.newest(read));
-        };
+        let mut after = read.after;
         let wait = Duration::from_millis(read.wait_ms.min(LOG_WAIT_MS_MAX));
         let until = deadline.min(Instant::now() + wait);
         loop {
-            // both notifications are enabled before what they announce is read, so that no line is missed
-            let class_added = self.class_added.notified();
-            tokio::pin!(class_added);
-            class_added.as_mut().enable();
-            let log = self.classes.lock().find(class.as_str(), read.class_id);
-            let appended = log
-                .as_ref()
-                .map_or(&self.class_added, |log| &log.appended)
-                .notified();
-            tokio::pin!(appended);
-            appended.as_mut().enable();
-            let page = match &log {
-                Some(log) => log
-                    .ring
-                    .lock()
-                    .page_after(after, object, LOG_PAGE_BYTES_MAX),
-                None => LogPage {
-                    read_up_to: after,
-                    ..LogPage::default()
-                },
-            };
-            if !page.items.is_empty() || page.gap || Instant::now() >= until {
+            let appended = self.appended.notified(); // before the read, so that no line is missed
+            let page = self.classes.lock().page(read, after);
+            if after.is_none() || !page.items.is_empty() || page.gap || Instant::now() >= until {
                 return Ok(page);
             }
-            after = page.read_up_to;
+            after = Some(page.read_up_to);
             tokio::select! {
                 () = draining.cancelled() => return Err(stopping()),
                 () = appended => sleep(BATCH_DELAY).await,
-                () = class_added => sleep(BATCH_DELAY).await,
                 () = sleep_until(until) => {}
             }
         }
     }
 }
 
+/// Limits the lines that guests cause in the log of the process.
+///
+/// All classes and Raft use the same queue and disk for this log, so each class has a quota for each [`PERIOD`]. The lines that
+/// are stored for `oprc logs` do not count.
+#[derive(Default)]
+pub struct ProcessLogQuota(Mutex<Period>);
+
+#[derive(Default)]
+struct Period {
+    /// `None` before the first line.
+    end: Option<Instant>,
+    classes: HashMap<String, Usage>,
+}
+
+#[derive(Default)]
+struct Usage {
+    lines: usize,
+    dropped: u64,
+}
+
+impl ProcessLogQuota {
+    /// Whether the log may get a line of a class with `bytes` of text. The first call after a period logs how many lines were
+    /// dropped in it.
+    pub fn admit(&self, class: &str, bytes: usize) -> bool {
+        let mut period = self.0.lock();
+        let ended = period.renew(Instant::now());
+        let is_admitted = period.admit(class, bytes);
+        drop(period);
+        for (class, Usage { dropped, .. }) in ended {
+            tracing::warn!(
+                class,
+                dropped,
+                "dropped log lines of a class; `oprc logs` shows the output of guests"
+            );
+        }
+        is_admitted
+    }
+}
+
+impl Period {
+    /// Begins a new period if this one has ended. Returns the usages of the old one that have dropped lines.
+    fn renew(&mut self, now: Instant) -> Vec<(String, Usage)> {
+        if self.end.is_some_and(|end| now < end) {
+            return Vec::new();
+        }
+        let ended = std::mem::take(self);
+        self.end = Some(now + PERIOD);
+        let usages = ended.classes.into_iter();
+        usages.filter(|(_, usage)| usage.dropped > 0).collect()
+    }
+
+    fn admit(&mut self, class: &str, bytes: usize) -> bool {
+        let usage = self.classes.entry(class.to_owned()).or_default();
+        let lines = usage.lines + 1 + bytes / LINE_BYTES;
+        if lines <= PERIOD_LINES_MAX {
+            usage.lines = lines;
+            return true;
+        }
+        usage.dropped += 1;
+        false
+    }
+}
+
 /// The time in microseconds since the Unix epoch.
-pub(super) fn now_us() -> u64 {
+fn now_us() -> u64 {
     let elapsed = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     elapsed.map_or(0, |elapsed| elapsed.as_micros() as u64)
 }
@@ -221,9 +290,7 @@ fn stopping() -> Problem {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::logs::log_line::LogSource;
     use futures::FutureExt as _;
-    use oprc_types::wire::LogStream;
 
     fn append(logs: &GuestLogs, class: &str, text: &str) {
         let source = LogSource {
@@ -385,5 +452,38 @@ mod tests {
                 .unwrap();
             assert_eq!((texts(&page), page.gap), (vec!["new"], gap));
         }
+    }
+
+    fn admitted(period: &mut Period, class: &str, bytes: usize) -> usize {
+        (0..=PERIOD_LINES_MAX)
+            .filter(|_| period.admit(class, bytes))
+            .count()
+    }
+
+    #[test]
+    fn each_class_has_a_quota() {
+        let period = &mut Period::default();
+        assert_eq!(admitted(period, "RedA", LINE_BYTES - 1), PERIOD_LINES_MAX);
+        assert_eq!(admitted(period, "Blue", LINE_BYTES), PERIOD_LINES_MAX / 2);
+        assert_eq!(admitted(period, "A", 0), PERIOD_LINES_MAX);
+        assert_eq!(admitted(period, "B", 0), PERIOD_LINES_MAX);
+    }
+
+    #[test]
+    fn next_period_reports_dropped_lines_and_has_a_new_quota() {
+        let start = Instant::now();
+        let period = &mut Period::default();
+        period.renew(start);
+        admitted(period, "A", 0);
+        assert!(period.admit("B", 0));
+        assert!(period.renew(start + PERIOD / 2).is_empty());
+        assert!(!period.admit("A", 0));
+        let ended = period.renew(start + PERIOD);
+        let dropped: Vec<_> = ended
+            .iter()
+            .map(|(class, usage)| (class.as_str(), usage.dropped))
+            .collect();
+        assert_eq!(dropped, [("A", 2)]);
+        assert!(period.admit("A", 0));
     }
 }

@@ -1,11 +1,69 @@
 //! The newest log lines of one class, numbered in order. Pure: it reads no clock.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use oprc_types::limits::{LOG_BYTES_MAX, LOG_LINES_MAX};
-use oprc_types::wire::LogPage;
+use oprc_types::wire::{LogLine, LogPage, LogStream};
 
-use super::log_line::GuestLogLine;
+/// Memory that a line takes besides its text and the names that a caller chooses: its record, and the rest of its [`LogSource`].
+const OVERHEAD_BYTES: usize = 256;
+
+/// The turn that wrote a line. All lines of a turn share one value.
+///
+/// It outlives the turn and the class, so it must refer to nothing that [`GuestLogLine::bytes`] does not count.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct LogSource {
+    /// The class.
+    pub class: String,
+    /// Its number. A class that is deployed after a purge has the same name and a higher number.
+    pub class_id: u64,
+    /// The object; empty for a function.
+    pub object: String,
+    /// The method or function.
+    pub method: String,
+    /// The id of the invocation.
+    pub invocation: String,
+    /// The id of the trace; empty if the turn is not traced.
+    pub(crate) trace_id: String,
+}
+
+/// A stored line.
+#[derive(Debug, Clone)]
+pub(super) struct GuestLogLine {
+    /// When the guest wrote it, in microseconds since the Unix epoch.
+    pub(super) time_us: u64,
+    pub(super) source: Arc<LogSource>,
+    pub(super) stream: LogStream,
+    pub(super) text: String,
+}
+
+impl GuestLogLine {
+    /// Memory that the line takes, in bytes. Each line counts its source, because it may be the only line of its turn.
+    fn bytes(&self) -> usize {
+        let source = &self.source;
+        let names = source.object.len() + source.method.len() + source.invocation.len();
+        self.text.len() + names + OVERHEAD_BYTES
+    }
+
+    /// Returns whether the line comes from `object`. `None` matches every line.
+    fn matches_object(&self, object: Option<&str>) -> bool {
+        object.is_none_or(|object| self.source.object == object)
+    }
+
+    /// Converts the line to its wire format.
+    fn to_wire(&self) -> LogLine {
+        LogLine {
+            time_us: self.time_us,
+            object: self.source.object.clone(),
+            method: self.source.method.clone(),
+            invocation: self.source.invocation.clone(),
+            stream: self.stream as i32,
+            trace: self.source.trace_id.clone(),
+            text: self.text.clone(),
+        }
+    }
+}
 
 /// A ring buffer of lines, bounded by [`LOG_LINES_MAX`] and [`LOG_BYTES_MAX`].
 ///
@@ -29,9 +87,14 @@ impl LogRing {
         }
     }
 
-    /// The newest line.
-    pub(super) fn last_line(&self) -> Option<&GuestLogLine> {
-        self.lines.back()
+    /// The id of the class that wrote the newest line.
+    pub(super) fn class_id(&self) -> u64 {
+        self.lines.back().map_or(0, |line| line.source.class_id)
+    }
+
+    /// The time of the newest line.
+    pub(super) fn last_us(&self) -> u64 {
+        self.lines.back().map_or(0, |line| line.time_us)
     }
 
     /// The number of the next line.
@@ -54,22 +117,12 @@ impl LogRing {
         }
     }
 
-    /// The number of the oldest line.
-    fn first(&self) -> u64 {
-        self.next - self.lines.len() as u64
-    }
-
     /// Returns the newest lines: up to `count` lines and `bytes_max` bytes, but at least one line if there is any.
     pub(super) fn newest(&self, count: usize, object: Option<&str>, bytes_max: usize) -> LogPage {
         let mut items = VecDeque::new();
         let mut bytes = 0;
-        for line in self
-            .lines
-            .iter()
-            .rev()
-            .filter(|line| line.matches_object(object))
-            .take(count)
-        {
+        let matching = self.lines.iter().filter(|line| line.matches_object(object));
+        for line in matching.rev().take(count) {
             bytes += line.bytes();
             if bytes > bytes_max && !items.is_empty() {
                 break;
@@ -85,7 +138,7 @@ impl LogRing {
 
     /// Returns the lines after number `after`: up to `bytes_max` bytes, but at least one line if there is any.
     pub(super) fn page_after(&self, after: u64, object: Option<&str>, bytes_max: usize) -> LogPage {
-        let first = self.first();
+        let first = self.next - self.lines.len() as u64;
         // a number beyond the newest one comes from an earlier run of this host whose clock was ahead
         let is_known = after < self.next;
         let gap = !is_known || after + 1 < first;
@@ -112,11 +165,7 @@ impl LogRing {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
-    use crate::logs::log_line::{LogSource, OVERHEAD_BYTES};
-    use oprc_types::wire::LogStream;
     use proptest::prelude::*;
 
     const ALL: usize = usize::MAX;

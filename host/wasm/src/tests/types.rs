@@ -88,7 +88,7 @@ async fn wrong_arguments_are_rejected_with_their_name_and_type() {
         (
             "echo-u8",
             "{\"v\":1",
-            "not JSON: expected a comma or the end of an array or object at byte 6",
+            "not JSON: EOF while parsing an object at line 1 column 6",
         ),
     ];
     for (method, body, detail) in cases {

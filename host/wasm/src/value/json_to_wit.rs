@@ -1,355 +1,358 @@
-//! Converts JSON to WIT values, guided by the type. This file has the types that consist of others; `json_to_wit_scalar.rs` has the
-//! rest.
+//! Converts JSON to WIT values, guided by the type.
+//!
+//! A short text can describe large values: each `{}` in a list of wide records stands for all fields of the record. So the
+//! decoder counts the memory of a value in an [`ArgumentMemory`] before it allocates it.
 
+use std::borrow::Cow;
+use std::fmt::Display;
+use std::str::FromStr;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use oprc_types::float::parse_float;
+use oprc_types::limits::MIB;
 use oprc_types::wit_types::NamedItems;
 use wasmtime::component::Val;
 
-use super::argument_memory::ALLOCATION_BYTES;
-use super::error::ValueError;
-use super::json_reader::{JsonReader, ValueKind, excerpt};
-use super::json_to_wit_scalar::{
-    VALUE_BYTES, bytes, character, expect, float, integer, text, type_error,
-};
+use super::json_text::{JsonString, ValueError, describe, excerpt, for_each_child};
 use super::path::ValuePath;
 use super::wit_types::WitType;
 
-/// Reads the next value as type `ty`. `path` leads to the value.
+/// Memory of any value, without what it points to.
+const VALUE_BYTES: usize = size_of::<Val>();
+/// Memory of a string without its content, including the estimated overhead of its allocation.
+const STRING_BYTES: usize = size_of::<String>() + 16;
+
+/// Counts the memory of one call's arguments.
+#[derive(Debug)]
+pub(crate) struct ArgumentMemory {
+    bytes_max: usize,
+    reserved: usize,
+}
+
+impl ArgumentMemory {
+    /// Creates a counter with a limit of `bytes_max`.
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        Self {
+            bytes_max,
+            reserved: 0,
+        }
+    }
+
+    /// Reserves `bytes`.
+    ///
+    /// # Errors
+    /// Past the limit; from then on [`Self::is_exceeded`] returns true.
+    fn reserve(&mut self, bytes: usize) -> Result<(), ValueError> {
+        self.reserved = self.reserved.saturating_add(bytes);
+        if self.is_exceeded() {
+            return Err(ValueError(format!(
+                "the arguments take more than {} MiB of the host's memory",
+                self.bytes_max / MIB
+            )));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the arguments are larger than the limit.
+    pub(super) fn is_exceeded(&self) -> bool {
+        self.reserved > self.bytes_max
+    }
+
+    /// The reserved memory in bytes.
+    pub(crate) fn reserved(&self) -> usize {
+        self.reserved
+    }
+}
+
+/// Converts `json`, which is one valid JSON value, to type `ty`. `path` leads to the value.
 ///
 /// # Errors
 /// If the value is not of the type, or the arguments exceed their memory limit.
 pub(super) fn decode(
-    reader: &mut JsonReader<'_>,
+    json: &str,
     ty: &WitType,
     path: &ValuePath<'_>,
+    memory: &mut ArgumentMemory,
 ) -> Result<Val, ValueError> {
-    reader.reserve(VALUE_BYTES)?;
-    match ty {
-        WitType::Bool => {
-            expect(reader, ValueKind::Bool, ty, path)?;
-            Ok(Val::Bool(reader.boolean()?))
+    memory.reserve(VALUE_BYTES)?;
+    let input = Input { json, ty, path };
+    Ok(match ty {
+        WitType::Bool => Val::Bool(json.parse().map_err(|_| input.mismatch(""))?),
+        WitType::S8 => Val::S8(input.integer(i8::MIN, i8::MAX)?),
+        WitType::U8 => Val::U8(input.integer(0, u8::MAX)?),
+        WitType::S16 => Val::S16(input.integer(i16::MIN, i16::MAX)?),
+        WitType::U16 => Val::U16(input.integer(0, u16::MAX)?),
+        WitType::S32 => Val::S32(input.integer(i32::MIN, i32::MAX)?),
+        WitType::U32 => Val::U32(input.integer(0, u32::MAX)?),
+        WitType::S64 => Val::S64(input.integer(i64::MIN, i64::MAX)?),
+        WitType::U64 => Val::U64(input.integer(0, u64::MAX)?),
+        WitType::F32 => Val::Float32(input.float(parse_float(json))?),
+        WitType::F64 => Val::Float64(input.float(parse_float(json))?),
+        WitType::Char => {
+            let character = input.string("")?.parse();
+            Val::Char(character.map_err(|_| input.mismatch(" (a string of one character)"))?)
         }
-        WitType::S8 => integer(reader, ty, path, Val::S8),
-        WitType::U8 => integer(reader, ty, path, Val::U8),
-        WitType::S16 => integer(reader, ty, path, Val::S16),
-        WitType::U16 => integer(reader, ty, path, Val::U16),
-        WitType::S32 => integer(reader, ty, path, Val::S32),
-        WitType::U32 => integer(reader, ty, path, Val::U32),
-        WitType::S64 => integer(reader, ty, path, Val::S64),
-        WitType::U64 => integer(reader, ty, path, Val::U64),
-        WitType::F32 => float(reader, ty, path, |text| {
-            parse_float(text)
-                .filter(|f: &f32| f.is_finite())
-                .map(Val::Float32)
-        }),
-        WitType::F64 => float(reader, ty, path, |text| {
-            parse_float(text)
-                .filter(|f: &f64| f.is_finite())
-                .map(Val::Float64)
-        }),
-        WitType::Char => character(reader, ty, path),
-        WitType::String => {
-            let text = text(reader, ty, path)?;
-            reader.reserve(text.len() + ALLOCATION_BYTES)?;
-            Ok(Val::String(text.into_owned()))
+        WitType::String => Val::String(owned(input.string("")?, memory)?),
+        WitType::Bytes => bytes_value(&input.base64()?, memory)?,
+        WitType::Enum(names) => Val::Enum(owned(input.one_of(names)?, memory)?),
+        WitType::Flags(names) if json.starts_with('[') => input.flags(names, memory)?,
+        WitType::List(item) if json.starts_with('[') => input.list(item, memory)?,
+        WitType::Tuple(types) if json.starts_with('[') => input.tuple(types, memory)?,
+        WitType::Record(fields) if json.starts_with('{') => input.record(fields, memory)?,
+        WitType::Flags(_) | WitType::List(_) | WitType::Tuple(_) | WitType::Record(_) => {
+            return Err(input.mismatch(""));
         }
-        WitType::Bytes => bytes(reader, ty, path),
-        WitType::List(item) => list(reader, ty, item, path),
-        WitType::Tuple(types) => tuple(reader, ty, types, path),
-        WitType::Record(fields) => record(reader, ty, fields, path),
-        WitType::Option(some) => option(reader, ty, some, path),
-        WitType::Variant(cases) => variant(reader, ty, cases, path),
-        WitType::Enum(names) => {
-            let name = text(reader, ty, path)?;
-            reader.reserve(name.len() + ALLOCATION_BYTES)?;
-            let index = name_index(&name, names, ty, path)?;
-            Ok(Val::Enum(names[index].clone()))
+        WitType::Variant(cases) => input.variant(cases, memory)?,
+        WitType::Option(_) if json == "null" => Val::Option(None),
+        // An inner option is wrapped, so that `some(none)` differs from `none`.
+        WitType::Option(some) if some.is_option() => {
+            let find = |name: &str| (name == "some").then_some((0, Some(&**some)));
+            Val::Option(input.case(r#" as null or {"some": ...}"#, find, memory)?.1)
         }
-        WitType::Flags(names) => flags(reader, ty, names, path),
-        WitType::Result(ok, err) => result(reader, ty, ok.as_deref(), err.as_deref(), path),
-    }
+        WitType::Option(some) => Val::Option(Some(Box::new(decode(json, some, path, memory)?))),
+        WitType::Result(ok, err) => {
+            let find = |name: &str| match name {
+                "ok" => Some((0, ok.as_deref())),
+                "err" => Some((1, err.as_deref())),
+                _ => None,
+            };
+            let (index, value) = input.case(r#" as {"ok": ...} or {"err": ...}"#, find, memory)?;
+            Val::Result(if index == 0 { Ok(value) } else { Err(value) })
+        }
+    })
 }
 
-fn list(
-    reader: &mut JsonReader<'_>,
-    ty: &WitType,
-    item: &WitType,
-    path: &ValuePath<'_>,
-) -> Result<Val, ValueError> {
-    expect(reader, ValueKind::Array, ty, path)?;
-    reader.enter(b'[')?;
-    let mut items = Vec::new();
-    let mut first = true;
-    while reader.next_item(&mut first, b']')? {
-        // a growing list may have twice the capacity that it needs
-        reader.reserve(VALUE_BYTES)?;
-        items.push(decode(reader, item, &path.index(items.len()))?);
-    }
-    Ok(Val::List(items))
-}
-
-fn tuple(
-    reader: &mut JsonReader<'_>,
-    ty: &WitType,
-    types: &[WitType],
-    path: &ValuePath<'_>,
-) -> Result<Val, ValueError> {
-    expect(reader, ValueKind::Array, ty, path)?;
-    reader.enter(b'[')?;
-    reader.reserve(types.len() * VALUE_BYTES)?;
-    let mut items = Vec::with_capacity(types.len());
-    let mut first = true;
-    while reader.next_item(&mut first, b']')? {
-        let item = types
-            .get(items.len())
-            .ok_or_else(|| type_error(ty, path, "", "more items than that"))?;
-        items.push(decode(reader, item, &path.index(items.len()))?);
-    }
-    if items.len() < types.len() {
-        return Err(type_error(
-            ty,
-            path,
-            "",
-            &format!("only {} items", items.len()),
-        ));
-    }
-    Ok(Val::Tuple(items))
-}
-
-fn record(
-    reader: &mut JsonReader<'_>,
-    ty: &WitType,
+/// Converts an object with the given fields, in any order, and returns the values in the order of `fields`. The arguments of a
+/// call have no `parent`.
+pub(super) fn decode_members(
+    json: &str,
     fields: &NamedItems<(String, WitType)>,
-    path: &ValuePath<'_>,
-) -> Result<Val, ValueError> {
-    expect(reader, ValueKind::Object, ty, path)?;
-    // each record value owns a copy of the field names
-    let name_bytes: usize = fields
-        .iter()
-        .map(|(name, _)| size_of::<String>() + name.len() + ALLOCATION_BYTES)
-        .sum();
-    reader.reserve(name_bytes)?;
-    let values = object_members(reader, fields, Some(path), "field")?;
-    let named = fields
-        .iter()
-        .zip(values)
-        .map(|((name, _), value)| (name.clone(), value));
-    Ok(Val::Record(named.collect()))
-}
-
-/// Reads an object with the given fields, in any order, and returns the values in the order of `fields`. Only options may be
-/// absent. Arguments of a call have no `path`. `kind` names a member in errors: `field` or `parameter`.
-pub(super) fn object_members(
-    reader: &mut JsonReader<'_>,
-    fields: &NamedItems<(String, WitType)>,
-    path: Option<&ValuePath<'_>>,
-    kind: &str,
+    parent: Option<&ValuePath<'_>>,
+    memory: &mut ArgumentMemory,
 ) -> Result<Vec<Val>, ValueError> {
-    let path_to =
-        |name: &str| path.map_or_else(|| name.to_owned(), |path| path.name(name).to_string());
+    let kind = parent.map_or("parameter", |_| "field");
     // absent options take memory too
-    reader.reserve(fields.len() * VALUE_BYTES)?;
+    memory.reserve(fields.len() * VALUE_BYTES)?;
     let mut values: Vec<Option<Val>> = fields.iter().map(|_| None).collect();
-    reader.enter(b'{')?;
-    let mut first = true;
-    while reader.next_item(&mut first, b'}')? {
-        let name = reader.member_name()?;
-        let Some(index) = fields.position_of(&name) else {
+    for_each_child(json, |name, member| {
+        let Some(index) = fields.position_of(name) else {
+            let path = ValuePath::member(parent, &excerpt(name)).to_string();
+            let known = list_fields(fields);
+            let known = if known.is_empty() { "none" } else { &known };
             return Err(ValueError(format!(
-                "{}: unknown {kind}, {}",
-                path_to(&excerpt(&name)),
-                expected_names(fields)
+                "{path}: unknown {kind}, expected {known}"
             )));
         };
+        let path = ValuePath::member(parent, name);
         if values[index].is_some() {
-            return Err(ValueError(format!("{}: duplicate {kind}", path_to(&name))));
+            return Err(ValueError(format!("{path}: duplicate {kind}")));
         }
-        let inner = path.map_or_else(
-            || ValuePath::root(&fields[index].0),
-            |path| path.name(&fields[index].0),
-        );
-        values[index] = Some(decode(reader, &fields[index].1, &inner)?);
-    }
-    let complete = fields
-        .iter()
-        .zip(values)
-        .map(|((name, ty), value)| match value {
-            Some(value) => Ok(value),
-            None if ty.is_option() => Ok(Val::Option(None)),
-            None => Err(ValueError(format!(
-                "{}: missing, expected {ty}",
-                path_to(name)
-            ))),
-        });
+        values[index] = Some(decode(member, &fields[index].1, &path, memory)?);
+        Ok(())
+    })?;
+    let complete = fields.iter().zip(values).map(|((name, ty), value)| {
+        value.map_or_else(|| absent(ty, &ValuePath::member(parent, name)), Ok)
+    });
     complete.collect()
 }
 
-fn expected_names(fields: &[(String, WitType)]) -> String {
-    let names: Vec<_> = fields
-        .iter()
-        .map(|(name, ty)| format!("{name}: {ty}"))
-        .collect();
-    if names.is_empty() {
-        "expected none".into()
-    } else {
-        format!("expected {}", names.join(", "))
+/// The value of a field or an argument that the text does not have. Only options may be absent.
+pub(super) fn absent(ty: &WitType, path: &ValuePath<'_>) -> Result<Val, ValueError> {
+    match ty {
+        WitType::Option(_) => Ok(Val::Option(None)),
+        _ => Err(ValueError(format!("{path}: missing, expected {ty}"))),
     }
 }
 
-/// Reads `null` or the value. If the value is itself an option, it is written `{"some": ...}`, so that `some(none)` differs
-/// from `none`.
-fn option(
-    reader: &mut JsonReader<'_>,
-    ty: &WitType,
-    some: &WitType,
-    path: &ValuePath<'_>,
-) -> Result<Val, ValueError> {
-    if reader.peek_kind() == ValueKind::Null {
-        reader.null()?;
-        return Ok(Val::Option(None));
-    }
-    if !some.is_option() {
-        return Ok(Val::Option(Some(Box::new(decode(reader, some, path)?))));
-    }
-    let (_, value) = case_object(reader, ty, path, " as null or {\"some\": ...}", |name| {
-        (name == "some").then_some((0, Some(some)))
-    })?;
-    Ok(Val::Option(value))
+/// Lists fields or parameters for an error message: `a: u64, b: string`.
+pub(super) fn list_fields(fields: &[(String, WitType)]) -> String {
+    let fields = fields.iter().map(|(name, ty)| format!("{name}: {ty}"));
+    fields.collect::<Vec<_>>().join(", ")
 }
 
-fn variant(
-    reader: &mut JsonReader<'_>,
-    ty: &WitType,
-    cases: &NamedItems<(String, Option<WitType>)>,
-    path: &ValuePath<'_>,
-) -> Result<Val, ValueError> {
-    if reader.peek_kind() == ValueKind::String {
-        let position = reader.next_position();
-        let name = reader.string()?;
-        reader.reserve(name.len() + ALLOCATION_BYTES)?;
-        return match cases.position_of(&name).map(|index| &cases[index]) {
-            Some((name, None)) => Ok(Val::Variant(name.clone(), None)),
-            Some(_) => Err(type_error(
-                ty,
-                path,
-                "",
-                &format!("{} without its payload", reader.describe_at(position)),
-            )),
-            None => Err(type_error(ty, path, "", &reader.describe_at(position))),
+/// Converts bytes to the value of a `list<u8>`.
+pub(super) fn bytes_value(bytes: &[u8], memory: &mut ArgumentMemory) -> Result<Val, ValueError> {
+    memory.reserve(bytes.len().saturating_mul(VALUE_BYTES))?;
+    Ok(Val::List(bytes.iter().copied().map(Val::U8).collect()))
+}
+
+/// Counts a string that a value will own. A value also owns the names of its fields, flags and cases.
+fn owned(text: Cow<'_, str>, memory: &mut ArgumentMemory) -> Result<String, ValueError> {
+    memory.reserve(text.len() + STRING_BYTES)?;
+    Ok(text.into_owned())
+}
+
+/// A JSON value, and the type that it should have.
+struct Input<'a> {
+    json: &'a str,
+    ty: &'a WitType,
+    path: &'a ValuePath<'a>,
+}
+
+impl<'a> Input<'a> {
+    /// An error such as `by: expected u64, found string "x"`. `note` follows the type.
+    fn error(&self, note: &str, found: &str) -> ValueError {
+        let Self { ty, path, .. } = self;
+        ValueError(format!("{path}: expected {ty}{note}, found {found}"))
+    }
+
+    /// The error that shows the value itself.
+    fn mismatch(&self, note: &str) -> ValueError {
+        self.error(note, &describe(self.json))
+    }
+
+    fn string(&self, note: &str) -> Result<Cow<'a, str>, ValueError> {
+        match serde_json::from_str(self.json) {
+            Ok(JsonString(content)) => Ok(content),
+            Err(_) if !self.json.starts_with('"') => Err(self.mismatch(note)),
+            // Half of a surrogate pair is noticed only here. The position in the error is within this string.
+            Err(error) => Err(ValueError(format!("not JSON: {error} of {}", self.path))),
+        }
+    }
+
+    /// Parses the digits themselves, so that none is lost. A 64-bit integer may also be a string, for languages whose numbers are
+    /// doubles.
+    fn integer<T: FromStr + Display + Copy>(&self, min: T, max: T) -> Result<T, ValueError> {
+        let text = match self.ty {
+            WitType::S64 | WitType::U64 if self.json.starts_with('"') => self.string("")?,
+            _ => self.json.into(),
         };
-    }
-    let payload_type = |name: &str| {
-        cases
-            .position_of(name)
-            .map(|index| (index, cases[index].1.as_ref()))
-    };
-    let (index, value) = case_object(reader, ty, path, "", payload_type)?;
-    Ok(Val::Variant(cases[index].0.clone(), value))
-}
-
-fn result(
-    reader: &mut JsonReader<'_>,
-    ty: &WitType,
-    ok: Option<&WitType>,
-    err: Option<&WitType>,
-    path: &ValuePath<'_>,
-) -> Result<Val, ValueError> {
-    let (index, value) = case_object(
-        reader,
-        ty,
-        path,
-        " as {\"ok\": ...} or {\"err\": ...}",
-        |name| match name {
-            "ok" => Some((0, ok)),
-            "err" => Some((1, err)),
-            _ => None,
-        },
-    )?;
-    Ok(Val::Result(if index == 0 { Ok(value) } else { Err(value) }))
-}
-
-/// Reads an object with exactly one member, which names a case. `case` returns the index and the payload type of a case. A
-/// case without a payload has the value `null`.
-fn case_object<'t>(
-    reader: &mut JsonReader<'_>,
-    ty: &WitType,
-    path: &ValuePath<'_>,
-    note: &str,
-    case: impl Fn(&str) -> Option<(usize, Option<&'t WitType>)>,
-) -> Result<(usize, Option<Box<Val>>), ValueError> {
-    if reader.peek_kind() != ValueKind::Object {
-        return Err(type_error(ty, path, note, &reader.describe_next()));
-    }
-    reader.enter(b'{')?;
-    let mut first = true;
-    if !reader.next_item(&mut first, b'}')? {
-        return Err(type_error(ty, path, note, "an empty object"));
-    }
-    let name = reader.member_name()?;
-    // the value owns the name of the case and the box of its payload
-    reader.reserve(name.len() + 2 * ALLOCATION_BYTES)?;
-    let Some((index, payload)) = case(&name) else {
-        let found = format!("the case {:?}", excerpt(&name));
-        return Err(type_error(ty, path, note, &found));
-    };
-    let inner = path.name(&name);
-    let value = match payload {
-        Some(payload) => Some(Box::new(decode(reader, payload, &inner)?)),
-        None if reader.peek_kind() == ValueKind::Null => {
-            reader.null()?;
-            None
+        let digits = text.strip_prefix('-').unwrap_or(&text).as_bytes();
+        if matches!(digits, [] | [b'0', _, ..]) || !digits.iter().all(u8::is_ascii_digit) {
+            return Err(self.mismatch(""));
         }
-        None => {
-            return Err(ValueError(format!(
-                "{inner}: expected null, found {}",
-                reader.describe_next()
-            )));
-        }
-    };
-    if reader.next_item(&mut first, b'}')? {
-        return Err(type_error(
-            ty,
-            path,
-            note,
-            "an object with more than one member",
-        ));
+        text.parse()
+            .map_err(|_| self.mismatch(&format!(" ({min} to {max})")))
     }
-    Ok((index, value))
-}
 
-/// Returns the position of `name` in the names of an enum or of flags.
-fn name_index(
-    name: &str,
-    names: &NamedItems<String>,
-    ty: &WitType,
-    path: &ValuePath<'_>,
-) -> Result<usize, ValueError> {
-    names
-        .position_of(name)
-        .ok_or_else(|| type_error(ty, path, "", &format!("string {:?}", excerpt(name))))
-}
-
-fn flags(
-    reader: &mut JsonReader<'_>,
-    ty: &WitType,
-    names: &NamedItems<String>,
-    path: &ValuePath<'_>,
-) -> Result<Val, ValueError> {
-    expect(reader, ValueKind::Array, ty, path)?;
-    reader.enter(b'[')?;
-    let mut set: Vec<String> = Vec::new();
-    let mut is_set = vec![false; names.len()];
-    let mut first = true;
-    let mut index = 0;
-    while reader.next_item(&mut first, b']')? {
-        let path_to_item = path.index(index);
-        let name = text(reader, &WitType::String, &path_to_item)?;
-        let flag = name_index(&name, names, ty, &path_to_item)?;
-        reader.reserve(size_of::<String>() + name.len() + ALLOCATION_BYTES)?;
-        if !std::mem::replace(&mut is_set[flag], true) {
-            set.push(names[flag].clone());
+    fn float<T: Into<f64> + Copy>(&self, parsed: Option<T>) -> Result<T, ValueError> {
+        match parsed {
+            Some(number) if number.into().is_finite() => Ok(number),
+            Some(_) => Err(self.mismatch(" within its range")),
+            None => Err(self.mismatch("")),
         }
-        index += 1;
     }
-    Ok(Val::Flags(set))
+
+    fn base64(&self) -> Result<Vec<u8>, ValueError> {
+        let note = " as base64 text";
+        let bytes = STANDARD.decode(self.string(note)?.as_bytes());
+        bytes.map_err(|error| self.error(note, &format!("{} ({error})", describe(self.json))))
+    }
+
+    /// Reads the name of an enum's case or of a flag.
+    fn one_of(&self, names: &NamedItems<String>) -> Result<Cow<'a, str>, ValueError> {
+        let name = self.string("")?;
+        names.position_of(&name).ok_or_else(|| self.mismatch(""))?;
+        Ok(name)
+    }
+
+    fn flags(
+        &self,
+        names: &NamedItems<String>,
+        memory: &mut ArgumentMemory,
+    ) -> Result<Val, ValueError> {
+        let mut set = Vec::new();
+        let mut index = 0;
+        for_each_child(self.json, |_, json| {
+            let (ty, path) = (self.ty, &self.path.index(index));
+            let name = owned(Input { json, ty, path }.one_of(names)?, memory)?;
+            // a type has at most 32 flags
+            if !set.contains(&name) {
+                set.push(name);
+            }
+            index += 1;
+            Ok(())
+        })?;
+        Ok(Val::Flags(set))
+    }
+
+    fn list(&self, ty: &WitType, memory: &mut ArgumentMemory) -> Result<Val, ValueError> {
+        let mut items = Vec::new();
+        for_each_child(self.json, |_, item| {
+            // a growing list may have twice the capacity that it needs
+            memory.reserve(VALUE_BYTES)?;
+            items.push(decode(item, ty, &self.path.index(items.len()), memory)?);
+            Ok(())
+        })?;
+        Ok(Val::List(items))
+    }
+
+    fn tuple(&self, types: &[WitType], memory: &mut ArgumentMemory) -> Result<Val, ValueError> {
+        memory.reserve(types.len() * VALUE_BYTES)?;
+        let mut items = Vec::with_capacity(types.len());
+        for_each_child(self.json, |_, item| {
+            let ty = types.get(items.len());
+            let ty = ty.ok_or_else(|| self.error("", "more items than that"))?;
+            items.push(decode(item, ty, &self.path.index(items.len()), memory)?);
+            Ok(())
+        })?;
+        if items.len() < types.len() {
+            return Err(self.error("", &format!("only {} items", items.len())));
+        }
+        Ok(Val::Tuple(items))
+    }
+
+    fn record(
+        &self,
+        fields: &NamedItems<(String, WitType)>,
+        memory: &mut ArgumentMemory,
+    ) -> Result<Val, ValueError> {
+        let values = decode_members(self.json, fields, Some(self.path), memory)?;
+        let mut record = Vec::with_capacity(values.len());
+        for ((name, _), value) in fields.iter().zip(values) {
+            record.push((owned(name.into(), memory)?, value));
+        }
+        Ok(Val::Record(record))
+    }
+
+    fn variant(
+        &self,
+        cases: &NamedItems<(String, Option<WitType>)>,
+        memory: &mut ArgumentMemory,
+    ) -> Result<Val, ValueError> {
+        let find = |name: &str| cases.position_of(name).map(|at| (at, cases[at].1.as_ref()));
+        let (index, value) = if self.json.starts_with('"') {
+            let (index, payload) = find(&self.string("")?).ok_or_else(|| self.mismatch(""))?;
+            if payload.is_some() {
+                return Err(self.error("", &format!("{} without its payload", describe(self.json))));
+            }
+            (index, None)
+        } else {
+            self.case("", find, memory)?
+        };
+        let (name, _) = &cases[index];
+        Ok(Val::Variant(owned(name.into(), memory)?, value))
+    }
+
+    /// Reads an object with exactly one member, which names a case. `find` returns the index and the payload type of a case. A
+    /// case without a payload has the value `null`.
+    fn case<'t>(
+        &self,
+        note: &str,
+        find: impl Fn(&str) -> Option<(usize, Option<&'t WitType>)>,
+        memory: &mut ArgumentMemory,
+    ) -> Result<(usize, Option<Box<Val>>), ValueError> {
+        if !self.json.starts_with('{') {
+            return Err(self.mismatch(note));
+        }
+        let mut case = None;
+        for_each_child(self.json, |name, json| {
+            if case.is_some() {
+                return Err(self.error(note, "an object with more than one member"));
+            }
+            let path = self.path.name(name);
+            case = Some(match find(name) {
+                Some((index, Some(ty))) => (index, Some(decode(json, ty, &path, memory)?.into())),
+                Some((index, None)) if json == "null" => (index, None),
+                Some(_) => {
+                    let found = describe(json);
+                    return Err(ValueError(format!("{path}: expected null, found {found}")));
+                }
+                None => return Err(self.error(note, &format!("the case {:?}", excerpt(name)))),
+            });
+            Ok(())
+        })?;
+        case.ok_or_else(|| self.error(note, "an empty object"))
+    }
 }

@@ -17,11 +17,8 @@
 //! | `enum`, `flags` | string, array of strings |
 //! | `result<T, E>` | `{"ok": ...}` or `{"err": ...}`, `null` without a payload; as the result of a call: T, or the problem `function-error` with E |
 
-mod argument_memory;
-mod error;
-mod json_reader;
+mod json_text;
 mod json_to_wit;
-mod json_to_wit_scalar;
 mod path;
 mod signature;
 #[cfg(test)]
@@ -29,8 +26,8 @@ mod tests;
 mod wit_to_json;
 mod wit_types;
 
-pub(crate) use argument_memory::ArgumentMemory;
-pub use json_reader::is_json;
+pub use json_text::is_json;
+pub(crate) use json_to_wit::ArgumentMemory;
 pub use signature::{CallOutput, too_large};
 pub(crate) use signature::{Signature, bytes_output, handler_error};
 pub(crate) use wit_to_json::list_bytes;

@@ -17,20 +17,20 @@ enum PathSegment<'a> {
 }
 
 impl<'a> ValuePath<'a> {
+    /// The path to a member of `parent`, or without one to a parameter.
+    pub(super) fn member(parent: Option<&'a Self>, name: &'a str) -> Self {
+        let segment = PathSegment::Name(name);
+        Self { parent, segment }
+    }
+
     /// The path to a parameter or to the result.
     pub(super) fn root(name: &'a str) -> Self {
-        Self {
-            parent: None,
-            segment: PathSegment::Name(name),
-        }
+        Self::member(None, name)
     }
 
     /// The path to a field or case of this value.
     pub(super) fn name(&'a self, name: &'a str) -> Self {
-        Self {
-            parent: Some(self),
-            segment: PathSegment::Name(name),
-        }
+        Self::member(Some(self), name)
     }
 
     /// The path to an item of this value.

@@ -1,5 +1,7 @@
 //! The signature of a method: decodes the body of a call to arguments, and encodes the method's result.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use oprc_types::catalog::{Method, Param};
 use oprc_types::error::{Code, Problem};
@@ -8,13 +10,12 @@ use oprc_types::wire::PayloadForm;
 use oprc_types::wit_types::NamedItems;
 use wasmtime::component::Val;
 
-use super::argument_memory::ArgumentMemory;
-use super::error::ValueError;
-use super::json_reader::{JsonReader, ValueKind, is_json};
-use super::json_to_wit::{decode, object_members};
-use super::json_to_wit_scalar::{VALUE_BYTES, bytes_val};
+use super::json_text::{ValueError, describe, for_each_child, is_json};
+use super::json_to_wit::{
+    ArgumentMemory, absent, bytes_value, decode, decode_members, list_fields,
+};
 use super::path::ValuePath;
-use super::wit_to_json::{EncodeError, base64_bytes, encode, list_bytes};
+use super::wit_to_json::{encode, list_bytes};
 use super::wit_types::WitType;
 
 /// The encoded result of a call.
@@ -70,108 +71,55 @@ impl Signature {
         form: PayloadForm,
         memory: &mut ArgumentMemory,
     ) -> Result<Vec<Val>, Problem> {
-        let arguments = if form == PayloadForm::Raw {
-            self.raw_arguments(payload, memory)
-        } else {
-            self.json_arguments(payload, memory)
-        };
-        match arguments {
-            Ok(arguments) => Ok(arguments),
-            Err(error) if memory.is_exceeded() => Err(Problem::new(
-                Code::PayloadTooLarge,
-                error.to_string(),
-            )
-            .hint(
-                "send less at once, or raise memory_mib in the manifest and the memory of the host",
-            )),
-            Err(error) => Err(self.invalid(&error)),
-        }
-    }
-
-    fn raw_arguments(
-        &self,
-        payload: &[u8],
-        memory: &mut ArgumentMemory,
-    ) -> Result<Vec<Val>, ValueError> {
-        if !self.accepts_raw_body() {
-            if payload.is_empty() {
-                return self.arguments_without_body();
+        let arguments = match form {
+            PayloadForm::Raw if self.accepts_raw_body() => {
+                bytes_value(payload, memory).map(|bytes| vec![bytes])
             }
-            let detail = "a raw body needs a method whose only parameter is a list<u8>; send JSON";
-            return Err(ValueError(detail.into()));
-        }
-        memory.reserve(payload.len().saturating_mul(VALUE_BYTES))?;
-        Ok(vec![bytes_val(payload)])
+            PayloadForm::Raw if !payload.is_empty() => Err(ValueError(
+                "a raw body needs a method whose only parameter is a list<u8>; send JSON".into(),
+            )),
+            _ => self.json_arguments(payload, memory),
+        };
+        arguments.map_err(|ValueError(detail)| {
+            if memory.is_exceeded() {
+                let hint = "send less at once, or raise memory_mib in the manifest and the memory of the host";
+                return Problem::new(Code::PayloadTooLarge, detail).hint(hint);
+            }
+            let hint = format!("the parameters are ({})", list_fields(&self.params));
+            Problem::new(Code::Invalid, detail).hint(hint)
+        })
     }
 
+    /// Decodes arguments by name or by position. Options at the end of an array may be absent, and so may the whole body.
     fn json_arguments(
         &self,
         payload: &[u8],
         memory: &mut ArgumentMemory,
     ) -> Result<Vec<Val>, ValueError> {
-        let text = std::str::from_utf8(without_byte_order_mark(payload));
-        let text = text.map_err(|error| {
-            ValueError(format!(
-                "the body is not UTF-8 at byte {}",
-                error.valid_up_to()
-            ))
+        let json = std::str::from_utf8(without_byte_order_mark(payload)).map_err(|error| {
+            let position = error.valid_up_to();
+            ValueError(format!("the body is not UTF-8 at byte {position}"))
         })?;
-        let mut reader = JsonReader::with_memory(text, memory);
-        let arguments = match reader.peek_kind() {
-            ValueKind::End => return self.arguments_without_body(),
-            ValueKind::Object => object_members(&mut reader, &self.params, None, "parameter")?,
-            ValueKind::Array => self.positional_arguments(&mut reader)?,
-            _ => {
-                let found = reader.describe_next();
+        let mut arguments = Vec::new();
+        match json.trim_ascii().as_bytes().first() {
+            None => {}
+            Some(b'{') => return decode_members(json, &self.params, None, memory),
+            Some(b'[') => for_each_child(json, |_, argument| {
+                let param = self.params.get(arguments.len());
+                let (name, ty) = param.ok_or_else(|| too_many_arguments(self.params.len()))?;
+                arguments.push(decode(argument, ty, &ValuePath::root(name), memory)?);
+                Ok(())
+            })?,
+            Some(_) => {
+                let found = describe(json.trim_ascii());
                 let expected = "the body must be a JSON object with the parameters by name, or an array in their order";
                 return Err(ValueError(format!("{expected}, found {found}")));
             }
-        };
-        reader.finish()?;
-        Ok(arguments)
-    }
-
-    /// Decodes an array of arguments. Options at its end may be absent.
-    fn positional_arguments(&self, reader: &mut JsonReader<'_>) -> Result<Vec<Val>, ValueError> {
-        reader.enter(b'[')?;
-        reader.reserve(self.params.len() * VALUE_BYTES)?;
-        let mut arguments = Vec::with_capacity(self.params.len());
-        let mut first = true;
-        while reader.next_item(&mut first, b']')? {
-            let Some((name, ty)) = self.params.get(arguments.len()) else {
-                let note = if self.params.len() == 1 {
-                    "; a list as the only argument is written [[...]]"
-                } else {
-                    ""
-                };
-                let count = self.params.len();
-                return Err(ValueError(format!(
-                    "too many arguments, expected {count}{note}"
-                )));
-            };
-            arguments.push(decode(reader, ty, &ValuePath::root(name))?);
         }
         for (name, ty) in &self.params[arguments.len()..] {
-            arguments.push(absent_argument(name, ty)?);
+            arguments.push(absent(ty, &ValuePath::root(name))?);
         }
         Ok(arguments)
-    }
-
-    fn arguments_without_body(&self) -> Result<Vec<Val>, ValueError> {
-        self.params
-            .iter()
-            .map(|(name, ty)| absent_argument(name, ty))
-            .collect()
-    }
-
-    fn invalid(&self, error: &ValueError) -> Problem {
-        let params: Vec<_> = self
-            .params
-            .iter()
-            .map(|(name, ty)| format!("{name}: {ty}"))
-            .collect();
-        Problem::new(Code::Invalid, error.to_string())
-            .hint(format!("the parameters are ({})", params.join(", ")))
     }
 
     /// Encodes the value that the method returned. If its type is a `result`, the output is its `ok` value.
@@ -185,89 +133,62 @@ impl Signature {
         accept: PayloadForm,
         bytes_max: usize,
     ) -> Result<CallOutput, Problem> {
-        let (value, ty) = match (value, self.result.as_ref()) {
-            (Some(Val::Result(Ok(value))), Some(WitType::Result(ty, _))) => {
-                (value.as_deref(), ty.as_deref())
+        let output = match value.zip(self.result.as_ref()) {
+            Some((Val::Result(Ok(value)), WitType::Result(ty, _))) => {
+                value.as_deref().zip(ty.as_deref())
             }
-            (Some(Val::Result(Err(value))), Some(WitType::Result(_, ty))) => {
-                return Err(encode_function_error(
-                    value.as_deref(),
-                    ty.as_deref(),
-                    bytes_max,
-                ));
+            Some((Val::Result(Err(value)), WitType::Result(_, ty))) => {
+                let json = match value.as_deref().zip(ty.as_deref()) {
+                    Some((value, ty)) => to_json(value, ty, "error", bytes_max)?,
+                    None => b"null".to_vec(),
+                };
+                return Err(function_error(String::from_utf8_lossy(&json).into_owned()));
             }
             other => other,
         };
-        match (value, ty) {
-            (None, None) => Ok(CallOutput {
-                payload: None,
-                form: PayloadForm::Json,
-            }),
-            (Some(Val::List(items)), Some(WitType::Bytes)) => match list_bytes(items) {
-                Some(bytes) => Ok(bytes_output(bytes, accept)),
-                None => Err(encode_problem(&EncodeError::Mismatch(
-                    "result".into(),
-                    WitType::Bytes.to_string(),
-                ))),
-            },
-            (Some(value), Some(ty)) => Ok(CallOutput {
-                payload: Some(to_json(value, ty, "result", bytes_max)?.into()),
-                form: PayloadForm::Json,
-            }),
-            (_, ty) => {
-                let ty = ty.map_or_else(|| "nothing".to_owned(), ToString::to_string);
-                Err(encode_problem(&EncodeError::Mismatch("result".into(), ty)))
-            }
+        if let Some((Val::List(items), WitType::Bytes)) = output
+            && let Some(bytes) = list_bytes(items)
+        {
+            return Ok(bytes_output(bytes, accept));
         }
+        let json = output.map(|(value, ty)| to_json(value, ty, "result", bytes_max));
+        Ok(CallOutput {
+            payload: json.transpose()?.map(Bytes::from),
+            form: PayloadForm::Json,
+        })
     }
 }
 
 /// Encodes a `list<u8>` result: the bytes themselves if the caller accepts them, otherwise base64 in JSON.
 pub(crate) fn bytes_output(bytes: Vec<u8>, accept: PayloadForm) -> CallOutput {
-    if accept == PayloadForm::Raw {
-        return CallOutput {
-            payload: Some(bytes.into()),
-            form: PayloadForm::Raw,
-        };
-    }
-    let mut text = Vec::with_capacity(bytes.len() / 3 * 4 + 6);
-    base64_bytes(&bytes, &mut text);
-    CallOutput {
-        payload: Some(text.into()),
-        form: PayloadForm::Json,
-    }
+    let (payload, form) = if accept == PayloadForm::Raw {
+        (Some(bytes.into()), PayloadForm::Raw)
+    } else {
+        let json = ["\"", &STANDARD.encode(bytes), "\""].concat();
+        (Some(json.into()), PayloadForm::Json)
+    };
+    CallOutput { payload, form }
 }
 
-/// The value of an argument that the call does not have. Only options may be absent.
-fn absent_argument(name: &str, ty: &WitType) -> Result<Val, ValueError> {
-    if ty.is_option() {
-        Ok(Val::Option(None))
-    } else {
-        Err(ValueError(format!("{name}: missing, expected {ty}")))
-    }
+fn too_many_arguments(expected: usize) -> ValueError {
+    let note = match expected {
+        1 => "; a list as the only argument is written [[...]]",
+        _ => "",
+    };
+    ValueError(format!("too many arguments, expected {expected}{note}"))
 }
 
 fn to_json(value: &Val, ty: &WitType, root: &str, bytes_max: usize) -> Result<Vec<u8>, Problem> {
     let mut out = Vec::new();
     match encode(value, ty, &mut out, &ValuePath::root(root), bytes_max) {
         Ok(()) => Ok(out),
-        Err(EncodeError::TooLarge) => Err(too_large(
+        Err(error) if error.is_io() => Err(too_large(
             &format!("the function's {root} has more than {bytes_max} bytes"),
             bytes_max,
         )),
-        Err(error) => Err(encode_problem(&error)),
+        // The value has no JSON form. The function is at fault, not the caller.
+        Err(error) => Err(Problem::new(Code::Trap, error.to_string())),
     }
-}
-
-fn encode_function_error(value: Option<&Val>, ty: Option<&WitType>, bytes_max: usize) -> Problem {
-    let text = match (value, ty) {
-        (Some(value), Some(ty)) => match to_json(value, ty, "error", bytes_max) {
-            Ok(text) => text,
-            Err(problem) => return problem,
-        },
-        _ => b"null".to_vec(),
-    };
-    function_error(String::from_utf8_lossy(&text).into_owned())
 }
 
 /// Returns the problem `function-error` for the function's own error, which is JSON text.
@@ -308,15 +229,6 @@ pub fn too_large(what: &str, bytes_max: usize) -> Problem {
         format!("{what}; the limit of the class is {bytes_max}"),
     )
     .hint("raise payload_kib in the manifest, or return less")
-}
-
-/// The problem for a result without a JSON form. The function is at fault, not the caller.
-fn encode_problem(error: &EncodeError) -> Problem {
-    match error {
-        EncodeError::NotFinite(..) => Problem::new(Code::Trap, error.to_string()),
-        EncodeError::TooLarge => Problem::new(Code::PayloadTooLarge, error.to_string()),
-        EncodeError::Mismatch(..) => Problem::new(Code::Internal, error.to_string()),
-    }
 }
 
 #[cfg(test)]

@@ -7,20 +7,19 @@ mod properties;
 mod scalars;
 
 use oprc_types::wit_types::NamedItems;
+use serde_json::value::RawValue;
 use wasmtime::component::Val;
 
 use super::WitType;
-use super::json_reader::JsonReader;
-use super::json_to_wit::decode;
+use super::json_to_wit::{ArgumentMemory, decode};
 use super::path::ValuePath;
 use super::wit_to_json::encode;
 
 fn from_json(ty: &WitType, text: &str) -> Result<Val, String> {
-    let mut reader = JsonReader::new(text);
-    let value =
-        decode(&mut reader, ty, &ValuePath::root("v")).map_err(|error| error.to_string())?;
-    reader.finish().map_err(|error| error.to_string())?;
-    Ok(value)
+    let json: &RawValue =
+        serde_json::from_str(text).map_err(|error| format!("not JSON: {error}"))?;
+    let memory = &mut ArgumentMemory::new(usize::MAX);
+    decode(json.get(), ty, &ValuePath::root("v"), memory).map_err(|error| error.to_string())
 }
 
 fn to_json(ty: &WitType, value: &Val) -> String {

@@ -5,41 +5,47 @@ use std::io;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use serde::ser::{Error as _, Serialize, Serializer};
 use wasmtime::component::Val;
 
 use super::path::ValuePath;
 use super::wit_types::WitType;
 
-/// Why a value has no JSON form.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum EncodeError {
-    /// NaN or an infinity, with its path.
-    #[error("{0}: {1} has no JSON form")]
-    NotFinite(String, String),
-    /// The engine returned a value that is not of the function's type. This is a bug.
-    #[error("{0}: the value is not of type {1}")]
-    Mismatch(String, String),
-    /// The JSON text exceeds its limit.
-    #[error("the value is too large")]
-    TooLarge,
-}
-
-/// JSON text with a limit. Escapes make a string up to six times as long, so writing stops inside a string.
-struct Output<'b> {
-    bytes: &'b mut Vec<u8>,
+/// Appends `value` of type `ty` to `out` as JSON. `path` leads to the value.
+///
+/// # Errors
+/// An I/O error as soon as `out` would exceed `bytes_max`. Another error for NaN and infinities, which have no JSON form.
+pub(super) fn encode(
+    value: &Val,
+    ty: &WitType,
+    out: &mut Vec<u8>,
+    path: &ValuePath<'_>,
     bytes_max: usize,
-    /// A write was rejected.
-    is_full: bool,
+) -> serde_json::Result<()> {
+    serde_json::to_writer(LimitedWriter { out, bytes_max }, &Typed(value, ty, *path))
 }
 
-impl io::Write for Output<'_> {
+/// Returns the bytes of a `list<u8>`, or `None` if an item is not a `u8`.
+pub(crate) fn list_bytes(items: &[Val]) -> Option<Vec<u8>> {
+    let byte = |item: &Val| match item {
+        Val::U8(byte) => Some(*byte),
+        _ => None,
+    };
+    items.iter().map(byte).collect()
+}
+
+/// Limits JSON text while it is written, because escapes make a string up to six times as long.
+struct LimitedWriter<'a> {
+    out: &'a mut Vec<u8>,
+    bytes_max: usize,
+}
+
+impl io::Write for LimitedWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.bytes.len() + bytes.len() > self.bytes_max {
-            self.is_full = true;
+        if self.out.len() + bytes.len() > self.bytes_max {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        self.bytes.extend_from_slice(bytes);
-        Ok(bytes.len())
+        self.out.write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -47,196 +53,73 @@ impl io::Write for Output<'_> {
     }
 }
 
-/// Appends `value` of type `ty` to `out` as JSON. `path` leads to the value. Stops as soon as `out` exceeds `bytes_max`.
-pub(super) fn encode(
-    value: &Val,
-    ty: &WitType,
-    out: &mut Vec<u8>,
-    path: &ValuePath<'_>,
-    bytes_max: usize,
-) -> Result<(), EncodeError> {
-    let mut out = Output {
-        bytes: out,
-        bytes_max,
-        is_full: false,
-    };
-    append(value, ty, &mut out, path)
-}
+/// A value with its type and its path. Wasmtime has checked that the value is of the type.
+struct Typed<'a>(&'a Val, &'a WitType, ValuePath<'a>);
 
-fn append(
-    value: &Val,
-    ty: &WitType,
-    out: &mut Output<'_>,
-    path: &ValuePath<'_>,
-) -> Result<(), EncodeError> {
-    match (value, ty) {
-        (Val::Bool(true), WitType::Bool) => out.bytes.extend_from_slice(b"true"),
-        (Val::Bool(false), WitType::Bool) => out.bytes.extend_from_slice(b"false"),
-        (Val::S8(n), WitType::S8) => json(out, n),
-        (Val::U8(n), WitType::U8) => json(out, n),
-        (Val::S16(n), WitType::S16) => json(out, n),
-        (Val::U16(n), WitType::U16) => json(out, n),
-        (Val::S32(n), WitType::S32) => json(out, n),
-        (Val::U32(n), WitType::U32) => json(out, n),
-        (Val::S64(n), WitType::S64) => json(out, n),
-        (Val::U64(n), WitType::U64) => json(out, n),
-        (Val::Float32(f), WitType::F32) if f.is_finite() => json(out, f),
-        (Val::Float64(f), WitType::F64) if f.is_finite() => json(out, f),
-        (Val::Float32(f), WitType::F32) => {
-            return Err(EncodeError::NotFinite(path.to_string(), f.to_string()));
-        }
-        (Val::Float64(f), WitType::F64) => {
-            return Err(EncodeError::NotFinite(path.to_string(), f.to_string()));
-        }
-        (Val::Char(c), WitType::Char) => json(out, c),
-        (Val::String(text), WitType::String) => json(out, text),
-        (Val::Enum(name), WitType::Enum(_)) => json(out, name),
-        (Val::Flags(names), WitType::Flags(_)) => json(out, names),
-        (Val::List(items), WitType::Bytes) => {
-            base64(items, out).ok_or_else(|| mismatch(ty, path))?;
-        }
-        (Val::List(items), WitType::List(item)) => {
-            array(items.iter().map(|value| (value, &**item)), out, path)?;
-        }
-        (Val::Tuple(items), WitType::Tuple(types)) if items.len() == types.len() => {
-            array(items.iter().zip(types), out, path)?;
-        }
-        (Val::Record(values), WitType::Record(fields)) if values.len() == fields.len() => {
-            record(values, fields, out, path)?;
-        }
-        (Val::Option(value), WitType::Option(some)) => option(value.as_deref(), some, out, path)?,
-        (Val::Variant(name, value), WitType::Variant(cases)) => {
-            let index = cases.position_of(name).ok_or_else(|| mismatch(ty, path))?;
-            match (value, &cases[index].1) {
-                (None, None) => json(out, name),
-                (value, payload) => {
-                    member(name, value.as_deref(), payload.as_ref(), ty, out, path)?;
-                }
+impl Serialize for Typed<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let Self(value, ty, path) = self;
+        let mismatch = || S::Error::custom(format!("{path}: the value is not of type {ty}"));
+        let not_finite = |f: f64| S::Error::custom(format!("{path}: {f} has no JSON form"));
+        // `{"name": payload}`, with `null` for a case without a payload
+        let case = |out: S, name: &str, value: &Option<Box<Val>>, ty: Option<&WitType>| {
+            let payload = value.as_deref().zip(ty);
+            let payload = payload.map(|(value, ty)| Typed(value, ty, path.name(name)));
+            out.collect_map([(name, payload)])
+        };
+        match (value, ty) {
+            (Val::Bool(b), _) => b.serialize(out),
+            (Val::S8(n), _) => n.serialize(out),
+            (Val::U8(n), _) => n.serialize(out),
+            (Val::S16(n), _) => n.serialize(out),
+            (Val::U16(n), _) => n.serialize(out),
+            (Val::S32(n), _) => n.serialize(out),
+            (Val::U32(n), _) => n.serialize(out),
+            (Val::S64(n), _) => n.serialize(out),
+            (Val::U64(n), _) => n.serialize(out),
+            (Val::Float32(f), _) if f.is_finite() => f.serialize(out),
+            (Val::Float64(f), _) if f.is_finite() => f.serialize(out),
+            (Val::Float32(f), _) => Err(not_finite(f64::from(*f))),
+            (Val::Float64(f), _) => Err(not_finite(*f)),
+            (Val::Char(c), _) => c.serialize(out),
+            (Val::String(s) | Val::Enum(s) | Val::Variant(s, None), _) => s.serialize(out),
+            (Val::Flags(names), _) => names.serialize(out),
+            (Val::List(items), WitType::Bytes) => {
+                out.serialize_str(&STANDARD.encode(list_bytes(items).ok_or_else(mismatch)?))
             }
-        }
-        (Val::Result(Ok(value)), WitType::Result(ok, _)) => {
-            member("ok", value.as_deref(), ok.as_deref(), ty, out, path)?;
-        }
-        (Val::Result(Err(value)), WitType::Result(_, err)) => {
-            member("err", value.as_deref(), err.as_deref(), ty, out, path)?;
-        }
-        _ => return Err(mismatch(ty, path)),
-    }
-    if out.is_full || out.bytes.len() > out.bytes_max {
-        return Err(EncodeError::TooLarge);
-    }
-    Ok(())
-}
-
-fn mismatch(ty: &WitType, path: &ValuePath<'_>) -> EncodeError {
-    EncodeError::Mismatch(path.to_string(), ty.to_string())
-}
-
-/// Appends a number, a string or a list of strings. Serializing these fails only at the limit.
-fn json<T: serde::Serialize + ?Sized>(out: &mut Output<'_>, value: &T) {
-    let written = serde_json::to_writer(&mut *out, value);
-    debug_assert!(
-        written.is_ok() || out.is_full,
-        "numbers, strings and lists of strings always have a JSON form"
-    );
-}
-
-/// Returns the bytes of a `list<u8>`, or `None` if an item is not a `u8`.
-pub(crate) fn list_bytes(items: &[Val]) -> Option<Vec<u8>> {
-    items
-        .iter()
-        .map(|item| {
-            if let Val::U8(byte) = item {
-                Some(*byte)
-            } else {
-                None
+            (Val::List(items), WitType::List(ty)) => {
+                let items = items.iter().enumerate();
+                out.collect_seq(items.map(|(index, item)| Typed(item, ty, path.index(index))))
             }
-        })
-        .collect()
-}
-
-fn base64(items: &[Val], out: &mut Output<'_>) -> Option<()> {
-    base64_bytes(&list_bytes(items)?, out.bytes);
-    Some(())
-}
-
-/// Appends `bytes` as a base64 string.
-pub(super) fn base64_bytes(bytes: &[u8], out: &mut Vec<u8>) {
-    out.push(b'"');
-    out.extend_from_slice(STANDARD.encode(bytes).as_bytes());
-    out.push(b'"');
-}
-
-fn array<'v>(
-    items: impl Iterator<Item = (&'v Val, &'v WitType)>,
-    out: &mut Output<'_>,
-    path: &ValuePath<'_>,
-) -> Result<(), EncodeError> {
-    out.bytes.push(b'[');
-    for (index, (value, ty)) in items.enumerate() {
-        if index > 0 {
-            out.bytes.push(b',');
+            (Val::Tuple(items), WitType::Tuple(types)) => {
+                let items = items.iter().zip(types).enumerate();
+                out.collect_seq(items.map(|(index, (item, ty))| Typed(item, ty, path.index(index))))
+            }
+            (Val::Record(values), WitType::Record(fields)) => {
+                let fields = values.iter().zip(fields.iter());
+                out.collect_map(
+                    fields
+                        .map(|((name, value), (_, ty))| (name, Typed(value, ty, path.name(name)))),
+                )
+            }
+            (Val::Option(None), _) => out.serialize_none(),
+            (Val::Option(value), WitType::Option(ty)) if ty.is_option() => {
+                case(out, "some", value, Some(ty))
+            }
+            (Val::Option(Some(value)), WitType::Option(ty)) => {
+                Typed(value, ty, *path).serialize(out)
+            }
+            (Val::Variant(name, value), WitType::Variant(cases)) => {
+                let index = cases.position_of(name).ok_or_else(mismatch)?;
+                case(out, name, value, cases[index].1.as_ref())
+            }
+            (Val::Result(Ok(value)), WitType::Result(ty, _)) => {
+                case(out, "ok", value, ty.as_deref())
+            }
+            (Val::Result(Err(value)), WitType::Result(_, ty)) => {
+                case(out, "err", value, ty.as_deref())
+            }
+            _ => Err(mismatch()),
         }
-        append(value, ty, out, &path.index(index))?;
     }
-    out.bytes.push(b']');
-    Ok(())
-}
-
-fn record(
-    values: &[(String, Val)],
-    fields: &[(String, WitType)],
-    out: &mut Output<'_>,
-    path: &ValuePath<'_>,
-) -> Result<(), EncodeError> {
-    out.bytes.push(b'{');
-    for (index, ((name, value), (_, ty))) in values.iter().zip(fields).enumerate() {
-        if index > 0 {
-            out.bytes.push(b',');
-        }
-        json(out, name);
-        out.bytes.push(b':');
-        append(value, ty, out, &path.name(name))?;
-    }
-    out.bytes.push(b'}');
-    Ok(())
-}
-
-fn option(
-    value: Option<&Val>,
-    some: &WitType,
-    out: &mut Output<'_>,
-    path: &ValuePath<'_>,
-) -> Result<(), EncodeError> {
-    match value {
-        None => out.bytes.extend_from_slice(b"null"),
-        Some(value) if some.is_option() => {
-            out.bytes.extend_from_slice(b"{\"some\":");
-            append(value, some, out, path)?;
-            out.bytes.push(b'}');
-        }
-        Some(value) => append(value, some, out, path)?,
-    }
-    Ok(())
-}
-
-/// Appends `{"name": value}`, with `null` for a case without a payload.
-fn member(
-    name: &str,
-    value: Option<&Val>,
-    payload: Option<&WitType>,
-    ty: &WitType,
-    out: &mut Output<'_>,
-    path: &ValuePath<'_>,
-) -> Result<(), EncodeError> {
-    out.bytes.push(b'{');
-    json(out, name);
-    out.bytes.push(b':');
-    match (value, payload) {
-        (None, None) => out.bytes.extend_from_slice(b"null"),
-        (Some(value), Some(payload)) => append(value, payload, out, &path.name(name))?,
-        _ => return Err(mismatch(ty, path)),
-    }
-    out.bytes.push(b'}');
-    Ok(())
 }

@@ -59,7 +59,7 @@ fn arguments_are_named_or_positional() {
     );
     assert_eq!(
         invalid(&json("{\"a\":1} x").unwrap_err()),
-        "not JSON: more text after the value at byte 8"
+        "not JSON: trailing characters at line 1 column 9"
     );
     assert_eq!(
         invalid(&arguments(&two, &[b'[', 0xff], PayloadForm::Json).unwrap_err()),

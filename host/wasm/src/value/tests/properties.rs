@@ -1,4 +1,4 @@
-//! Properties: values of every type survive a round trip, and the reader agrees with `serde_json`.
+//! Properties: values of every type survive a round trip, and the decoder agrees with `serde_json`.
 
 mod fuzz_tests;
 
@@ -7,7 +7,6 @@ use proptest::prelude::*;
 use wasmtime::component::Val;
 
 use super::{from_json, option};
-use crate::value::json_reader::{JsonReader, ValueKind, is_json};
 use crate::value::path::ValuePath;
 use crate::value::wit_to_json::encode;
 use crate::value::wit_types::WitType;
@@ -156,22 +155,6 @@ proptest! {
             }
             Err(_) => prop_assert!(!is_finite(&value)),
         }
-    }
-
-    #[test]
-    fn accepted_text_is_json(ty in types(), text in "[\\[\\]{}:,\"\\\\a-z0-9 .eE+-]{0,40}|\\PC{0,20}") {
-        if from_json(&ty, &text).is_ok() {
-            prop_assert!(is_json(&text), "{}", text);
-        }
-    }
-
-    #[test]
-    fn numbers_are_those_of_serde_json(text in "-?[0-9.eE+-]{1,8}") {
-        let mut reader = JsonReader::new(&text);
-        let accepted = reader.peek_kind() == ValueKind::Number && reader.number().is_ok() && reader.finish().is_ok();
-        // serde_json also rejects numbers outside the range of a double
-        let in_range = text.parse::<f64>().is_ok_and(f64::is_finite);
-        prop_assert_eq!(accepted && in_range, serde_json::from_str::<f64>(&text).is_ok(), "{}", text);
     }
 
     #[test]

@@ -1,22 +1,32 @@
-//! Sends a guest's request and returns the head of its response.
+//! The client that sends the requests of guests out of the cluster.
+//!
+//! [`HttpClient::send`] takes a request through five steps: the limit on the requests of its class on this host, one DNS lookup,
+//! the egress check of every address, a connection to a checked address, and TLS with the name of the origin. The client
+//! connects only to addresses that it checked, so a second DNS answer cannot lead elsewhere. The guest follows redirects
+//! itself, under the same checks. Proxy settings in the environment are ignored.
+//!
+//! Each request has its own connection, which ends with the request, and at the latest with its turn's `wall_ms`.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::{Arc, Weak};
 
+use futures::future::BoxFuture;
+use http_body_util::BodyExt as _;
 use hyper::Request;
 use hyper::header::HeaderValue;
 use oprc_types::egress::{Destination, EgressPolicy, Scheme};
 use oprc_types::id::ClassName;
 use oprc_types::limits::HTTP_REQUESTS_PER_HOST_MAX;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout_at;
+use tokio_util::sync::CancellationToken;
 use wasmtime_wasi_http::{Error, WasiBody};
 
-use super::connect::{self, DnsResolver};
-use super::exchange::{ResponseHead, exchange};
-use super::key_locks::{KeyLock, KeyLocks};
-use super::origin_socket::{DRAINING_SOCKETS_MAX, OriginSocket};
-use super::timeouts::Timeouts;
-use super::tls::TlsClient;
+use super::connect::{DnsResolver, TlsClient, connect};
+use super::exchange::{ResponseHead, Timeouts, exchange};
 use crate::limits::ClassPool;
 
 /// The HTTP client of this host. Clones share the request limit, the resolver and the TLS configuration.
@@ -26,37 +36,36 @@ pub(crate) struct HttpClient(Arc<Shared>);
 struct Shared {
     /// One slot for each request of this host.
     slots: ClassPool,
-    /// One slot for each socket that still sends after its request has ended.
-    draining: ClassPool,
     resolver: DnsResolver,
     tls: TlsClient,
-    keys: KeyLocks,
+    /// The idempotency keys of requests that have no response yet. The token of a key is cancelled when its lock is dropped.
+    locked_keys: Mutex<HashMap<HeaderValue, CancellationToken>>,
 }
 
-/// How [`HttpClient::send`] sends a request.
-pub(crate) struct SendOptions {
+/// A checked request with the host's headers.
+pub(super) struct PreparedRequest {
+    pub(super) request: Request<WasiBody>,
     /// The class that the request counts for.
-    pub class: ClassName,
+    pub(super) class: ClassName,
     /// The origin. The manifest of the class allows it.
-    pub(crate) destination: Destination,
+    pub(super) destination: Destination,
     /// The egress rules of the class, which decide on the addresses.
-    pub egress: Arc<EgressPolicy>,
+    pub(super) egress: Arc<EgressPolicy>,
     /// How long each phase may take.
-    pub(crate) timeouts: Timeouts,
-    /// The request's permit within its turn.
-    pub permit: OwnedSemaphorePermit,
+    pub(super) timeouts: Timeouts,
+    /// The host's idempotency key, also if the guest has set another one. `None` if the request only reads, or no other run
+    /// repeats it.
+    pub(super) repeatable_key: Option<HeaderValue>,
 }
 
 impl HttpClient {
     /// Creates a client without open connections.
     pub(crate) fn new() -> Self {
-        let slots = ClassPool::new(HTTP_REQUESTS_PER_HOST_MAX);
         Self(Arc::new(Shared {
-            slots,
-            draining: ClassPool::new(DRAINING_SOCKETS_MAX),
+            slots: ClassPool::new(HTTP_REQUESTS_PER_HOST_MAX),
             resolver: DnsResolver::new(),
             tls: TlsClient::default(),
-            keys: KeyLocks::default(),
+            locked_keys: Mutex::default(),
         }))
     }
 
@@ -67,36 +76,42 @@ impl HttpClient {
     }
 
     /// Waits until no request of this host with this idempotency key waits for its response, and locks the key.
-    pub(crate) async fn lock_key(&self, key: HeaderValue) -> KeyLock {
-        self.0.keys.clone().lock(key).await
+    pub(super) async fn lock_key(&self, key: HeaderValue) -> KeyLock {
+        loop {
+            let unlocked = match self.0.locked_keys.lock().entry(key.clone()) {
+                Entry::Occupied(locked) => locked.get().clone(),
+                Entry::Vacant(free) => {
+                    free.insert(CancellationToken::new());
+                    let client = self.clone();
+                    return KeyLock { client, key };
+                }
+            };
+            unlocked.cancelled().await;
+        }
     }
 
-    /// Sends a request, and returns once the head of the response is there.
+    /// Sends a request, and returns once the head of the response is there. `permit` is that of the request within its turn.
     ///
     /// # Errors
     /// The error code of `wasi:http` for the phase that failed. `ConnectionLimitReached` if the class has its quota of
     /// [`HTTP_REQUESTS_PER_HOST_MAX`] requests in flight, or gets no slot for the DNS lookup in time.
-    pub(crate) async fn send(
+    pub(super) async fn send(
         &self,
-        request: Request<WasiBody>,
-        options: SendOptions,
+        prepared: PreparedRequest,
+        permit: OwnedSemaphorePermit,
     ) -> Result<ResponseHead, Error> {
-        let SendOptions {
+        let PreparedRequest {
+            request,
             class,
             destination,
             egress,
             timeouts,
-            permit,
-        } = options;
-        let slot = self
-            .0
-            .slots
-            .take(&class)
-            .map_err(|_| Error::ConnectionLimitReached)?;
+            ..
+        } = prepared;
+        let slot = self.0.slots.take(&class);
+        let slot = slot.map_err(|_| Error::ConnectionLimitReached)?;
         let deadline = timeouts.deadline(timeouts.connect);
-        let stream =
-            connect::connect(&destination, &egress, &self.0.resolver, &class, deadline).await?;
-        let stream = OriginSocket::new(stream, self.0.draining.clone(), class.clone());
+        let stream = connect(&destination, &egress, &self.0.resolver, &class, deadline).await?;
         match destination.scheme {
             Scheme::Http => exchange(stream, request, timeouts, permit, slot).await,
             Scheme::Https => {
@@ -109,12 +124,84 @@ impl HttpClient {
     }
 }
 
+/// Lets one request at a time use an idempotency key, because a server rejects a key that is in use, often with 409.
+pub(super) struct KeyLock {
+    client: HttpClient,
+    key: HeaderValue,
+}
+
+impl KeyLock {
+    /// Like [`HttpClient::send`], but a completely sent request goes on if the future is dropped.
+    ///
+    /// A caller can end a run at any time, by its deadline or by disconnecting. The server still works on the request then, and would
+    /// reject its repetition. So the host waits for the head of the response without the run, and keeps the key locked meanwhile.
+    /// The timeouts of the request limit this wait.
+    pub(super) async fn send(
+        self,
+        mut prepared: PreparedRequest,
+        permit: OwnedSemaphorePermit,
+    ) -> Result<ResponseHead, Error> {
+        let guard = Arc::new(());
+        let mut pending = PendingRequest {
+            response: None,
+            unsent_body: Arc::downgrade(&guard),
+        };
+        prepared.request = prepared.request.map(|body| with_guard(body, guard));
+        let response = async move {
+            let lock = self;
+            lock.client.send(prepared, permit).await
+        };
+        let result = pending.response.insert(Box::pin(response)).await;
+        pending.response = None;
+        result
+    }
+}
+
+impl Drop for KeyLock {
+    fn drop(&mut self) {
+        let unlocked = self.client.0.locked_keys.lock().remove(&self.key);
+        if let Some(unlocked) = unlocked {
+            unlocked.cancel();
+        }
+    }
+}
+
+/// Returns a body that drops `guard` when it is dropped.
+fn with_guard(body: WasiBody, guard: impl Send + 'static) -> WasiBody {
+    // unlike `map_frame`, this keeps the size of the body known
+    let body = body.map_err(move |error| {
+        let _guard = &guard;
+        error
+    });
+    body.boxed_unsync()
+}
+
+/// A request that continues in a task of its own if it is dropped after it was sent.
+struct PendingRequest {
+    /// `None` once the head of the response has arrived.
+    response: Option<BoxFuture<'static, Result<ResponseHead, Error>>>,
+    /// Alive until the connection has taken the whole body.
+    unsent_body: Weak<()>,
+}
+
+impl Drop for PendingRequest {
+    fn drop(&mut self) {
+        // An incomplete body ends with its run, and must not reach the server as a complete one.
+        if self.unsent_body.strong_count() == 0
+            && let Some(response) = self.response.take()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(async move { drop(response.await) });
+        }
+    }
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
     use std::time::Duration;
 
-    use http_body_util::{BodyExt as _, Empty};
+    use http_body_util::Empty;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
     use tokio::sync::Semaphore;
@@ -168,14 +255,15 @@ mod tests {
         let request = Request::get("/")
             .body(Empty::new().map_err(|never| match never {}).boxed_unsync())
             .unwrap();
-        let options = SendOptions {
+        let prepared = PreparedRequest {
+            request,
             class: class("A"),
             destination,
             egress: Arc::new(egress),
             timeouts,
-            permit,
+            repeatable_key: None,
         };
-        client.send(request, options).await
+        client.send(prepared, permit).await
     }
 
     /// A timeout that no test reaches.
@@ -215,7 +303,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn request_past_the_share_of_its_class_is_rejected() {
+    async fn request_past_the_quota_of_its_class_is_rejected() {
         let client = HttpClient::new();
         let take = |_| client.0.slots.take(&class("A")).unwrap();
         let _others: Vec<_> = (0..HTTP_REQUESTS_PER_HOST_MAX / 2 - 1).map(take).collect();

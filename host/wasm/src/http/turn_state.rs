@@ -1,4 +1,6 @@
-//! Implements `wasi:http/client` of WASI 0.3. [`OutgoingRequests`] checks, sends and records each request, as for WASI 0.2.
+//! The HTTP state of a turn, and `wasi:http/client` of WASI 0.3.
+//!
+//! [`OutgoingRequests`] checks, sends and records each request, as for WASI 0.2.
 //!
 //! The head of a response and the end of its body are events of an [`EventOrder`]. The parts of the body are not: a response that
 //! is requested again arrives in other parts.
@@ -9,15 +11,44 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use http_body_util::BodyExt as _;
 use hyper::Request;
 use hyper::body::{Body, Frame};
+use tokio::time::Instant;
 use wasmtime_wasi::runtime::spawn;
-use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
+use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpCtx, WasiHttpHooks};
 
+use super::client::HttpClient;
+use super::exchange::ResponseHead;
 use super::outgoing_handler::{BODY_CHUNK_BYTES, OutgoingRequests, PendingResponse};
+use crate::call::context::CallContext;
+use crate::call::object_access::ObjectAccess;
 use crate::instance::event_order::{Event, EventOrder};
-use crate::outgoing_http::ResponseHead;
+
+/// The context of `wasi:http`, and the requests that the turn sends. It belongs to the turn's store, so no other turn
+/// can see it.
+pub(crate) struct HttpState {
+    pub(crate) ctx: WasiHttpCtx,
+    pub(crate) outgoing: AsyncRequests,
+}
+
+impl HttpState {
+    /// Creates the state of a turn that ends by `turn_end`.
+    pub(crate) fn new(
+        client: HttpClient,
+        call: Arc<CallContext>,
+        access: &dyn ObjectAccess,
+        turn_end: Instant,
+    ) -> Self {
+        let requests = OutgoingRequests::new(client, call, access, turn_end);
+        Self {
+            ctx: WasiHttpCtx::new(),
+            outgoing: AsyncRequests {
+                requests,
+                order: None,
+            },
+        }
+    }
+}
 
 /// The HTTP requests of one turn, as WASI 0.3 sends them.
 pub(crate) struct AsyncRequests {
@@ -51,10 +82,7 @@ impl WasiHttpHooks for AsyncRequests {
                 has_ended: false,
                 last: None,
             };
-            Ok((
-                response.map(ordered).map(OrderedBody::boxed_unsync),
-                connection,
-            ))
+            Ok((response.map(ordered).map(WasiBody::new), connection))
         })
     }
 

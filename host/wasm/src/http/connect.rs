@@ -1,16 +1,23 @@
-//! Resolves the name of an origin, checks its addresses against the egress policy, and connects to one of them.
+//! Resolves the name of an origin, checks its addresses against the egress policy, connects to one of them, and adds TLS.
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::sync::Arc;
 
+use oprc_tls::https_client_config;
 use oprc_types::egress::{Destination, EgressPolicy, Host};
 use oprc_types::id::ClassName;
 use tokio::net::TcpStream;
+use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls;
+use tokio_rustls::rustls::pki_types::ServerName;
 use wasmtime_wasi_http::Error;
 
-use super::origin_socket::connect_to;
+use super::limited_stream::LimitedStream;
 use crate::limits::ClassPool;
 
 /// Addresses of one origin that are tried, one after the other.
@@ -69,37 +76,24 @@ pub(super) async fn connect(
     class: &ClassName,
     deadline: Instant,
 ) -> Result<TcpStream, Error> {
-    let addresses = addresses_of(destination, resolver, class, deadline).await?;
+    let port = destination.port;
+    let addresses = match &destination.host {
+        Host::Address(address) => vec![SocketAddr::new(*address, port)],
+        Host::Name(name) => resolver.resolve(name, port, class, deadline).await?,
+    };
     let addresses = allowed(destination, egress, addresses)?;
     let mut failure = Error::DestinationNotFound;
     for (index, address) in addresses.iter().enumerate() {
         // the remaining time is split evenly, so that an address that does not answer leaves time for the next one
         let time_left = deadline.saturating_duration_since(Instant::now());
-        let share = time_left / u32::try_from(addresses.len() - index).unwrap_or(1);
-        match timeout(share, connect_to(*address)).await {
+        let time = time_left / u32::try_from(addresses.len() - index).unwrap_or(1);
+        match timeout(time, connect_to(*address)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => failure = connect_error(&error),
             Err(_) => failure = Error::ConnectionTimeout,
         }
     }
     Err(failure)
-}
-
-/// Returns all addresses of the destination.
-async fn addresses_of(
-    destination: &Destination,
-    resolver: &DnsResolver,
-    class: &ClassName,
-    deadline: Instant,
-) -> Result<Vec<SocketAddr>, Error> {
-    match &destination.host {
-        Host::Address(address) => Ok(vec![SocketAddr::new(*address, destination.port)]),
-        Host::Name(name) => {
-            resolver
-                .resolve(name.as_str(), destination.port, class, deadline)
-                .await
-        }
-    }
 }
 
 /// Returns the first addresses that the policy allows, up to [`ADDRESSES_MAX`].
@@ -119,7 +113,13 @@ fn allowed(
     Ok(addresses)
 }
 
-fn connect_error(error: &std::io::Error) -> Error {
+async fn connect_to(address: SocketAddr) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
+fn connect_error(error: &io::Error) -> Error {
     match error.kind() {
         ErrorKind::ConnectionRefused => Error::ConnectionRefused,
         ErrorKind::TimedOut => Error::ConnectionTimeout,
@@ -127,6 +127,62 @@ fn connect_error(error: &std::io::Error) -> Error {
         | ErrorKind::NetworkUnreachable
         | ErrorKind::AddrNotAvailable => Error::DestinationIpUnroutable,
         _ => Error::DestinationUnavailable,
+    }
+}
+
+/// A TLS client. The first connection reads the root certificates: the system's, or those in `SSL_CERT_FILE` and
+/// `SSL_CERT_DIR`.
+#[derive(Default)]
+pub(super) struct TlsClient(OnceCell<TlsConnector>);
+
+impl TlsClient {
+    /// Performs the TLS handshake on `stream`. The limits count encrypted bytes, because a large record can contain one byte.
+    ///
+    /// # Errors
+    /// `TlsCertificateError` if the server's certificate is not valid for `host`.
+    pub(super) async fn connect(
+        &self,
+        host: &Host,
+        stream: TcpStream,
+    ) -> Result<TlsStream<LimitedStream<TcpStream>>, Error> {
+        let name = match host {
+            Host::Address(address) => ServerName::from(*address),
+            Host::Name(name) => {
+                ServerName::try_from(name.clone()).map_err(|_| Error::HttpRequestUriInvalid)?
+            }
+        };
+        let connector = self.0.get_or_try_init(connector).await?;
+        connector
+            .connect(name, LimitedStream::new(stream))
+            .await
+            .map_err(|error| tls_error(&error))
+    }
+}
+
+async fn connector() -> Result<TlsConnector, Error> {
+    let config = spawn_blocking(https_client_config).await;
+    let config = config.map_err(|error| Error::InternalError(Some(error.to_string())))?;
+    let config = config.map_err(|error| {
+        tracing::error!(%error, "https requests of guests fail");
+        Error::ConfigurationError
+    })?;
+    Ok(TlsConnector::from(Arc::new(config)))
+}
+
+fn tls_error(error: &io::Error) -> Error {
+    match error
+        .get_ref()
+        .and_then(|inner| inner.downcast_ref::<rustls::Error>())
+    {
+        Some(rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented) => {
+            Error::TlsCertificateError
+        }
+        Some(rustls::Error::AlertReceived(alert)) => Error::TlsAlertReceived {
+            alert_id: Some(u8::from(*alert)),
+            alert_message: alert.as_str().map(str::to_owned),
+        },
+        Some(_) => Error::TlsProtocolError,
+        None => Error::ConnectionTerminated,
     }
 }
 

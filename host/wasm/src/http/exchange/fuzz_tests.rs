@@ -12,9 +12,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::exchange;
+use super::{Timeouts, exchange};
 use crate::limits::{ClassPool, test_class};
-use crate::outgoing_http::Timeouts;
 
 /// Sends a request to a server that answers with `response` and then closes the connection. Returns the size of the body;
 /// `None` if the response is rejected.

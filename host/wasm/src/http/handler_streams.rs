@@ -1,14 +1,75 @@
-//! The response of a handler, as far as the handler has sent it.
+//! What passes between a running HTTP handler and its client: an upload that arrives in pieces, and the response as far as the
+//! handler has sent it.
 
 use std::future::pending;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use hyper::body::{Body, Frame};
 use oprc_types::limits::UPLOAD_PIECE_BYTES_MAX;
 use oprc_types::wire::HttpResponse;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::sleep;
+use wasmtime_wasi_http::Error;
+
+/// A piece of an upload.
+#[derive(Debug)]
+pub struct UploadPiece {
+    pub data: Bytes,
+    pub is_last: bool,
+}
+
+/// The body of an upload. It ends only after its last piece, and fails if its senders are dropped before.
+#[derive(Debug)]
+pub struct UploadBody {
+    pieces: mpsc::Receiver<UploadPiece>,
+    is_complete: bool,
+    first_read: Option<oneshot::Sender<()>>,
+}
+
+impl UploadBody {
+    /// Creates a body and the sender of its pieces. `first_read` gets a message when the guest begins to read.
+    pub fn new(first_read: oneshot::Sender<()>) -> (Self, mpsc::Sender<UploadPiece>) {
+        let (sender, pieces) = mpsc::channel(1);
+        let body = Self {
+            pieces,
+            is_complete: false,
+            first_read: Some(first_read),
+        };
+        (body, sender)
+    }
+}
+
+impl Body for UploadBody {
+    type Data = Bytes;
+    type Error = Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
+        if let Some(first_read) = self.first_read.take() {
+            let _ = first_read.send(()); // the response may have begun, so that no request waits for this
+        }
+        while !self.is_complete {
+            let Some(piece) = ready!(self.pieces.poll_recv(cx)) else {
+                return Poll::Ready(Some(Err(Error::ConnectionTerminated)));
+            };
+            self.is_complete = piece.is_last;
+            if !piece.data.is_empty() {
+                return Poll::Ready(Some(Ok(Frame::data(piece.data))));
+            }
+        }
+        Poll::Ready(None)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.is_complete
+    }
+}
 
 /// Filled by the run of a handler, and read by the request that waits for it.
 #[derive(Debug, Default)]
@@ -55,7 +116,7 @@ impl ReceivedResponse {
     }
 
     /// Waits until the handler may append to the body.
-    pub(super) async fn has_room(&self) {
+    pub(super) async fn has_capacity(&self) {
         if self.has_back_pressure {
             self.wait_for(|parts| parts.body.len() < UPLOAD_PIECE_BYTES_MAX)
                 .await;
@@ -134,12 +195,12 @@ mod tests {
     fn handler_of_an_upload_waits_until_its_response_is_taken() {
         let response = ReceivedResponse::with_back_pressure();
         response.append(&vec![0; UPLOAD_PIECE_BYTES_MAX - 1]);
-        assert!(response.has_room().now_or_never().is_some());
+        assert!(response.has_capacity().now_or_never().is_some());
         response.append(&[0]);
-        let mut room = Box::pin(response.has_room());
-        assert!((&mut room).now_or_never().is_none());
+        let mut capacity = Box::pin(response.has_capacity());
+        assert!((&mut capacity).now_or_never().is_none());
         response.take_body();
-        assert!(room.now_or_never().is_some());
+        assert!(capacity.now_or_never().is_some());
     }
 
     #[test]

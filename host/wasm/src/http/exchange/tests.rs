@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream;
-use http_body_util::{Empty, StreamBody};
+use http_body_util::{Empty, Full, StreamBody};
 use hyper::body::Frame;
 use oprc_types::limits::HTTP_RESPONSE_WIRE_BYTES_MAX;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
@@ -83,4 +83,58 @@ async fn connection_with_an_unfinished_request_keeps_its_slot() {
     assert_eq!(slots.usage().in_use, 1);
     drop(connection);
     assert_eq!(slots.usage().in_use, 0);
+}
+
+#[test]
+fn guest_can_shorten_timeouts_but_not_extend_them() {
+    let turn_end = Instant::now() + Duration::from_hours(1);
+    let limits = Timeouts::from_options(None, turn_end);
+    assert_eq!(limits.connect, Duration::from_millis(HTTP_CONNECT_MS_MAX));
+    let options = |timeout| RequestOptions {
+        connect_timeout: Some(timeout),
+        first_byte_timeout: Some(timeout),
+        between_bytes_timeout: Some(timeout),
+    };
+    assert_eq!(
+        Timeouts::from_options(Some(options(Duration::from_hours(1))), turn_end),
+        limits
+    );
+    let short = Timeouts::from_options(Some(options(Duration::from_millis(1))), turn_end);
+    assert_eq!(
+        (short.connect, short.first_byte),
+        (Duration::from_millis(1), Duration::from_millis(1))
+    );
+    assert_eq!(short.between_bytes, Duration::from_millis(1));
+    let ended = Timeouts {
+        turn_end: Instant::now(),
+        ..limits
+    };
+    assert_eq!(
+        ended.deadline(limits.connect),
+        ended.turn_end,
+        "no phase outlasts its turn"
+    );
+}
+
+fn body(bytes: u64) -> WasiBody {
+    let bytes = Bytes::from(vec![0; usize::try_from(bytes).unwrap()]);
+    limit_request_body(
+        Full::new(bytes)
+            .map_err(|never| match never {})
+            .boxed_unsync(),
+    )
+}
+
+#[tokio::test]
+async fn oversized_request_body_fails() {
+    let all = body(HTTP_BODY_BYTES_MAX)
+        .collect()
+        .await
+        .unwrap()
+        .to_bytes();
+    assert_eq!(all.len() as u64, HTTP_BODY_BYTES_MAX);
+    assert!(matches!(
+        body(HTTP_BODY_BYTES_MAX + 1).collect().await,
+        Err(Error::HttpRequestBodySize(_))
+    ));
 }

@@ -11,8 +11,8 @@ use oprc_types::limits::{HTTP_RESPONSE_WIRE_BYTES_MAX, KIB};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Other tasks run after this many bytes. hyper parses padding byte by byte, and yields only for a frame.
-const STEP_BYTES: usize = 64 * KIB;
-/// A smaller read counts as this many bytes of a step. hyper can parse an incomplete head again after each read.
+const YIELD_BYTES: usize = 64 * KIB;
+/// A smaller read counts as this many bytes towards the next yield. hyper can parse an incomplete head again after each read.
 const READ_COST_BYTES_MIN: usize = 4 * KIB;
 
 /// A connection whose reads fail with [`ErrorKind::FileTooLarge`] beyond [`HTTP_RESPONSE_WIRE_BYTES_MAX`].
@@ -23,7 +23,7 @@ pub(super) struct LimitedStream<S> {
     inner: S,
     bytes: usize,
     /// The cost of the reads since the last yield.
-    step_bytes: usize,
+    cost: usize,
 }
 
 impl<S> LimitedStream<S> {
@@ -31,7 +31,7 @@ impl<S> LimitedStream<S> {
         Self {
             inner,
             bytes: 0,
-            step_bytes: 0,
+            cost: 0,
         }
     }
 }
@@ -42,8 +42,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for LimitedStream<S> {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.step_bytes >= STEP_BYTES {
-            self.step_bytes = 0;
+        if self.cost >= YIELD_BYTES {
+            self.cost = 0;
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
@@ -51,7 +51,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for LimitedStream<S> {
         ready!(Pin::new(&mut self.inner).poll_read(cx, buf))?;
         let read = buf.filled().len() - before;
         self.bytes += read;
-        self.step_bytes += read.max(READ_COST_BYTES_MIN);
+        self.cost += read.max(READ_COST_BYTES_MIN);
         if self.bytes > HTTP_RESPONSE_WIRE_BYTES_MAX {
             buf.set_filled(before); // a failed read returns no bytes
             return Poll::Ready(Err(ErrorKind::FileTooLarge.into()));
@@ -96,9 +96,9 @@ mod tests {
 
     #[test]
     fn other_tasks_run_between_large_reads() {
-        let zeros = vec![0; 2 * STEP_BYTES];
+        let zeros = vec![0; 2 * YIELD_BYTES];
         let mut stream = LimitedStream::new(&zeros[..]);
-        let mut buffer = vec![0; STEP_BYTES];
+        let mut buffer = vec![0; YIELD_BYTES];
         let is_ready = [(); 3].map(|()| stream.read(&mut buffer).now_or_never().is_some());
         assert_eq!(is_ready, [true, false, true]);
     }
@@ -107,6 +107,6 @@ mod tests {
     fn other_tasks_run_between_many_small_reads() {
         let mut stream = LimitedStream::new(&[0_u8; 100][..]);
         let reads = (0..100).take_while(|_| stream.read_u8().now_or_never().is_some());
-        assert_eq!(reads.count(), STEP_BYTES / READ_COST_BYTES_MIN);
+        assert_eq!(reads.count(), YIELD_BYTES / READ_COST_BYTES_MIN);
     }
 }

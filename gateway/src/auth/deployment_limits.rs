@@ -1,7 +1,6 @@
 //! Limits the code of a deployed class to what the caller that deploys it may reach.
 
 use oprc_types::catalog::{ClassSettings, MissingScope};
-use oprc_types::error::Execution;
 use oprc_types::id::ClassName;
 
 use super::caller::Caller;
@@ -12,7 +11,7 @@ impl Caller {
     /// caller can reach.
     ///
     /// # Errors
-    /// `denied`, with the name of the missing scope, or of a limit that a team cannot raise.
+    /// `denied`, with the name of the missing scope.
     pub(crate) fn limit_deployment(
         &self,
         class: &ClassName,
@@ -20,9 +19,7 @@ impl Caller {
     ) -> Result<()> {
         settings
             .limit_to(&self.scopes, class)
-            .map_err(|MissingScope(scope)| self.missing_scope(&scope))?;
-        let checked = settings.check_team_limits(class);
-        Ok(checked.map_err(|problem| problem.with_execution(Execution::NotRun))?)
+            .map_err(|MissingScope(scope)| self.missing_scope(&scope))
     }
 
     /// The scopes that a version must not exceed if the caller restores, promotes or configures it; empty

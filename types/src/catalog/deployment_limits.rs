@@ -7,7 +7,6 @@ use crate::access::{Action, ClassPattern, ClassPatterns, ClassReach, Scopes};
 use crate::egress::EgressPolicy;
 use crate::error::{Code, Problem};
 use crate::id::ClassName;
-use crate::limits::{MESSAGES_MAX, WRITE_KEYS, WRITE_KIB};
 
 /// The scope that a key lacks to deploy a class with these settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,30 +47,6 @@ impl ClassSettings {
             ..access
         });
         Ok(())
-    }
-
-    /// Checks that the class of a team does not raise the limits on the size of its commits. Other teams wait for these commits.
-    /// To be called after [`Self::limit_to`].
-    ///
-    /// # Errors
-    /// `denied`, with the limit.
-    pub fn check_team_limits(&self, class: &ClassName) -> Result<(), Problem> {
-        let sizes = [
-            (WRITE_KIB, self.limits.write_kib),
-            (WRITE_KEYS, self.limits.write_keys),
-            (MESSAGES_MAX, self.limits.messages_max),
-        ];
-        let raised = sizes.iter().find(|(limit, value)| *value > limit.default);
-        let Some((limit, value)) = raised.filter(|_| self.team_classes().is_some()) else {
-            return Ok(());
-        };
-        let detail = format!(
-            "cannot deploy class {class} with {} = {value}: the key of a team allows at most {}",
-            limit.key, limit.default
-        );
-        Err(Problem::new(Code::Denied, detail).hint(
-            "lower the limit, or deploy with a key that has the scope deploy for all classes",
-        ))
     }
 
     /// Checks that a key with these scopes may restore, promote or configure a version with these settings, which another key may have deployed.
@@ -287,21 +262,5 @@ mod tests {
             unlimited.check_within(&scopes(&["deploy"]), &shop()),
             Ok(())
         );
-    }
-
-    #[test]
-    fn team_cannot_raise_the_size_of_commits() {
-        for limit in [WRITE_KIB, WRITE_KEYS, MESSAGES_MAX] {
-            let check = |scope, value: u64| {
-                let manifest = format!("[class.limits]\n{} = {value}", limit.key);
-                let checked = deploy(&[scope], &manifest)
-                    .unwrap()
-                    .check_team_limits(&shop());
-                checked.map_err(|problem| problem.kind())
-            };
-            assert_eq!(check("deploy:Shop*", limit.default), Ok(()));
-            assert_eq!(check("deploy:Shop*", limit.default + 1), Err(Code::Denied));
-            assert_eq!(check("deploy", limit.cap), Ok(()));
-        }
     }
 }

@@ -203,7 +203,7 @@ impl Host {
     /// deployments on another host.
     pub async fn drain(&self) {
         self.drain_token.cancel();
-        self.runtime.stop_compiler().await;
+        self.runtime.compiler().stop().await;
         if self.odgm.poisoned().borrow().is_some() {
             return; // the storage failed, so the other hosts elect new leaders after their timeout
         }

@@ -28,7 +28,7 @@ pub(crate) struct CompilerArgs {
         hide_short_help = true
     )]
     pub(crate) compile_cpu_time: Duration,
-    /// Memory for one compilation, in MiB; all together get at most a third of the host's memory
+    /// Memory for one compilation, in MiB; all together get at most a third of the host's memory, or half on a small host
     #[arg(
         long,
         env = "OPRC_COMPILE_MEMORY_MIB",

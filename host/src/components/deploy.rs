@@ -164,7 +164,7 @@ async fn check_revision(
     let class = ClassName::parse(&deploy.class)?;
     let digest = Digest::from_bytes(&deploy.digest)?;
     if deploy.force {
-        runtime.forget_refusal(digest).await;
+        runtime.compiler().forget_refusal(&digest);
     }
     let team = deploy.settings.team();
     let purpose = LoadPurpose::Deployment;

@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use oprc_types::catalog::{Class, ClassList};
-use oprc_types::id::Digest;
 use tokio::task::yield_now;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -90,11 +89,6 @@ impl PreloadState {
     }
 }
 
-/// The components of the classes and their canaries.
-fn digests(classes: &ClassList) -> impl Iterator<Item = Digest> {
-    let variants = classes.iter().flat_map(|class| class.variants());
-    variants.filter_map(|variant| Digest::from_bytes(&variant.digest).ok())
-}
 
 /// Preloads classes whenever the catalog changes. Returns when the catalog closes.
 pub(crate) async fn run(classes: Arc<ClassRegistry>) {
@@ -112,7 +106,6 @@ pub(crate) async fn run(classes: Arc<ClassRegistry>) {
                 }
                 let view = views.borrow_and_update().clone();
                 state.update(&view.classes);
-                classes.runtime().set_deployed(digests(&view.classes).collect());
             }
             Some((preload, is_complete)) = attempts.next() => {
                 state.finish(preload, is_complete);
@@ -130,6 +123,8 @@ pub(crate) async fn run(classes: Arc<ClassRegistry>) {
 
 #[cfg(test)]
 mod tests {
+    use oprc_types::id::Digest;
+
     use super::*;
 
     fn class(name: &str, revision: u64, component: &[u8]) -> Arc<Class> {

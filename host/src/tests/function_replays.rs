@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use crate::tests::support::upload;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 use oprc_mesh::OperationHandler;
@@ -15,7 +16,6 @@ use oprc_types::id::{ClassName, MethodName};
 use oprc_types::limits::WALL_MS;
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op, WaitingCaller};
-use oprc_wasm::bench::upload;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

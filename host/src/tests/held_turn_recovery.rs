@@ -5,12 +5,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::tests::support::upload;
 use oprc_odgm::Partition;
 use oprc_types::catalog::{Class, ConfigEntry, ConfigValue, EncryptedSecret};
 use oprc_types::error::Code;
 use oprc_types::id::{ClassName, Digest, ObjectId};
 use oprc_types::wire::{AuditedOperation, ChangeConfig, Invoke, Transaction, WriteObject};
-use oprc_wasm::bench::upload;
 use prost::Message as _;
 use tokio::time::{Instant, sleep};
 

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::tests::support::upload;
 use futures::FutureExt as _;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::Method;
@@ -12,7 +13,6 @@ use oprc_types::id::{ClassName, Digest, ObjectId};
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{Invoke, WriteObject};
 use oprc_wasm::LoadPurpose;
-use oprc_wasm::bench::upload;
 use tokio::time::{sleep, timeout_at};
 
 use super::test_host::{COMPONENT, TestHost, deploy_revision, new_revision, soon};

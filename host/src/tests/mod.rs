@@ -16,6 +16,8 @@ mod purged_classes;
 mod reads;
 mod refused_calls;
 mod silent_callees;
+#[path = "../../wasm/src/tests/support.rs"]
+pub(crate) mod support;
 pub(crate) mod test_host;
 
 use std::collections::BTreeSet;

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use crate::tests::support::call;
 use bytes::Bytes;
 use oprc_odgm::{AsyncInvocation, Message};
 use oprc_types::catalog::Class;
@@ -12,7 +13,6 @@ use oprc_types::wire::{
     AuditedOperation, CallListing, FieldWrite, HandleHttp, Invoke, ListCalls, ListObjects,
     ReadField, WriteObject,
 };
-use oprc_wasm::bench::call;
 use oprc_wasm::{BucketRead, BucketWrite, CallContext, Callee, ObjectAccess as _};
 
 use super::held_turns::partition_of;

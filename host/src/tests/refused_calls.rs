@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use crate::tests::support::upload;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 use oprc_mesh::OperationHandler;
@@ -13,7 +14,6 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::WALL_MS;
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op, WithdrawnCall, WithdrawnState};
-use oprc_wasm::bench::upload;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use crate::tests::support::upload;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 use oprc_mesh::OperationHandler;
@@ -13,7 +14,6 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::limits::WALL_MS;
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op};
-use oprc_wasm::bench::upload;
 use tokio::time::Instant;
 
 use super::function_replays::run_for_message;

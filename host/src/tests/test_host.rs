@@ -5,13 +5,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::tests::support::{compiler_in_this_process, upload};
 use oprc_mesh::{Mesh, MeshConfig};
 use oprc_odgm::{NewRevision, Odgm, OdgmConfig};
 use oprc_types::access::ClassPatterns;
 use oprc_types::id::{ClassName, Digest};
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::AuditedOperation;
-use oprc_wasm::bench::{compiler_in_this_process, upload};
 use oprc_wasm::configuration::SecretKeys;
 use oprc_wasm::{Runtime, RuntimeConfig};
 use tempfile::TempDir;

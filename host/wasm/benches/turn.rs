@@ -5,12 +5,18 @@
 
 #![allow(clippy::unwrap_used, reason = "a bench stops at the first failure")]
 
+#[path = "../src/tests/support.rs"]
+mod support;
+
 use std::path::Path;
 use std::process::Command;
 
 use bytes::Bytes;
 use criterion::{Criterion, criterion_group, criterion_main};
-use oprc_wasm::bench::Bench;
+use oprc_types::error::Problem;
+use oprc_types::id::{ClassName, FieldKey, ObjectId};
+use oprc_types::wire::PayloadForm;
+use oprc_wasm::{LoadPurpose, ObjectAccess, RuntimeConfig};
 use tokio::runtime::Runtime;
 
 const EMPTY: &str = r#"(component
@@ -28,6 +34,20 @@ fn rust_guest(name: &str) -> Vec<u8> {
     std::fs::read(root.join(format!("target/guests/guest_{name}.wasm"))).unwrap()
 }
 
+/// An object in which every field has the same value.
+#[derive(Clone)]
+struct Object(ClassName, ObjectId);
+
+impl ObjectAccess for Object {
+    fn object(&self) -> Option<(&ClassName, &ObjectId)> {
+        Some((&self.0, &self.1))
+    }
+
+    fn get(&mut self, _: &FieldKey) -> Result<Option<Bytes>, Problem> {
+        Ok(Some(Bytes::from_static(b"41")))
+    }
+}
+
 /// A call that is measured.
 struct Case {
     name: &'static str,
@@ -43,7 +63,16 @@ fn measure(
     component: &[u8],
     cases: &[Case],
 ) {
-    let bench = runtime.block_on(Bench::load(dir, component)).unwrap();
+    let object = Object(
+        ClassName::parse("Bench").unwrap(),
+        ObjectId::parse("object").unwrap(),
+    );
+    let config = RuntimeConfig::new(dir, support::compiler_in_this_process());
+    let wasm = oprc_wasm::Runtime::new(&config).unwrap();
+    let digest = runtime.block_on(support::upload(&wasm, component)).unwrap();
+    let component = runtime
+        .block_on(wasm.load(&digest, &object.0, None, LoadPurpose::Calls))
+        .unwrap();
     for Case {
         name,
         method,
@@ -51,8 +80,20 @@ fn measure(
         raw,
     } in cases
     {
+        let mut call = support::call("Bench", method).unwrap();
+        call.deadline += std::time::Duration::from_hours(1);
+        call.payload = payload.clone();
+        if *raw {
+            call.form = PayloadForm::Raw;
+            call.accept = PayloadForm::Raw;
+        }
         criterion.bench_function(name, |bencher| {
-            bencher.iter(|| runtime.block_on(bench.call(method, payload, *raw)).unwrap());
+            bencher.iter(|| {
+                runtime
+                    .block_on(component.call(call.clone(), object.clone()))
+                    .0
+                    .unwrap()
+            });
         });
     }
 }

@@ -32,17 +32,15 @@ const FEATURES: WasmFeatures = WasmFeatures::WASM2
 /// Core module instances of one component.
 const CORE_INSTANCES_PER_COMPONENT_MAX: u32 = 128;
 /// Linear memories of one component; more than one is rare.
-const MEMORIES_PER_COMPONENT_MAX: u32 = 8;
+const MEMORIES_PER_COMPONENT_MAX: u32 = SLOTS_PER_CALL_MAX * MEMORIES_PER_SLOT;
 /// Tables of one component.
-const TABLES_PER_COMPONENT_MAX: u32 = 16;
+const TABLES_PER_COMPONENT_MAX: u32 = SLOTS_PER_CALL_MAX * TABLES_PER_SLOT;
 /// Linear memories that the pool has for each slot. Each takes 4 GiB of address space.
 const MEMORIES_PER_SLOT: u32 = 2;
 /// Tables that the pool has for each slot.
 const TABLES_PER_SLOT: u32 = 4;
 /// Stacks that the pool of the async engine has for each slot: that of a guest that waits, and one to pass it a result.
 const ASYNC_STACKS_PER_SLOT: u32 = 2;
-const _: () =
-    assert!(slots_for(MEMORIES_PER_COMPONENT_MAX, TABLES_PER_COMPONENT_MAX) == SLOTS_PER_CALL_MAX);
 /// Bytes of a stack that stay resident in a free slot. Overwriting them for the next turn is cheaper than returning them to the
 /// system and faulting them in again. No permit counts them, and each slot that was ever used keeps them.
 const STACK_RESIDENT_BYTES: usize = 32 * KIB;
@@ -62,7 +60,7 @@ const IMAGE_BYTES_PER_BYTE: usize = 8;
 /// A larger image is created only if data fills half of it.
 const SPARSE_IMAGE_BYTES_MAX: usize = 16 * MIB;
 /// Changes with what the compiler writes for the same engine.
-const CODE_FORMAT: u32 = 9;
+const CODE_FORMAT: u32 = 10;
 
 /// Creates the main engine for concurrent turns that have up to `slots` slots; see [`slots_of`].
 ///
@@ -78,12 +76,18 @@ pub(crate) fn new_engine(slots: u32) -> wasmtime::Result<Engine> {
     Engine::new(&host_config(pool))
 }
 
-/// Creates an engine that only compiles a component of this size. The engine of [`new_engine`] runs its code.
+/// Creates an engine that only compiles a component of this size. The engine of [`new_engine`] or [`new_async_engine`] runs its code.
 ///
 /// # Errors
 /// If the processor is not supported.
-pub(crate) fn new_compiler_engine(component_bytes: usize) -> wasmtime::Result<Engine> {
-    Engine::new(&compiler_config(component_bytes))
+pub(crate) fn new_compiler_engine(
+    component_bytes: usize,
+    is_async: bool,
+) -> wasmtime::Result<Engine> {
+    let image_bytes = (component_bytes * IMAGE_BYTES_PER_BYTE).min(SPARSE_IMAGE_BYTES_MAX);
+    let mut config = code_config();
+    config.memory_guaranteed_dense_image_size(image_bytes as u64);
+    Engine::new(config.concurrency_support(is_async))
 }
 
 /// Like [`new_engine`], for components with async functions or WASI 0.3. The turns of both engines share the slots, so each pool
@@ -97,14 +101,6 @@ pub(crate) fn new_async_engine(slots: u32) -> wasmtime::Result<Engine> {
     Engine::new(host_config(pool).concurrency_support(true))
 }
 
-/// Like [`new_compiler_engine`], for the engine of [`new_async_engine`].
-///
-/// # Errors
-/// If the processor is not supported.
-pub(crate) fn new_async_compiler_engine(component_bytes: usize) -> wasmtime::Result<Engine> {
-    Engine::new(compiler_config(component_bytes).concurrency_support(true))
-}
-
 fn host_config(pool: PoolingAllocationConfig) -> Config {
     let mut config = code_config();
     config
@@ -114,30 +110,14 @@ fn host_config(pool: PoolingAllocationConfig) -> Config {
     config
 }
 
-fn compiler_config(component_bytes: usize) -> Config {
-    let image_bytes = (component_bytes * IMAGE_BYTES_PER_BYTE).min(SPARSE_IMAGE_BYTES_MAX);
-    let mut config = code_config();
-    config.memory_guaranteed_dense_image_size(image_bytes as u64);
-    config
-}
-
 /// Returns the slots that a turn of `component` takes. With them, the pool has all that the turn allocates.
 pub(crate) fn slots_of(component: &Component) -> u32 {
-    component
-        .resources_required()
-        .map_or(SLOTS_PER_CALL_MAX, |required| {
-            slots_for(required.num_memories, required.num_tables).max(1)
-        })
-}
-
-const fn slots_for(memories: u32, tables: u32) -> u32 {
-    let for_memories = memories.div_ceil(MEMORIES_PER_SLOT);
-    let for_tables = tables.div_ceil(TABLES_PER_SLOT);
-    if for_memories > for_tables {
-        for_memories
-    } else {
-        for_tables
-    }
+    let Some(required) = component.resources_required() else {
+        return SLOTS_PER_CALL_MAX;
+    };
+    let for_memories = required.num_memories.div_ceil(MEMORIES_PER_SLOT);
+    let for_tables = required.num_tables.div_ceil(TABLES_PER_SLOT);
+    for_memories.max(for_tables).max(1)
 }
 
 /// Identifies the version and the settings of an engine. An engine runs only code of the same version.
@@ -160,9 +140,6 @@ fn code_config() -> Config {
 }
 
 fn pool(slots: u32) -> PoolingAllocationConfig {
-    let memory_bytes_max = usize::try_from(MEMORY_MIB.cap)
-        .unwrap_or(usize::MAX)
-        .saturating_mul(1024 * 1024);
     let mut pool = PoolingAllocationConfig::new();
     pool.total_component_instances(slots)
         .total_stacks(slots)
@@ -175,7 +152,7 @@ fn pool(slots: u32) -> PoolingAllocationConfig {
         .max_tables_per_component(TABLES_PER_COMPONENT_MAX)
         .max_memories_per_module(MEMORIES_PER_COMPONENT_MAX)
         .max_tables_per_module(TABLES_PER_COMPONENT_MAX)
-        .max_memory_size(memory_bytes_max)
+        .max_memory_size(MEMORY_MIB.cap as usize * MIB)
         .table_elements(TABLE_ELEMENTS_MAX)
         .max_unused_warm_slots(WARM_SLOTS_MAX)
         .async_stack_keep_resident(STACK_RESIDENT_BYTES)

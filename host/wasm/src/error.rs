@@ -1,8 +1,13 @@
-//! Errors of the start of a runtime, and of the load of a component.
+//! The errors that all parts of the runtime share.
 
+use std::fmt::Display;
 use std::path::PathBuf;
 
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::{Code, Execution, Problem};
+use wasmtime::WasmBacktrace;
+
+/// When a caller that was rejected with `overloaded` may retry.
+pub(crate) const RETRY_AFTER_MS: u64 = 50;
 
 /// Why a runtime does not start.
 #[derive(Debug, thiserror::Error)]
@@ -11,10 +16,8 @@ pub enum RuntimeError {
     #[error("start the WebAssembly engine: {0}")]
     Engine(String),
     /// A directory cannot be created or read.
-    #[error("{operation} {}", path.display())]
+    #[error("open the directory {}", path.display())]
     Io {
-        /// The operation that failed.
-        operation: &'static str,
         /// The directory.
         path: PathBuf,
         /// The error of the file system.
@@ -32,4 +35,39 @@ pub(crate) fn invalid(detail: impl Into<String>) -> Problem {
 pub(crate) fn export_is_a_type() -> Problem {
     invalid("the component exports only the type of a method, without code")
         .hint("export the function or interface itself")
+}
+
+/// Returns the problem `overloaded` of a call that has not run.
+pub(crate) fn busy(detail: &str) -> Problem {
+    Problem::new(Code::Overloaded, detail)
+        .with_execution(Execution::NotRun)
+        .retry_after_ms(RETRY_AFTER_MS)
+}
+
+/// Returns the problem of an import that the guest called in a wrong way.
+pub(crate) fn misuse(operation: &str, what: impl Display) -> Problem {
+    let detail = format!("the function misused {operation}: {what}");
+    Problem::new(Code::Invalid, detail)
+}
+
+/// Returns the problem of a fault of the host.
+pub(crate) fn internal(detail: impl Into<String>) -> Problem {
+    Problem::new(Code::Internal, detail)
+}
+
+/// Runs `work` on a blocking thread. It goes on if the future is dropped. A panic becomes the problem `internal`.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Problem> + Send + 'static,
+) -> Result<T, Problem> {
+    let result = tokio::task::spawn_blocking(work).await;
+    result.map_err(|error| internal(format!("work on a component failed: {error}")))?
+}
+
+/// Formats an error with all its causes on one line. An error with a backtrace shows only its root cause; see
+/// [`crate::backtrace`].
+pub(crate) fn error_chain(error: &wasmtime::Error) -> String {
+    if error.is::<WasmBacktrace>() {
+        return error.root_cause().to_string();
+    }
+    format!("{error:#}")
 }

@@ -7,16 +7,30 @@
 //!
 //! Nothing here commits. The writes of a call are in its `ObjectAccess`, which the caller gets back. Each limit has its own
 //! error code: `cpu-limit`, `wall-limit`, `deadline`, `memory-limit`, `payload-too-large`.
+//!
+//! | folder | content |
+//! | --- | --- |
+//! | `runtime` | loads components, keeps them in memory, and runs their calls: begin here |
+//! | `compiler` | components and their machine code on disk, and the child process between them |
+//! | `exports`, `imports` | what the host calls in a guest, and what a guest may call in the host |
+//! | `instance` | the state of one instance during a call |
+//! | `call` | what the host passes to a call: [`CallContext`] and [`ObjectAccess`] |
+//! | `limits` | slots, memory and processor time, for one call and for all classes |
+//! | `value` | converts between JSON and WIT values |
+//! | `http` | `wasi:http` in both directions |
+//! | `journal` | records what a durable turn sees, for its replay |
+//! | `configuration`, `logs` | the settings and secrets of a class, and its output |
+
+// for `tests/support.rs`, which other crates include too
+#[cfg(test)]
+extern crate self as oprc_wasm;
 
 mod backtrace;
-#[doc(hidden)]
-pub mod bench;
 mod call;
 mod compiler;
 pub mod configuration;
 mod engine_config;
 mod error;
-mod error_mapping;
 mod exports;
 mod http;
 mod imports;
@@ -26,24 +40,23 @@ pub mod limits;
 pub mod logs;
 mod runtime;
 #[cfg(test)]
-pub mod tests;
+mod tests;
 pub mod value;
 
-pub use call::context::{CallContext, ClassRevision};
-pub use call::deadline::call_deadline;
+pub use call::context::{CallContext, ClassRevision, call_deadline};
 pub use call::object_access::{
     BucketRead, BucketWrite, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease,
     InstanceReuse, ObjectAccess, OutgoingContext, OutputGateCheck, RemoteObjects, RequestEffect,
 };
-pub use compiler::LoadPurpose;
-pub use compiler::component_store::ComponentStore;
-pub use compiler::component_store::restore_component;
-pub use compiler::{CompilerConfig, CompilerProgram, run_as_compiler};
+pub use compiler::{
+    Compiler, CompilerConfig, CompilerProgram, ComponentStore, LoadPurpose, restore_component,
+    run_as_compiler,
+};
 pub use http::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
 pub use instance::run::is_queue_timeout;
 pub use limits::scheduler::ScheduledCall;
 pub use runtime::component::LoadedComponent;
 pub use runtime::config::RuntimeConfig;
-pub use runtime::loader::Runtime;
+pub use runtime::loader::{Runtime, RuntimeUsage};
 
 pub use crate::value::CallOutput;

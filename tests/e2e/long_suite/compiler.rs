@@ -114,16 +114,14 @@ fn component_past_the_memory_of_the_compiler_is_refused() {
 }
 
 #[test]
-fn refusal_survives_a_restart_until_the_deployment_is_forced() {
+fn refusal_is_remembered_until_the_deployment_is_forced() {
     run(async {
         let server = impatient(Kind::Apart).await;
         let _logs_on_panic = server.show_logs_on_panic();
         assert_refused(&deploy(&server, heavy_components::endless(0)).await.unwrap());
         assert_eq!(refused(&server).await, 1);
-        server.kill_host();
-        launch(&server).await;
         assert_refused(&deploy(&server, heavy_components::endless(0)).await.unwrap());
-        assert_eq!(refused(&server).await, 0, "the host remembers it");
+        assert_eq!(refused(&server).await, 1, "the host remembers it");
         let class = Class {
             http: server.http(),
             name: unique("Endless"),
@@ -131,7 +129,7 @@ fn refusal_survives_a_restart_until_the_deployment_is_forced() {
         assert_refused(&class.redeploy(heavy_components::endless(0), "").await);
         assert_eq!(
             refused(&server).await,
-            1,
+            2,
             "a forced deployment compiles it again"
         );
     });

@@ -269,7 +269,7 @@ impl HeldDelivery {
 mod tests {
 
     use super::*;
-    use oprc_wasm::bench::call;
+    use crate::tests::support::call;
 
     #[test]
     fn source_of_a_turn_is_read_as_it_was_stored() {

@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used)]
 
+use crate::tests::support::call as sample;
 use bytes::Bytes;
 use oprc_types::access::{ClassPattern, ClassPatterns, ClassReach};
 use oprc_types::catalog::{Canary, ClassAccess, ClassSettings};
 use oprc_types::wire::Header;
-use oprc_wasm::bench::call as sample;
 
 use super::*;
 use crate::turn::run_outcome::is_undecided;

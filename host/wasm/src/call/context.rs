@@ -9,13 +9,15 @@ use oprc_types::catalog::{ClassAccess, ClassLimits};
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, MethodName};
-use oprc_types::limits::LIMIT_SETTINGS;
+use oprc_types::limits::{LIMIT_SETTINGS, NESTED_CALL_MS_MAX};
 use oprc_types::wire::{Header, PayloadForm, TurnAge, WaitingCaller};
 use tokio::time::Instant;
 
 use crate::configuration::ClassConfig;
 use crate::logs::GuestLogContext;
 
+/// The most time that a turn keeps for itself while it waits for a call.
+const RESERVE_MAX: Duration = Duration::from_millis(500);
 /// The least time that a replay gets in addition to `wall_ms`.
 const REPLAY_EXTRA_MIN: Duration = Duration::from_millis(250);
 
@@ -54,7 +56,7 @@ pub struct CallContext {
     pub keyed: bool,
     /// The attempt number if the call delivers a message. It stays unique if the message was a dead letter in between.
     pub attempts: u64,
-    /// The run finishes a held turn.
+    /// The run finishes a durable turn.
     pub is_replay: bool,
     /// The callers that wait for this call, from the outermost to the direct one.
     pub chain: Vec<WaitingCaller>,
@@ -87,7 +89,7 @@ impl CallContext {
     ///
     /// # Errors
     /// `invalid` if a name is not valid.
-    pub(crate) fn blank(class: &str, method: &str) -> Result<Self, Problem> {
+    pub fn blank(class: &str, method: &str) -> Result<Self, Problem> {
         Ok(Self {
             class: ClassName::parse(class)?,
             class_id: 0,
@@ -145,8 +147,16 @@ impl CallContext {
         callers.take_while(move |caller| trusted.contains(&caller.team))
     }
 
-    /// Returns whether this run, or one that waits for it, finishes a held turn.
+    /// Returns whether this run, or one that waits for it, finishes a durable turn.
     pub(crate) fn is_part_of_recovery(&self) -> bool {
         self.is_replay || self.chain.iter().any(|caller| caller.is_replay)
     }
+}
+
+/// When a call ends that begins now, in a turn with this deadline. The turn keeps some time, to cancel the call and to go on.
+pub fn call_deadline(turn_deadline: Instant) -> Instant {
+    let now = Instant::now();
+    let left = turn_deadline.saturating_duration_since(now);
+    let usable = left.saturating_sub((left / 8).min(RESERVE_MAX));
+    now + usable.min(Duration::from_millis(NESTED_CALL_MS_MAX))
 }

@@ -1,5 +1,4 @@
 //! What the host passes to a call: its context, and its access to the grid.
 
 pub(crate) mod context;
-pub(crate) mod deadline;
 pub(crate) mod object_access;

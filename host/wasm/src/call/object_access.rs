@@ -17,13 +17,11 @@ use tokio::time::Instant;
 use crate::call::context::CallContext;
 use crate::journal::Journal;
 
-/// The error of an access. It ends the turn, and the caller gets it unchanged.
-pub(crate) type TurnError = Problem;
-
 /// The grid as one run of a guest sees it: its own object with the run's buffered writes, other objects, messages and HTTP.
 ///
 /// The imports check keys, ids, value sizes and page limits. The implementation checks the rest: a write in a read-only
-/// method is `invalid`, too many writes are `write-limit`. The default methods are those of a function, which has no object.
+/// method is `invalid`, too many writes are `write-limit`. An error ends the run, and its caller gets it unchanged.
+/// The default methods are those of a run that has no object and may reach nothing.
 pub trait ObjectAccess: Any + Send {
     /// The object that the method is called on. `None` for a function.
     fn object(&self) -> Option<(&ClassName, &ObjectId)> {
@@ -42,15 +40,15 @@ pub trait ObjectAccess: Any + Send {
     fn set_upgrading(&mut self, _is_upgrading: bool) {}
 
     /// A field's value.
-    fn get(&mut self, _key: &FieldKey) -> Result<Option<Bytes>, TurnError> {
+    fn get(&mut self, _key: &FieldKey) -> Result<Option<Bytes>, Problem> {
         Err(no_object())
     }
     /// Sets a field.
-    fn set(&mut self, _key: FieldKey, _value: Bytes) -> Result<(), TurnError> {
+    fn set(&mut self, _key: FieldKey, _value: Bytes) -> Result<(), Problem> {
         Err(no_object())
     }
     /// Deletes a field. Returns whether it existed.
-    fn delete(&mut self, _key: &FieldKey) -> Result<bool, TurnError> {
+    fn delete(&mut self, _key: &FieldKey) -> Result<bool, Problem> {
         Err(no_object())
     }
     /// Fields in key order whose keys are greater than `after`, and whether more follow. A page may have fewer than `limit`
@@ -60,19 +58,19 @@ pub trait ObjectAccess: Any + Send {
         _prefix: &'a str,
         _after: &'a str,
         _limit: usize,
-    ) -> BoxFuture<'a, Result<(Vec<wire::Field>, bool), TurnError>> {
+    ) -> BoxFuture<'a, Result<(Vec<wire::Field>, bool), Problem>> {
         Box::pin(std::future::ready(Err(no_object())))
     }
     /// Deletes the object.
-    fn clear(&mut self) -> Result<(), TurnError> {
+    fn clear(&mut self) -> Result<(), Problem> {
         Err(no_object())
     }
     /// Sets the time after which a field is deleted, if the turn commits. `None` if the field is to remain.
-    fn expire(&mut self, _key: FieldKey, _after_ms: Option<u64>) -> Result<(), TurnError> {
+    fn expire(&mut self, _key: FieldKey, _after_ms: Option<u64>) -> Result<(), Problem> {
         Err(no_object())
     }
     /// Emits an event if the turn commits.
-    fn emit(&mut self, _emitted: wire::Emitted) -> Result<(), TurnError> {
+    fn emit(&mut self, _emitted: wire::Emitted) -> Result<(), Problem> {
         Err(no_object())
     }
     /// The time from which delays of messages are counted, in milliseconds since the Unix epoch.
@@ -80,11 +78,11 @@ pub trait ObjectAccess: Any + Send {
         clock::now_ms()
     }
     /// Sends a message if the turn commits.
-    fn send(&mut self, _message: GuestMessage) -> Result<(), TurnError> {
+    fn send(&mut self, _message: GuestMessage) -> Result<(), Problem> {
         Err(no_object())
     }
     /// Cancels the object's timer of that name. Returns whether there was one that was not due.
-    fn cancel(&mut self, _key: &FieldKey) -> Result<bool, TurnError> {
+    fn cancel(&mut self, _key: &FieldKey) -> Result<bool, Problem> {
         Err(no_object())
     }
 
@@ -94,7 +92,7 @@ pub trait ObjectAccess: Any + Send {
         _call: &CallContext,
         _read: BucketRead,
         _deadline: Instant,
-    ) -> BoxFuture<'static, Result<Option<wire::FieldPage>, TurnError>> {
+    ) -> BoxFuture<'static, Result<Option<wire::FieldPage>, Problem>> {
         Box::pin(std::future::ready(Err(no_object())))
     }
     /// Commits fields of an object of the class of `call`, for a function. Returns `false` if the precondition fails.
@@ -103,7 +101,7 @@ pub trait ObjectAccess: Any + Send {
         _call: &CallContext,
         _write: BucketWrite,
         _deadline: Instant,
-    ) -> BoxFuture<'static, Result<bool, TurnError>> {
+    ) -> BoxFuture<'static, Result<bool, Problem>> {
         Box::pin(std::future::ready(Err(no_object())))
     }
 
@@ -111,13 +109,23 @@ pub trait ObjectAccess: Any + Send {
     /// If the deadline of `call` ends the wait earlier, the result is an error.
     fn call(
         &mut self,
-        call: &CallContext,
-        callee: Callee,
-        deadline: Instant,
-    ) -> BoxFuture<'static, Result<CallOutcome, TurnError>>;
+        _call: &CallContext,
+        _callee: Callee,
+        _deadline: Instant,
+    ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
+        no_access()
+    }
 
     /// How the HTTP requests of the run of `call` leave the cluster.
-    fn outgoing_http(&self, call: &CallContext) -> OutgoingContext;
+    fn outgoing_http(&self, _call: &CallContext) -> OutgoingContext {
+        OutgoingContext {
+            permission: EffectPermission::ReadOnlyMethod,
+            requests_sent: Arc::default(),
+            key_salt: Bytes::new(),
+            may_be_replayed: false,
+            gate: Box::new(|_, _| no_access()),
+        }
+    }
 
     /// Records what the run is given from outside its object. `None` if the run is never repeated.
     fn journal(&self) -> Option<Arc<Journal>> {
@@ -155,14 +163,16 @@ pub trait ObjectAccess: Any + Send {
     }
 
     /// Committed reads of other objects, as far as the run of `call` may read them.
-    fn remote_objects(&self, call: &CallContext) -> Arc<dyn RemoteObjects>;
+    fn remote_objects(&self, _call: &CallContext) -> Arc<dyn RemoteObjects> {
+        Arc::new(NoAccess)
+    }
 }
 
 /// Whether a run may use an instance that earlier turns have used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InstanceReuse {
     Never,
-    /// Only until it calls others or uses HTTP. Then its turn may be held, and a replay must do the same, which the memory of
+    /// Only until it calls others or uses HTTP. Then its turn may become durable, and a replay must do the same, which the memory of
     /// earlier turns would prevent. So the run is abandoned before that, and begins again in a fresh instance.
     UntilEffect,
     Always,
@@ -191,65 +201,11 @@ impl InstanceLease {
 /// The access of an instance that runs no call: it is idle, or describes its state to a deployment.
 pub(crate) struct NoAccess;
 
-impl ObjectAccess for NoAccess {
-    fn call(
-        &mut self,
-        _: &CallContext,
-        _: Callee,
-        _: Instant,
-    ) -> BoxFuture<'static, Result<CallOutcome, TurnError>> {
-        no_access()
-    }
+impl ObjectAccess for NoAccess {}
 
-    fn outgoing_http(&self, _: &CallContext) -> OutgoingContext {
-        OutgoingContext {
-            permission: EffectPermission::ReadOnlyMethod,
-            requests_sent: Arc::default(),
-            key_salt: Bytes::new(),
-            may_be_replayed: false,
-            gate: Box::new(|_, _| no_access()),
-        }
-    }
+impl RemoteObjects for NoAccess {}
 
-    fn remote_objects(&self, _: &CallContext) -> Arc<dyn RemoteObjects> {
-        Arc::new(Self)
-    }
-}
-
-impl RemoteObjects for NoAccess {
-    fn read<'a>(
-        &'a self,
-        _: &'a ClassName,
-        _: &'a ObjectId,
-        _: &'a FieldKey,
-        _: Instant,
-    ) -> BoxFuture<'a, Result<Option<Bytes>, TurnError>> {
-        no_access()
-    }
-
-    fn list<'a>(
-        &'a self,
-        _: &'a ClassName,
-        _: &'a str,
-        _: &'a str,
-        _: usize,
-        _: Instant,
-    ) -> BoxFuture<'a, Result<(Vec<wire::ObjectEntry>, bool), TurnError>> {
-        no_access()
-    }
-
-    fn find<'a>(
-        &'a self,
-        _: &'a ClassName,
-        _: ObjectQuery,
-        _: usize,
-        _: Instant,
-    ) -> BoxFuture<'a, Result<wire::QueryPage, TurnError>> {
-        no_access()
-    }
-}
-
-fn no_access<T>() -> BoxFuture<'static, Result<T, TurnError>> {
+fn no_access<T>() -> BoxFuture<'static, Result<T, Problem>> {
     let detail = "the component used other objects or HTTP while it described its state";
     Box::pin(async move { Err(Problem::new(Code::InvalidComponent, detail)) })
 }
@@ -264,7 +220,7 @@ fn no_object() -> Problem {
 
 /// What must be certain before a request leaves a turn, or until the given deadline; see [`OutgoingContext`].
 pub type OutputGateCheck =
-    Box<dyn Fn(RequestEffect, Instant) -> BoxFuture<'static, Result<(), TurnError>> + Send>;
+    Box<dyn Fn(RequestEffect, Instant) -> BoxFuture<'static, Result<(), Problem>> + Send>;
 
 /// Whether a request may change something at its receiver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -371,29 +327,35 @@ pub trait RemoteObjects: Send + Sync + 'static {
     /// Reads a field of an object.
     fn read<'a>(
         &'a self,
-        class: &'a ClassName,
-        object: &'a ObjectId,
-        key: &'a FieldKey,
-        deadline: Instant,
-    ) -> BoxFuture<'a, Result<Option<Bytes>, TurnError>>;
+        _class: &'a ClassName,
+        _object: &'a ObjectId,
+        _key: &'a FieldKey,
+        _deadline: Instant,
+    ) -> BoxFuture<'a, Result<Option<Bytes>, Problem>> {
+        no_access()
+    }
 
     /// Lists the objects of a class in id order, starting after `after`. Also returns whether more follow.
     fn list<'a>(
         &'a self,
-        class: &'a ClassName,
-        prefix: &'a str,
-        after: &'a str,
-        limit: usize,
-        deadline: Instant,
-    ) -> BoxFuture<'a, Result<(Vec<wire::ObjectEntry>, bool), TurnError>>;
+        _class: &'a ClassName,
+        _prefix: &'a str,
+        _after: &'a str,
+        _limit: usize,
+        _deadline: Instant,
+    ) -> BoxFuture<'a, Result<(Vec<wire::ObjectEntry>, bool), Problem>> {
+        no_access()
+    }
 
     /// Finds objects of a class by the values of their fields. The page may have fewer than `limit` objects, but has at least
     /// one if more follow.
     fn find<'a>(
         &'a self,
-        class: &'a ClassName,
-        query: ObjectQuery,
-        limit: usize,
-        deadline: Instant,
-    ) -> BoxFuture<'a, Result<wire::QueryPage, TurnError>>;
+        _class: &'a ClassName,
+        _query: ObjectQuery,
+        _limit: usize,
+        _deadline: Instant,
+    ) -> BoxFuture<'a, Result<wire::QueryPage, Problem>> {
+        no_access()
+    }
 }

@@ -4,25 +4,25 @@
 //! (The parent-death signal of Linux would follow the thread that started the compiler, and other systems have none.)
 
 use std::ffi::OsString;
-use std::fmt::Display;
 use std::io::{Read as _, Write as _};
 use std::process::ExitCode;
 use std::{fs, io, thread};
 
 use rustix::process::{Resource, Rlimit, Signal, getpid, getrlimit, kill_process, nice, setrlimit};
 use serde::{Deserialize, Serialize};
-use wasmparser::{BinaryReaderError, Parser, Payload, Validator};
-use wasmtime::Engine;
+use wasmparser::{Parser, Payload, Validator};
 
+use super::compiled_cache::file_content;
 use super::config::CompileLimits;
-use crate::engine_config;
-use crate::error_mapping::error_chain;
-use crate::limits::memory_footprint::Footprint;
+use crate::engine_config::{code_version, new_compiler_engine};
+use crate::error::error_chain;
 
 /// The first argument of a compiler process. The second one is the [`CompileRequest`] in JSON.
 pub(super) const COMMAND: &str = "compile-component";
-/// The exit code for a component that does not compile. The reason is on standard output.
+/// The exit code for a component that does not compile. Each failure has its reason on standard error.
 pub(super) const EXIT_INVALID: u8 = 65;
+/// The exit code if the machine code cannot be written.
+pub(super) const EXIT_DISK: u8 = 74;
 
 /// The priority of a compiler, from 0 for other processes to 19 for the lowest. This one leaves it a tenth of a busy processor.
 const NICENESS: i32 = 10;
@@ -37,23 +37,9 @@ pub(super) struct CompileRequest {
     /// For operators who list the processes.
     pub(super) digest: String,
     pub(super) component_bytes: usize,
-    /// The code version of the host's engine; see [`engine_config::code_version`].
+    /// The code version of the host's engine; see [`code_version`].
     pub(super) code_version: String,
     pub(super) limits: CompileLimits,
-}
-
-/// Why there is no machine code.
-enum CommandError {
-    /// The component is not valid, for this reason.
-    Invalid(String),
-    /// The compiler does not work, for this reason.
-    Failed(String),
-}
-
-impl CommandError {
-    fn failed(reason: impl Display) -> Self {
-        Self::Failed(reason.to_string())
-    }
 }
 
 /// Compiles a component if a host started this process for that, and returns the exit code. A program that embeds a host calls
@@ -64,69 +50,51 @@ pub fn run_as_compiler(args: impl IntoIterator<Item = OsString>) -> Option<ExitC
         return None;
     }
     let request = args.next().unwrap_or_default();
-    let (output, code) = match compile(&request.to_string_lossy()) {
-        Ok(code) => (code, ExitCode::SUCCESS),
-        Err(CommandError::Invalid(reason)) => (reason.into_bytes(), ExitCode::from(EXIT_INVALID)),
-        Err(CommandError::Failed(reason)) => {
-            eprintln!("{reason}");
-            return Some(ExitCode::FAILURE);
-        }
+    let Err((status, error)) = compile(&request.to_string_lossy()) else {
+        return Some(ExitCode::SUCCESS);
     };
+    let _ = write!(io::stderr(), "{}", error_chain(&error)); // the host reads only the start of a long reason
+    Some(ExitCode::from(status))
+}
+
+/// Does all the work of the process. An error comes with its exit code.
+fn compile(request: &str) -> Result<(), (u8, wasmtime::Error)> {
+    let component = prepare(request).map_err(|error| (1, error))?;
+    let code = machine_code(&component).map_err(|error| (EXIT_INVALID, error))?;
     let mut stdout = io::stdout().lock();
-    let written = stdout.write_all(&output).and_then(|()| stdout.flush());
-    Some(if written.is_ok() {
-        code
-    } else {
-        ExitCode::FAILURE
-    })
+    let written = stdout.write_all(&code).and_then(|()| stdout.flush());
+    written.map_err(|error| (EXIT_DISK, error.into()))
 }
 
-fn compile(request: &str) -> Result<Vec<u8>, CommandError> {
-    let request: CompileRequest = serde_json::from_str(request).map_err(CommandError::failed)?;
-    apply(&request.limits).map_err(CommandError::failed)?;
+/// Applies the limits of the request, and reads the component.
+fn prepare(request: &str) -> wasmtime::Result<Vec<u8>> {
+    let request: CompileRequest = serde_json::from_str(request)?;
+    apply(&request.limits)?;
     let mut component = vec![0; request.component_bytes];
-    io::stdin()
-        .read_exact(&mut component)
-        .map_err(CommandError::failed)?;
-    end_with_standard_input().map_err(CommandError::failed)?;
-    let engine = engine_config::new_compiler_engine(component.len())
-        .map_err(|error| CommandError::Failed(error_chain(&error)))?;
-    if engine_config::code_version(&engine) != request.code_version {
-        let reason = "the program of this host was replaced by another version: restart the host";
-        return Err(CommandError::failed(reason));
-    }
-    machine_code(&engine, &component).map_err(CommandError::Invalid)
+    io::stdin().read_exact(&mut component)?;
+    end_with_standard_input()?;
+    wasmtime::ensure!(
+        code_version(&new_compiler_engine(component.len(), false)?) == request.code_version,
+        "the program of this host was replaced by another version: restart the host"
+    );
+    Ok(component)
 }
 
-/// Compiles a component for `engine`, and appends its [`Footprint`] to the code. Uses several threads. A component
-/// with async functions or WASI 0.3 is compiled for the async engine instead.
+/// Compiles a component to its [`file_content`], on several threads. The code is for the main engine if that can run it.
 ///
 /// # Errors
-/// The reason why it is not valid.
-pub(super) fn machine_code(engine: &Engine, component: &[u8]) -> Result<Vec<u8>, String> {
-    let reason = |error| error_chain(&error);
-    let engine = if validate(engine, component).is_ok() && !imports_wasi_0_3(component) {
-        engine.clone()
-    } else {
-        // the async engine accepts all that the other one does, so its error is the reason
-        let engine = engine_config::new_async_compiler_engine(component.len()).map_err(reason)?;
-        validate(&engine, component).map_err(|error| error.to_string())?;
-        engine
-    };
-    let mut code = engine.precompile_component(component).map_err(reason)?;
-    let footprint = Footprint {
-        loaded_bytes: code.len(),
-        is_async: engine.get_concurrency_support(),
-    };
-    code.extend(footprint.to_bytes());
-    Ok(code)
-}
-
-/// Checks that a component is valid with the features of `engine`.
-fn validate(engine: &Engine, component: &[u8]) -> Result<(), BinaryReaderError> {
-    Validator::new_with_features(engine.get_wasm_features())
-        .validate_all(component)
-        .map(drop)
+/// The reason why the component is not valid.
+pub(super) fn machine_code(component: &[u8]) -> wasmtime::Result<Vec<u8>> {
+    let validate = |features| Validator::new_with_features(features).validate_all(component);
+    let mut engine = new_compiler_engine(component.len(), false)?;
+    let is_async = validate(engine.get_wasm_features()).is_err() || imports_wasi_0_3(component);
+    if is_async {
+        // the async engine accepts all that the main one does, so its error is the reason
+        engine = new_compiler_engine(component.len(), true)?;
+        validate(engine.get_wasm_features())?;
+    }
+    let code = engine.precompile_component(component)?;
+    Ok(file_content(code, is_async))
 }
 
 /// Returns whether a valid component, or one of its parts, imports WASI 0.3. Only the async engine links these interfaces, also
@@ -154,8 +122,7 @@ fn apply(limits: &CompileLimits) -> io::Result<()> {
         Resource::Data,
         resident_bytes.saturating_add(resident_bytes / 2),
     )?;
-    limit(Resource::Core, 0)?;
-    limit(Resource::Fsize, 0)
+    limit(Resource::Core, 0)
 }
 
 /// Sets a limit, unless this process has a lower one. At the soft limit on processor time, the kernel sends a signal that tells
@@ -205,25 +172,23 @@ mod tests {
 
     #[test]
     fn code_of_the_compiler_runs_in_the_engine_of_the_host() {
-        let host = engine_config::new_engine(8).unwrap();
+        let host = crate::engine_config::new_engine(8).unwrap();
         let component = wat::parse_str("(component (core module (func (export \"f\"))))").unwrap();
-        let compiler = engine_config::new_compiler_engine(component.len()).unwrap();
-        assert_eq!(
-            engine_config::code_version(&host),
-            engine_config::code_version(&compiler)
-        );
-        let output = machine_code(&compiler, &component).unwrap();
-        let footprint = Footprint::from_end(&output).unwrap();
+        let compiler = new_compiler_engine(component.len(), false).unwrap();
+        assert_eq!(code_version(&host), code_version(&compiler));
         let dir = tempfile::tempdir().unwrap();
-        let cache = CompiledCache::open(dir.path(), &host, 0).unwrap();
+        let cache = CompiledCache::open(dir.path(), &host).unwrap();
         let digest = Digest::of(&component);
-        let mut code = cache.begin(&digest);
-        code.write(&output).unwrap();
-        let code = cache.put(&digest, code, footprint).unwrap();
+        let mut output = cache.begin(&digest).unwrap();
+        output
+            .file
+            .write_all(&machine_code(&component).unwrap())
+            .unwrap();
+        let code = cache.put(&digest, output).unwrap();
         assert!(code.load(&host).is_ok());
         assert!(cache.get(&digest).is_some());
         cache.remove(&digest);
         assert!(code.load(&host).is_ok(), "the deleted file is open");
-        assert!(machine_code(&compiler, &component[..20]).is_err());
+        assert!(machine_code(&component[..20]).is_err());
     }
 }

@@ -1,94 +1,64 @@
 //! Stores compiled code on disk, so that a host compiles a component once for each engine version.
 //!
-//! A file contains the code, its [`Footprint`], and the SHA-256 of both. Its name has the engine's code version and the
-//! component's digest. The process executes this code, so only its own user can access the directory and its files. A file with
-//! a wrong checksum is deleted.
+//! A file contains the code, one byte that names its engine, and the SHA-256 of both. Its name has the engine's code version and
+//! the component's digest. The process executes this code, so only its own user can access the directory and its files. A file
+//! with a wrong checksum is deleted. Any other one stays as long as the component store has its component.
 //!
 //! The engine maps the files, so the kernel can reclaim their pages. Therefore a file never changes: it is renamed into place.
+//! All functions here block on the file system.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeSet, HashMap};
-use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::fs::{self, DirBuilder, File};
+use std::io;
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::{FileExt as _, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
 
-use oprc_types::error::Problem;
 use oprc_types::id::Digest;
-use oprc_types::limits::{KIB, MIB};
-use parking_lot::Mutex;
+use oprc_types::limits::KIB;
 use sha2::{Digest as _, Sha256};
+use uuid::Uuid;
 use wasmtime::Engine;
 use wasmtime::component::Component;
 
-use crate::compiler::new_code::{NewCode, create_private_dir};
+use super::temporary_file::TemporaryFile;
 use crate::engine_config::code_version;
-use crate::error::RuntimeError;
-use crate::error_mapping::error_chain;
-use crate::limits::memory_footprint::Footprint;
+use crate::error::error_chain;
 
 const CHECKSUM_BYTES: usize = 32;
 /// The part of a file that is read at once for its checksum.
 const READ_BYTES: usize = 64 * KIB;
-/// A smaller file counts as this large, so that the limit on bytes also limits the number of files.
-const FILE_BYTES_MIN: u64 = MIB as u64;
 
 /// The directory with compiled code.
 pub(crate) struct CompiledCache {
     dir: PathBuf,
-    code_version: String,
-    /// The limit on code that no deployed class runs: that of dry runs, failed deployments and earlier versions.
-    undeployed_bytes_max: u64,
-    /// The components of the deployed classes. `None` until they are known.
-    deployed: Mutex<Option<BTreeSet<Digest>>>,
-    /// The footprints of the files that [`Self::get`] has verified.
-    footprints: Mutex<HashMap<Digest, Footprint>>,
+    pub(super) code_version: String,
 }
 
-/// The compiled code of a component.
+/// The verified code of a component.
 #[derive(Clone)]
 pub(crate) struct CompiledCode {
-    pub(crate) footprint: Footprint,
-    /// The complete code. The file is open, so it can be loaded even if it was deleted meanwhile.
+    /// The size of the machine code and its data.
+    pub(crate) bytes: usize,
+    /// The code is for the async engine.
+    pub(crate) is_async: bool,
+    /// The file is open, so it can be loaded even if it was deleted meanwhile.
     file: Arc<File>,
 }
 
 impl CompiledCache {
-    /// Opens the directory, and deletes unfinished files and code of other engine versions.
-    ///
-    /// # Errors
-    /// If the directory cannot be created or read.
-    pub(crate) fn open(
-        dir: &Path,
-        engine: &Engine,
-        undeployed_bytes_max: u64,
-    ) -> Result<Self, RuntimeError> {
-        let io_error = |source| {
-            let operation = "create the private directory";
-            RuntimeError::Io {
-                operation,
-                path: dir.to_owned(),
-                source,
-            }
-        };
-        create_private_dir(dir).map_err(io_error)?;
-        fs::set_permissions(dir, fs::Permissions::from_mode(0o700)).map_err(io_error)?;
-        let cache = Self {
-            dir: dir.to_owned(),
-            code_version: code_version(engine),
-            undeployed_bytes_max,
-            deployed: Mutex::default(),
-            footprints: Mutex::default(),
-        };
-        for entry in fs::read_dir(dir).map_err(io_error)?.flatten() {
-            let name = entry.file_name();
-            if is_obsolete(&name.to_string_lossy(), &cache.code_version) {
+    /// Opens or creates the directory, and deletes unfinished files and code of other engine versions.
+    pub(crate) fn open(dir: &Path, engine: &Engine) -> io::Result<Self> {
+        create_private_dir(dir)?;
+        fs::set_permissions(dir, fs::Permissions::from_mode(0o700))?;
+        let code_version = code_version(engine);
+        for entry in fs::read_dir(dir)?.flatten() {
+            if is_obsolete(&entry.file_name().to_string_lossy(), &code_version) {
                 drop(fs::remove_file(entry.path()));
             }
         }
-        Ok(cache)
+        let dir = dir.to_owned();
+        Ok(Self { dir, code_version })
     }
 
     fn path(&self, digest: &Digest) -> PathBuf {
@@ -101,57 +71,35 @@ impl CompiledCache {
         self.path(digest).is_file()
     }
 
-    /// Returns the footprint from an earlier [`Self::get`]. That in the file could be damaged, and then prevent every load.
-    pub(crate) fn known_footprint(&self, digest: &Digest) -> Option<Footprint> {
-        self.footprints.lock().get(digest).copied()
-    }
-
     /// Finds and verifies the code of a component. Returns `None` if there is none, and deletes damaged code.
     pub(crate) fn get(&self, digest: &Digest) -> Option<CompiledCode> {
-        let file = File::open(self.path(digest)).ok()?;
-        match verify(&file) {
-            Ok(footprint) => {
-                self.footprints.lock().insert(*digest, footprint);
-                Some(CompiledCode {
-                    footprint,
-                    file: Arc::new(file),
-                })
-            }
-            Err(error) => {
-                self.remove_unusable(digest, &error.to_string());
-                None
-            }
+        verify(File::open(self.path(digest)).ok()?)
+            .inspect_err(|error| self.remove_unusable(digest, &error.to_string()))
+            .ok()
+    }
+
+    /// Creates the file into which a compiler writes the [`file_content`] of a component.
+    pub(super) fn begin(&self, digest: &Digest) -> io::Result<TemporaryFile> {
+        create_private_dir(&self.dir)?; // operators may delete it while the host runs
+        let extension = format!("{}.new", Uuid::new_v4());
+        let output = TemporaryFile::create(self.path(digest).with_extension(extension))?;
+        // A full disk should fail now, and not after the compilation. The compiler overwrites this byte.
+        output.file.write_all_at(&[0], 0)?;
+        Ok(output)
+    }
+
+    /// Stores the complete output of a compiler. There is no fsync: the checksum detects a file that a crash left incomplete.
+    pub(super) fn put(&self, digest: &Digest, output: TemporaryFile) -> io::Result<CompiledCode> {
+        let code = verify(output.file.try_clone()?)?;
+        // Test servers share the directory, and each deletes the unfinished files when it starts. The open file is still usable.
+        if let Err(error) = output.rename(&self.path(digest)) {
+            tracing::warn!(%digest, %error, "cannot store compiled code");
         }
-    }
-
-    /// Begins the code of a component, for [`Self::put`].
-    pub(crate) fn begin(&self, digest: &Digest) -> NewCode {
-        NewCode::new(self.path(digest))
-    }
-
-    /// Stores the complete output of the compiler, which ends with `footprint`.
-    ///
-    /// # Errors
-    /// Those of [`NewCode::store`].
-    pub(crate) fn put(
-        &self,
-        digest: &Digest,
-        code: NewCode,
-        footprint: Footprint,
-    ) -> Result<CompiledCode, Problem> {
-        let file = code.store()?;
-        self.remove_undeployed(digest);
-        Ok(CompiledCode { footprint, file })
-    }
-
-    /// Sets the components whose code stays, however large it is.
-    pub(crate) fn set_deployed(&self, deployed: BTreeSet<Digest>) {
-        *self.deployed.lock() = Some(deployed);
+        Ok(code)
     }
 
     /// Deletes the code of a component. Errors are ignored, because an unused file does no harm.
     pub(crate) fn remove(&self, digest: &Digest) {
-        self.footprints.lock().remove(digest);
         let _ = fs::remove_file(self.path(digest));
     }
 
@@ -160,31 +108,11 @@ impl CompiledCache {
         tracing::warn!(%digest, reason, "deleted unusable compiled code; the component is compiled again");
         self.remove(digest);
     }
+}
 
-    /// Deletes the oldest code that no deployed class runs until the rest is within its limit. The code of `newest` stays.
-    fn remove_undeployed(&self, newest: &Digest) {
-        let Some(deployed) = self.deployed.lock().clone() else {
-            return;
-        };
-        let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
-        let mut files: Vec<_> = entries
-            .filter_map(|entry| {
-                let name = entry.file_name();
-                let (_, digest) = name.to_str()?.strip_suffix(".code")?.split_once('-')?;
-                let digest = digest.parse::<Digest>().ok();
-                let digest = digest.filter(|digest| !deployed.contains(digest))?;
-                Some((digest, entry.metadata().ok()?))
-            })
-            .collect();
-        files.sort_by_key(|(digest, file)| (digest != newest, Reverse(file.modified().ok())));
-        let mut bytes = 0;
-        for (digest, file) in files {
-            bytes += file.len().max(FILE_BYTES_MIN);
-            if bytes > self.undeployed_bytes_max && digest != *newest {
-                self.remove(&digest);
-            }
-        }
-    }
+/// Creates a directory that only this user can access, unless it exists.
+fn create_private_dir(dir: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
 /// Whether a cache has created a file with this name, and it is unfinished or of another engine version. Other files stay,
@@ -197,27 +125,36 @@ fn is_obsolete(name: &str, code_version: &str) -> bool {
     is_own && (is_unfinished || (extension == "code" && version != code_version))
 }
 
-/// Checks the checksum of a file without keeping its content in memory, and returns its footprint.
-fn verify(file: &File) -> io::Result<Footprint> {
-    let damaged = || io::Error::other("wrong checksum");
-    let mut trailer = [0; Footprint::BYTES + CHECKSUM_BYTES];
-    let code_bytes = file.metadata()?.len().checked_sub(trailer.len() as u64);
-    let code_bytes = code_bytes.ok_or_else(damaged)?;
-    file.read_exact_at(&mut trailer, code_bytes)?;
-    let (footprint, checksum) = trailer.split_at(Footprint::BYTES);
-    let mut content = file.take(code_bytes).chain(footprint);
+/// Appends the engine and the checksum to machine code. The engine ignores bytes after the code.
+pub(super) fn file_content(mut code: Vec<u8>, is_async: bool) -> Vec<u8> {
+    code.reserve_exact(1 + CHECKSUM_BYTES);
+    code.push(u8::from(is_async));
+    let checksum = Sha256::digest(&code);
+    code.extend_from_slice(&checksum);
+    code
+}
+
+/// Checks the checksum of a file without keeping its content in memory.
+fn verify(file: File) -> io::Result<CompiledCode> {
+    let mut trailer = [0; 1 + CHECKSUM_BYTES];
+    let bytes = (file.metadata()?.len() as usize).saturating_sub(trailer.len());
+    file.read_exact_at(&mut trailer, bytes as u64)?;
+    let [engine, checksum @ ..] = trailer;
     let mut hash = Sha256::new();
     let mut buffer = vec![0; READ_BYTES];
-    loop {
-        match content.read(&mut buffer)? {
-            0 => break,
-            bytes => hash.update(&buffer[..bytes]),
-        }
+    for offset in (0..bytes).step_by(READ_BYTES) {
+        let part = &mut buffer[..READ_BYTES.min(bytes - offset)];
+        file.read_exact_at(part, offset as u64)?;
+        hash.update(part);
     }
-    if hash.finalize()[..] != *checksum {
-        return Err(damaged());
+    if hash.chain_update([engine]).finalize()[..] != checksum {
+        return Err(io::Error::other("wrong checksum"));
     }
-    Footprint::from_end(footprint).ok_or_else(damaged)
+    Ok(CompiledCode {
+        bytes,
+        is_async: engine != 0,
+        file: Arc::new(file),
+    })
 }
 
 impl CompiledCode {
@@ -227,9 +164,7 @@ impl CompiledCode {
     /// If the code is from another engine version or configuration, or exceeds a limit of the pool.
     #[allow(
         unsafe_code,
-        reason = "the code must come from this engine: it is from the compiler, which this host started and read through a \
-                  pipe, or from a private file that this program wrote \
-                  for the same engine, never changes, and whose checksum is valid"
+        reason = "the code is from a private file that this host's compiler wrote, that never changes, and whose checksum is valid"
     )]
     pub(crate) fn load(&self, engine: &Engine) -> wasmtime::Result<Component> {
         static WARNING: Once = Once::new();

@@ -1,12 +1,11 @@
 //! Stores components on disk under their digests. A component becomes visible once it is complete, verified and durable.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use oprc_types::error::{Code, Problem};
@@ -15,8 +14,10 @@ use oprc_types::limits::{COMPONENT_BYTES_MAX, COMPONENT_CHUNK_BYTES};
 use oprc_types::wire::{ChunkRead, ChunkStored, PutChunk};
 use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest as _, Sha256};
+use uuid::Uuid;
 
-use crate::error::RuntimeError;
+use super::temporary_file::TemporaryFile;
+use crate::error::{blocking, internal};
 
 /// Concurrent uploads of one [`Uploader`]. A further one replaces an idle upload, or is rejected with `overloaded`.
 const UPLOADS_MAX: usize = 16;
@@ -37,17 +38,13 @@ pub struct ComponentStore(Arc<Shared>);
 
 struct Shared {
     dir: PathBuf,
-    uploads: Mutex<Uploads>,
+    /// The uploads that wait for their next chunk. One is taken out while a chunk is written, so the disk never blocks the lock.
+    uploads: Mutex<HashMap<UploadKey, Upload>>,
     /// Damaged components that were removed since the start.
     damaged: Mutex<HashSet<Digest>>,
     /// When a component was first seen to be unused. [`ComponentStore::renew`] removes the entry.
     unused_since: Mutex<HashMap<Digest, Instant>>,
-    /// The number of the next temporary file.
-    next_upload: AtomicU64,
 }
-
-/// The unfinished uploads.
-type Uploads = HashMap<UploadKey, Arc<Mutex<Upload>>>;
 
 /// Identifies an upload. Several clients may upload one component at the same time.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -66,17 +63,9 @@ enum Uploader {
     Fetcher,
 }
 
-impl Uploader {
-    /// Whether it may begin another upload.
-    fn has_room(self, uploads: &Uploads) -> bool {
-        uploads.keys().filter(|key| key.uploader == self).count() < UPLOADS_MAX
-    }
-}
-
 /// An unfinished upload. Dropping it deletes its file, unless the file was renamed to the component.
 struct Upload {
-    file: File,
-    path: PathBuf,
+    output: TemporaryFile,
     hash: Sha256,
     size: u64,
     written: u64,
@@ -88,23 +77,13 @@ impl ComponentStore {
     ///
     /// # Errors
     /// If the file system fails.
-    pub(crate) fn open(dir: &Path) -> Result<Self, RuntimeError> {
-        let io_error = |source| RuntimeError::Io {
-            operation: "open the component directory",
-            path: dir.to_owned(),
-            source,
-        };
-        fs::create_dir_all(dir).map_err(io_error)?;
-        // makes the directory itself durable
-        dir.parent()
-            .map_or(Ok(()), |parent| File::open(parent)?.sync_all())
-            .map_err(io_error)?;
-        for entry in fs::read_dir(dir).map_err(io_error)?.flatten() {
+    pub(crate) fn open(dir: &Path) -> io::Result<Self> {
+        fs::create_dir_all(dir)?;
+        dir.parent().map_or(Ok(()), sync_dir)?;
+        for entry in fs::read_dir(dir)?.flatten() {
             let name = entry.file_name();
-            let name = name.to_string_lossy();
-            let number = name.strip_prefix(UPLOAD_PREFIX);
-            if number.is_some_and(|number| number.parse::<u64>().is_ok()) {
-                fs::remove_file(entry.path()).map_err(io_error)?;
+            if name.to_string_lossy().starts_with(UPLOAD_PREFIX) {
+                fs::remove_file(entry.path())?;
             }
         }
         Ok(Self(Arc::new(Shared {
@@ -112,18 +91,20 @@ impl ComponentStore {
             uploads: Mutex::default(),
             damaged: Mutex::default(),
             unused_since: Mutex::default(),
-            next_upload: AtomicU64::new(0),
         })))
     }
 
     /// Returns whether the component is stored.
     pub fn contains(&self, digest: &Digest) -> bool {
-        self.0.path(digest).is_file()
+        self.path(digest).is_file()
     }
 
     /// Returns whether the component is stored. If so, it stays for at least [`UNUSED_RETENTION`], so that it can be deployed.
     pub fn renew(&self, digest: &Digest) -> bool {
-        self.0.renew(digest)
+        // the lock stops `remove_unused` until the file was checked
+        let mut unused_since = self.0.unused_since.lock();
+        unused_since.remove(digest);
+        self.contains(digest)
     }
 
     /// Stores a chunk of a component. Chunks arrive in order, and a chunk at offset 0 starts the upload again. The last chunk
@@ -133,23 +114,14 @@ impl ComponentStore {
     /// `payload-too-large`; `invalid` for a chunk out of order or a wrong digest; `overloaded` for too many uploads; `internal`
     /// if the disk fails.
     pub async fn put(&self, chunk: PutChunk) -> Result<ChunkStored, Problem> {
-        self.put_as(Uploader::Client, chunk).await
+        let store = self.clone();
+        blocking(move || store.write_chunk(Uploader::Client, &chunk)).await
     }
 
     /// As [`Self::put`], for a chunk that this host has fetched from another one.
     pub async fn put_fetched(&self, chunk: PutChunk) -> Result<ChunkStored, Problem> {
-        self.put_as(Uploader::Fetcher, chunk).await
-    }
-
-    async fn put_as(&self, uploader: Uploader, chunk: PutChunk) -> Result<ChunkStored, Problem> {
-        let shared = Arc::clone(&self.0);
-        let stored = tokio::task::spawn_blocking(move || shared.put(uploader, &chunk));
-        stored.await.map_err(|error| {
-            Problem::new(
-                Code::Internal,
-                format!("storing a component failed: {error}"),
-            )
-        })?
+        let store = self.clone();
+        blocking(move || store.write_chunk(Uploader::Fetcher, &chunk)).await
     }
 
     /// Reads a chunk of a component for another host.
@@ -157,14 +129,17 @@ impl ComponentStore {
     /// # Errors
     /// `not-found` if the component is not stored, `internal` if the disk fails.
     pub async fn read_chunk(&self, digest: Digest, offset: u64) -> Result<ChunkRead, Problem> {
-        let shared = Arc::clone(&self.0);
-        let read = tokio::task::spawn_blocking(move || shared.read_chunk(&digest, offset)).await;
-        read.map_err(|error| {
-            Problem::new(
-                Code::Internal,
-                format!("reading a component failed: {error}"),
-            )
-        })?
+        let store = self.clone();
+        blocking(move || {
+            let problem = |error| store.read_problem(&error, &digest);
+            let file = File::open(store.path(&digest)).map_err(problem)?;
+            let size = file.metadata().map_err(problem)?.len();
+            let mut data = vec![0; COMPONENT_CHUNK_BYTES.min(size.saturating_sub(offset) as usize)];
+            file.read_exact_at(&mut data, offset).map_err(problem)?;
+            let data = data.into();
+            Ok(ChunkRead { size, data })
+        })
+        .await
     }
 
     /// Returns the size of a component in bytes.
@@ -172,10 +147,10 @@ impl ComponentStore {
     /// # Errors
     /// `not-found` if the component is not stored, `internal` if the file system fails.
     pub(crate) fn size(&self, digest: &Digest) -> Result<u64, Problem> {
-        let metadata = fs::metadata(self.0.path(digest));
+        let metadata = fs::metadata(self.path(digest));
         metadata
             .map(|metadata| metadata.len())
-            .map_err(|error| self.0.read_problem(&error, digest))
+            .map_err(|error| self.read_problem(&error, digest))
     }
 
     /// Reads a component. Blocks on the file system.
@@ -184,12 +159,12 @@ impl ComponentStore {
     /// `not-found` if the component is not stored or its file is damaged, `internal` if the file cannot be read.
     pub fn read(&self, digest: &Digest) -> Result<Vec<u8>, Problem> {
         let bytes =
-            fs::read(self.0.path(digest)).map_err(|error| self.0.read_problem(&error, digest))?;
+            fs::read(self.path(digest)).map_err(|error| self.read_problem(&error, digest))?;
         if Digest::of(&bytes) != *digest {
             // without the damaged file, an upload or another host can restore the component
             self.0.damaged.lock().insert(*digest);
             self.remove(digest)?;
-            return Err(self.0.read_problem(&io::ErrorKind::NotFound.into(), digest));
+            return Err(self.read_problem(&io::ErrorKind::NotFound.into(), digest));
         }
         Ok(bytes)
     }
@@ -202,12 +177,8 @@ impl ComponentStore {
         now: Instant,
         as_of: Instant,
     ) -> Vec<Digest> {
-        let names = fs::read_dir(&self.0.dir)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|entry| entry.file_name());
-        let stored = names.filter_map(|name| name.to_str()?.parse::<Digest>().ok());
+        let entries = fs::read_dir(&self.0.dir).into_iter().flatten().flatten();
+        let stored = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<Digest>().ok());
         let unused: HashSet<_> = stored.filter(|digest| !used.contains(digest)).collect();
         self.0
             .unused_since
@@ -215,13 +186,10 @@ impl ComponentStore {
             .retain(|digest, _| unused.contains(digest));
         let mut removed = Vec::new();
         for digest in unused {
-            // Only for one file: runtime threads wait for this lock, and there can be tens of thousands.
+            // Runtime threads wait for this lock in `renew`, so it is held for only one file at a time.
             let mut unused_since = self.0.unused_since.lock();
             let since = *unused_since.entry(digest).or_insert(now);
-            let expired = as_of
-                .checked_duration_since(since)
-                .is_some_and(|unused| unused >= UNUSED_RETENTION);
-            if expired && self.remove(&digest).is_ok() {
+            if as_of >= since + UNUSED_RETENTION && self.remove(&digest).is_ok() {
                 unused_since.remove(&digest);
                 removed.push(digest);
             }
@@ -235,36 +203,21 @@ impl ComponentStore {
     /// # Errors
     /// `internal` if the file cannot be deleted.
     pub(crate) fn remove(&self, digest: &Digest) -> Result<(), Problem> {
-        match fs::remove_file(self.0.path(digest)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Problem::new(
-                Code::Internal,
-                format!("component {digest} cannot be removed: {error}"),
-            )),
+        match fs::remove_file(self.path(digest)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(disk_problem(error)),
             _ => Ok(()),
         }
     }
-}
 
-impl Shared {
     fn path(&self, digest: &Digest) -> PathBuf {
-        self.dir.join(digest.to_string())
-    }
-
-    fn renew(&self, digest: &Digest) -> bool {
-        // the lock stops `remove_unused` until the file was checked
-        let mut unused_since = self.unused_since.lock();
-        unused_since.remove(digest);
-        self.path(digest).is_file()
+        self.0.dir.join(digest.to_string())
     }
 
     fn read_problem(&self, error: &io::Error, digest: &Digest) -> Problem {
         if error.kind() != io::ErrorKind::NotFound {
-            return Problem::new(
-                Code::Internal,
-                format!("component {digest} cannot be read: {error}"),
-            );
+            return internal(format!("component {digest} cannot be read: {error}"));
         }
-        let detail = if self.damaged.lock().contains(digest) {
+        let detail = if self.0.damaged.lock().contains(digest) {
             format!("component {digest} is damaged on this host's disk")
         } else {
             format!("this host does not store component {digest}")
@@ -272,116 +225,72 @@ impl Shared {
         Problem::new(Code::NotFound, detail)
     }
 
-    fn read_chunk(&self, digest: &Digest, offset: u64) -> Result<ChunkRead, Problem> {
-        let problem = |error: io::Error| self.read_problem(&error, digest);
-        let file = File::open(self.path(digest)).map_err(problem)?;
-        let size = file.metadata().map_err(problem)?.len();
-        let bytes = size
-            .saturating_sub(offset)
-            .min(COMPONENT_CHUNK_BYTES as u64);
-        let mut data = vec![0; bytes as usize];
-        file.read_exact_at(&mut data, offset).map_err(problem)?;
-        Ok(ChunkRead {
-            size,
-            data: data.into(),
-        })
-    }
-
-    fn put(&self, uploader: Uploader, chunk: &PutChunk) -> Result<ChunkStored, Problem> {
+    /// Writes a chunk. An error ends its upload.
+    fn write_chunk(&self, uploader: Uploader, chunk: &PutChunk) -> Result<ChunkStored, Problem> {
         let digest = check_chunk(chunk)?;
-        if self.renew(&digest) {
-            return Ok(ChunkStored { complete: true });
-        }
         let key = UploadKey {
             uploader,
             digest,
             id: chunk.upload.clone(),
         };
-        let upload = if chunk.offset == 0 {
-            self.begin(&key, chunk.size)?
-        } else {
-            self.find(&key)?
-        };
-        let mut upload = upload.lock();
-        let outcome = upload.append(chunk).and_then(|()| {
-            let complete = upload.written == upload.size;
-            if complete {
-                self.finish(&mut upload, &digest).map(|()| true)
-            } else {
-                Ok(false)
-            }
-        });
-        if !matches!(outcome, Ok(false)) {
-            self.uploads.lock().remove(&key);
+        let waiting = self.0.uploads.lock().remove(&key);
+        if self.renew(&digest) {
+            return Ok(ChunkStored { complete: true });
         }
-        outcome.map(|complete| ChunkStored { complete })
+        let mut upload = match chunk.offset {
+            0 => self.begin(uploader, chunk.size)?,
+            _ => waiting.ok_or_else(|| out_of_order("there is no such upload"))?,
+        };
+        upload.append(chunk)?;
+        let complete = upload.written == upload.size;
+        if complete {
+            self.finish(upload, &digest)?;
+        } else {
+            self.0.uploads.lock().insert(key, upload);
+        }
+        Ok(ChunkStored { complete })
     }
 
-    fn begin(&self, key: &UploadKey, size: u64) -> Result<Arc<Mutex<Upload>>, Problem> {
-        let mut uploads = self.uploads.lock();
-        uploads.remove(key);
-        if !key.uploader.has_room(&uploads) {
-            // a locked upload is being written to
-            uploads.retain(|_, upload| {
-                upload
-                    .try_lock()
-                    .is_none_or(|upload| upload.last_chunk.elapsed() < UPLOAD_IDLE)
-            });
+    fn begin(&self, uploader: Uploader, size: u64) -> Result<Upload, Problem> {
+        let mut uploads = self.0.uploads.lock();
+        if uploads.len() >= UPLOADS_MAX {
+            uploads.retain(|_, upload| upload.last_chunk.elapsed() < UPLOAD_IDLE);
         }
-        if !key.uploader.has_room(&uploads) {
+        let own = uploads.keys().filter(|key| key.uploader == uploader);
+        if own.count() >= UPLOADS_MAX {
             let detail =
                 "the uploader has its share of the component uploads in progress on this host";
             return Err(Problem::new(Code::Overloaded, detail).retry_after_ms(RETRY_AFTER_MS));
         }
-        let number = self.next_upload.fetch_add(1, Ordering::Relaxed);
-        let path = self.dir.join(format!("{UPLOAD_PREFIX}{number}"));
-        let file = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .open(&path);
-        let file = file.map_err(|error| disk_problem(&error))?;
-        let upload = Upload {
-            file,
-            path,
+        drop(uploads);
+        let name = format!("{UPLOAD_PREFIX}{}", Uuid::new_v4());
+        Ok(Upload {
+            output: TemporaryFile::create(self.0.dir.join(name)).map_err(disk_problem)?,
             hash: Sha256::new(),
             size,
             written: 0,
             last_chunk: Instant::now(),
-        };
-        let upload = Arc::new(Mutex::new(upload));
-        uploads.insert(key.clone(), Arc::clone(&upload));
-        Ok(upload)
-    }
-
-    fn find(&self, key: &UploadKey) -> Result<Arc<Mutex<Upload>>, Problem> {
-        let upload = self.uploads.lock().get(key).cloned();
-        upload.ok_or_else(|| {
-            Problem::new(Code::Invalid, "there is no such upload")
-                .hint("start again with the chunk at offset 0")
         })
     }
 
     /// Completes an upload. The order matters: verify, fsync the file, rename it, fsync the directory.
-    fn finish(&self, upload: &mut Upload, digest: &Digest) -> Result<(), Problem> {
-        let computed = upload.hash.clone().finalize();
-        if computed.as_slice() != digest.as_bytes() {
-            return Err(Problem::new(
-                Code::Invalid,
-                "the uploaded component has another digest than announced",
-            ));
+    fn finish(&self, upload: Upload, digest: &Digest) -> Result<(), Problem> {
+        let Upload { output, hash, .. } = upload;
+        if hash.finalize().as_slice() != digest.as_bytes() {
+            let detail = "the uploaded component has another digest than announced";
+            return Err(Problem::new(Code::Invalid, detail));
         }
-        upload
-            .file
-            .sync_all()
-            .map_err(|error| disk_problem(&error))?;
-        fs::rename(&upload.path, self.path(digest)).map_err(|error| disk_problem(&error))?;
-        File::open(&self.dir)
-            .and_then(|dir| dir.sync_all())
-            .map_err(|error| disk_problem(&error))?;
-        self.damaged.lock().remove(digest);
+        output.file.sync_all().map_err(disk_problem)?;
+        output.rename(&self.path(digest)).map_err(disk_problem)?;
+        sync_dir(&self.0.dir).map_err(disk_problem)?;
+        self.0.damaged.lock().remove(digest);
         Ok(())
     }
+}
+
+/// Makes the names in a directory durable.
+fn sync_dir(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
 }
 
 /// Stores a component of a backup in the data directory of a host that does not run.
@@ -394,25 +303,20 @@ pub fn restore_component(data_dir: &Path, component: &[u8]) -> io::Result<()> {
     let mut file = File::create(dir.join(Digest::of(component).to_string()))?;
     file.write_all(component)?;
     file.sync_all()?;
-    File::open(&dir)?.sync_all()
+    sync_dir(&dir)
 }
 
 /// Checks the sizes of a chunk, and returns the digest of its component.
 fn check_chunk(chunk: &PutChunk) -> Result<Digest, Problem> {
     let digest = Digest::from_bytes(&chunk.digest)?;
-    if chunk.size > COMPONENT_BYTES_MAX as u64 {
-        let detail = format!(
-            "the component has {} bytes; the limit is {COMPONENT_BYTES_MAX}",
-            chunk.size
-        );
-        return Err(Problem::new(Code::PayloadTooLarge, detail));
-    }
-    if chunk.data.len() > COMPONENT_CHUNK_BYTES {
-        let detail = format!(
-            "the chunk has {} bytes; the limit is {COMPONENT_CHUNK_BYTES}",
-            chunk.data.len()
-        );
-        return Err(Problem::new(Code::PayloadTooLarge, detail));
+    for (what, bytes, max) in [
+        ("component", chunk.size as usize, COMPONENT_BYTES_MAX),
+        ("chunk", chunk.data.len(), COMPONENT_CHUNK_BYTES),
+    ] {
+        if bytes > max {
+            let detail = format!("the {what} has {bytes} bytes; the limit is {max}");
+            return Err(Problem::new(Code::PayloadTooLarge, detail));
+        }
     }
     if chunk.data.is_empty() {
         return Err(Problem::new(Code::Invalid, "the chunk is empty"));
@@ -420,11 +324,12 @@ fn check_chunk(chunk: &PutChunk) -> Result<Digest, Problem> {
     Ok(digest)
 }
 
-fn disk_problem(error: &io::Error) -> Problem {
-    Problem::new(
-        Code::Internal,
-        format!("the component store's disk failed: {error}"),
-    )
+fn disk_problem(error: impl std::fmt::Display) -> Problem {
+    internal(format!("the component store's disk failed: {error}"))
+}
+
+fn out_of_order(detail: impl Into<String>) -> Problem {
+    Problem::new(Code::Invalid, detail).hint("start again with the chunk at offset 0")
 }
 
 impl Upload {
@@ -435,23 +340,13 @@ impl Upload {
                 "the chunk from {} to {end} of {} bytes does not continue the upload, which has {} of {} bytes",
                 chunk.offset, chunk.size, self.written, self.size
             );
-            return Err(
-                Problem::new(Code::Invalid, detail).hint("start again with the chunk at offset 0")
-            );
+            return Err(out_of_order(detail));
         }
-        self.file
-            .write_all(&chunk.data)
-            .map_err(|error| disk_problem(&error))?;
+        let file = &mut self.output.file;
+        file.write_all(&chunk.data).map_err(disk_problem)?;
         self.hash.update(&chunk.data);
         self.written = end;
         self.last_chunk = Instant::now();
         Ok(())
-    }
-}
-
-impl Drop for Upload {
-    fn drop(&mut self) {
-        // fails after the rename, when the file no longer exists
-        drop(fs::remove_file(&self.path));
     }
 }

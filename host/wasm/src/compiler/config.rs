@@ -16,12 +16,6 @@ const DEPLOYED_FACTOR: u64 = 4;
 /// first. Only one that hangs takes so long.
 const WALL_FACTOR: u64 = 10;
 const WALL_S_MIN: u64 = 300;
-/// Machine code is usually three to five times as large as the component.
-const CODE_BYTES_PER_BYTE: usize = 16;
-/// The code of the smallest component has the glue between component and host, too.
-const CODE_BYTES_MIN: usize = 4 * 1024 * 1024;
-/// Six times the largest component.
-const CODE_BYTES_MAX: usize = 384 * 1024 * 1024;
 /// Compiler processes that run at the same time. Each one uses several threads.
 const PROCESSES_MAX: u64 = 2;
 /// The memory in which a Python or JavaScript component compiles. A small host runs fewer processes instead of giving them less.
@@ -34,7 +28,7 @@ pub struct CompilerConfig {
     pub program: CompilerProgram,
     /// Processor time for a component of up to 2 MiB. A larger one gets more in proportion to its size.
     pub cpu_time: Duration,
-    /// Memory for one compilation. The host lowers it so that all together fit into a third of its memory. Enforced on Linux only.
+    /// Memory for one compilation. The host lowers it so that all together fit into their part of its memory. Enforced on Linux only.
     pub memory_mib: u64,
 }
 
@@ -48,7 +42,7 @@ pub enum CompilerProgram {
         /// Arguments before those of the compiler.
         args: Vec<OsString>,
     },
-    /// In this process, without limits: a hostile component can occupy it forever. Only for components that are trusted,
+    /// In this process, without limits: a component can occupy it forever. Only for components that are trusted,
     /// as in tests and benchmarks.
     ThisProcess,
 }
@@ -110,11 +104,6 @@ pub(super) fn process_count(total_mib: u64) -> u64 {
     (total_mib / PROCESS_MIB_MIN).clamp(1, PROCESSES_MAX)
 }
 
-/// The limit on the machine code of a component of this size.
-pub(super) fn code_bytes_max(component_bytes: usize) -> usize {
-    (CODE_BYTES_MIN + CODE_BYTES_PER_BYTE * component_bytes).min(CODE_BYTES_MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -122,15 +111,6 @@ mod tests {
     #[test]
     fn small_host_runs_one_compiler() {
         assert_eq!([0, 1_023, 1_024, u64::MAX].map(process_count), [1, 1, 2, 2]);
-    }
-
-    #[test]
-    fn limit_on_code_grows_with_the_component_up_to_a_maximum() {
-        let largest = (CODE_BYTES_MAX - CODE_BYTES_MIN) / CODE_BYTES_PER_BYTE;
-        assert_eq!(code_bytes_max(0), CODE_BYTES_MIN);
-        assert!(code_bytes_max(largest - 1) < CODE_BYTES_MAX);
-        assert_eq!(code_bytes_max(largest), CODE_BYTES_MAX);
-        assert_eq!(code_bytes_max(largest + 1), CODE_BYTES_MAX);
     }
 
     #[test]

@@ -81,3 +81,23 @@ pub(super) fn does_not_compile(reason: &str) -> Problem {
             .hint("build it again, and check the file with `wasm-tools validate`"),
     }
 }
+
+/// Checks the first bytes of an uploaded file, to explain common mistakes.
+///
+/// # Errors
+/// `invalid-component` if the file is not WebAssembly, or is a core module.
+pub(crate) fn check_header(bytes: &[u8]) -> Result<(), Problem> {
+    const MAGIC: &[u8] = b"\0asm";
+    const CORE_MODULE: &[u8] = &[1, 0, 0, 0];
+    if !bytes.starts_with(MAGIC) {
+        return Err(invalid(
+            "this is not WebAssembly: it does not begin with the bytes \"\\0asm\"",
+        ));
+    }
+    if bytes[MAGIC.len()..].starts_with(CORE_MODULE) {
+        let hint = "build for the target wasm32-wasip2 (`cargo build --target wasm32-wasip2`) or with `cargo component build`, \
+                    or wrap the module with `wasm-tools component new`";
+        return Err(invalid("this is a core WebAssembly module, not a component").hint(hint));
+    }
+    Ok(())
+}

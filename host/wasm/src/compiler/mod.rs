@@ -3,21 +3,21 @@
 //! A component of a few kilobytes can keep a compiler busy for hours. In a child process, a compilation has limits on
 //! processor time and memory, a low priority, and an end with the host. [`Compiler`] shares and remembers compilations,
 //! [`process`] starts the children, and [`compile_component`] is what they run.
+//! The input comes from the [`ComponentStore`], and the output goes to the [`CompiledCache`].
 
 mod compile_component;
-mod compile_error;
-pub(crate) mod compiled_cache;
-mod compiler_service;
+mod compiled_cache;
 pub(crate) mod component_store;
 mod config;
-mod failure_cache;
-mod invalid_component;
-pub(crate) mod new_code;
+pub(crate) mod invalid_component;
 mod process;
+mod service;
+mod temporary_file;
 
 pub use compile_component::run_as_compiler;
+pub(crate) use compiled_cache::{CompiledCache, CompiledCode};
+pub use component_store::{ComponentStore, restore_component};
+pub use config::{CompilerConfig, CompilerProgram, LoadPurpose};
 #[cfg(test)]
-pub(super) use compiler_service::COMPILATIONS_MAX;
-pub(super) use compiler_service::{Compiler, CompilerParts};
-pub use config::LoadPurpose;
-pub use config::{CompilerConfig, CompilerProgram};
+pub(crate) use service::COMPILATIONS_MAX;
+pub use service::Compiler;

@@ -1,6 +1,8 @@
 //! Runs one compilation in a child process, and finds out how it ended.
 
 use std::ffi::OsString;
+use std::fmt::Display;
+use std::fs::File;
 use std::io;
 use std::num::NonZeroUsize;
 use std::os::unix::process::ExitStatusExt as _;
@@ -9,23 +11,23 @@ use std::process::{ExitStatus, Stdio};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use bytes::Bytes;
 use oprc_types::error::{Code, Execution, Problem};
 use rustix::process::Signal;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::process::{Child, ChildStdin, Command};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use super::compile_component::{COMMAND, CompileRequest, EXIT_INVALID};
-use super::compile_error::{CompileError, GiveUpReason};
-use super::config::code_bytes_max;
+use super::compile_component::{COMMAND, CompileRequest, EXIT_DISK, EXIT_INVALID};
+use super::config::CompileLimits;
 use super::invalid_component::does_not_compile;
-use crate::compiler::new_code::NewCode;
+use crate::error::{busy, internal, invalid};
 
-/// The host reads this much of a compiler's output at a time.
-const CHUNK_BYTES: usize = 1024 * 1024;
+/// How long the host refuses a component whose compilation exceeded a limit or crashed.
+const REFUSAL_TIME: Duration = Duration::from_hours(1);
+/// The same after an interrupted compilation. The machine may have been busy, or short of memory.
+const INTERRUPTION_TIME: Duration = Duration::from_mins(5);
 /// Bytes of a compiler's standard error that the host's log gets.
-const LOG_BYTES_MAX: usize = 4 * 1024;
+const LOG_BYTES_MAX: u64 = 4 * 1024;
 /// The exit code of a Rust program after a panic.
 const EXIT_PANIC: i32 = 101;
 /// What a Rust program prints before it aborts for lack of memory.
@@ -48,46 +50,50 @@ const THREADS_VARIABLE: &str = "RAYON_NUM_THREADS";
 /// otherwise exceed its limit on a machine with many processors.
 const MIB_PER_THREAD: u64 = 256;
 
-/// What a compiler process left behind.
-struct Ended {
-    status: ExitStatus,
-    output: Output,
-    log: Vec<u8>,
+/// Why there is no machine code.
+#[derive(Debug, PartialEq)]
+pub(super) enum CompileError {
+    /// The compilation was expensive, and the next one would probably end the same way. The host starts none for this time.
+    Refused(Problem, Duration),
+    /// Any other problem.
+    Failed(Problem),
 }
 
-/// The standard output of a compiler process.
-struct Output {
-    code: NewCode,
-    /// It has the reason if the component is not valid.
-    first_chunk: Bytes,
+impl From<Problem> for CompileError {
+    fn from(problem: Problem) -> Self {
+        Self::Failed(problem)
+    }
 }
 
-/// Compiles a component in a child process, and appends the output to `code`. Dropping the future kills the process.
+/// Compiles a component in a child process, which writes the code to `output`. Dropping the future kills the process.
 ///
 /// # Errors
-/// [`CompileError::GivenUp`] past a limit or after a crash; `invalid-component`;
-/// `internal` if the program does not start; `unavailable` if the disk fails.
+/// [`CompileError::Refused`] past a limit or after a crash; `invalid-component`; `internal` if the program does not start;
+/// `unavailable` if the disk fails.
 pub(super) async fn compile(
     program: &Path,
     args: &[OsString],
     request: &CompileRequest,
     component: Vec<u8>,
-    code: NewCode,
-) -> Result<NewCode, CompileError> {
-    let code_bytes_max = code_bytes_max(component.len());
-    let mut child = start(program, args, request).map_err(|error| not_started(program, &error))?;
-    let wall_time = Duration::from_secs(request.limits.wall_s);
-    let finished = finish(program, &mut child, component, code, code_bytes_max);
-    if let Ok(ended) = timeout(wall_time, finished).await {
-        return ended?.machine_code(code_bytes_max);
+    output: File,
+) -> Result<(), CompileError> {
+    let run = async { finish(start(program, args, request, output)?, component).await };
+    match timeout(Duration::from_secs(request.limits.wall_s), run).await {
+        Ok(Ok((status, _))) if status.success() => Ok(()),
+        Ok(Ok((status, log))) => Err(explain(status, log.trim(), request.limits)),
+        Ok(Err(error)) => Err(broken(format!("{}: {error}", program.display()))),
+        Err(_elapsed) => Err(interrupted()),
     }
-    let _ = child.kill().await; // fails if it ended just now
-    Err(CompileError::GivenUp(GiveUpReason::Interrupted))
 }
 
-/// The child has no environment, no files and sockets of the host, and a process group of its own: Ctrl-C on the host's
+/// The child has no environment, no other files and no sockets of the host, and a process group of its own: Ctrl-C on the host's
 /// terminal does not reach it, because the host may still finish a deployment.
-fn start(program: &Path, args: &[OsString], request: &CompileRequest) -> io::Result<Child> {
+fn start(
+    program: &Path,
+    args: &[OsString],
+    request: &CompileRequest,
+    output: File,
+) -> io::Result<Child> {
     let processors = available_parallelism().map_or(1, NonZeroUsize::get);
     let threads = thread_count(request.limits.memory_mib, processors as u64);
     Command::new(program)
@@ -99,7 +105,7 @@ fn start(program: &Path, args: &[OsString], request: &CompileRequest) -> io::Res
         .env(THREADS_VARIABLE, threads.to_string())
         .current_dir("/")
         .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
+        .stdout(output)
         .stderr(Stdio::piped())
         .process_group(0)
         .kill_on_drop(true)
@@ -111,117 +117,64 @@ fn thread_count(memory_mib: u64, processors: u64) -> u64 {
     (memory_mib / MIB_PER_THREAD).min(processors).max(1)
 }
 
-/// Sends the component, and waits for the end of the child.
-async fn finish(
-    program: &Path,
-    child: &mut Child,
-    component: Vec<u8>,
-    code: NewCode,
-    code_bytes_max: usize,
-) -> Result<Ended, CompileError> {
-    let failed = |error: io::Error| not_started(program, &error);
-    let pipes = child
-        .stdin
-        .take()
-        .zip(child.stdout.take())
-        .zip(child.stderr.take());
-    let Some(((mut input, output), log)) = pipes else {
-        return Err(failed(io::ErrorKind::BrokenPipe.into()));
-    };
-    let ((), output, log) = tokio::join!(
-        send(&mut input, component),
-        read_output(program, output, code, code_bytes_max + 1), // one more shows that there is too much
-        read(log, LOG_BYTES_MAX)
-    );
-    let ended = Ended {
-        status: child.wait().await.map_err(failed)?,
-        output: output?,
-        log: log.map_err(failed)?,
-    };
-    drop(input); // only now: its end kills the child
-    Ok(ended)
+/// Sends the component, and waits for the end of the child. Returns its status and its standard error.
+async fn finish(mut child: Child, component: Vec<u8>) -> io::Result<(ExitStatus, String)> {
+    // `input` stays open until the child has ended, because its end kills the child
+    let pipes = child.stdin.take().zip(child.stderr.take());
+    let (mut input, errors) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
+    let _ = input.write_all(&component).await; // fails if the child has ended, and its status says why
+    drop(component);
+    let mut log = Vec::new();
+    errors.take(LOG_BYTES_MAX).read_to_end(&mut log).await?;
+    Ok((child.wait().await?, String::from_utf8_lossy(&log).into()))
 }
 
-/// Frees the component as soon as the child has read it.
-async fn send(input: &mut ChildStdin, component: Vec<u8>) {
-    // fails if the child has ended, and its status says why
-    let _ = input.write_all(&component).await;
-}
-
-/// Appends up to `bytes_max` bytes of the pipe to `code`. A slow disk makes the child wait.
-async fn read_output(
-    program: &Path,
-    mut pipe: impl AsyncRead + Unpin,
-    mut code: NewCode,
-    bytes_max: usize,
-) -> Result<Output, CompileError> {
-    let mut first_chunk = Bytes::new();
-    loop {
-        let chunk = read(&mut pipe, CHUNK_BYTES.min(bytes_max - code.size())).await;
-        let chunk = Bytes::from(chunk.map_err(|error| not_started(program, &error))?);
-        if chunk.is_empty() {
-            return Ok(Output { code, first_chunk });
-        }
-        if first_chunk.is_empty() {
-            first_chunk = chunk.clone();
-        }
-        code = code.append(chunk).await?;
+/// Returns why a compiler ended without machine code.
+fn explain(status: ExitStatus, log: &str, limits: CompileLimits) -> CompileError {
+    if status.code() == Some(EXIT_INVALID.into()) {
+        return does_not_compile(log).into();
     }
-}
-
-async fn read(pipe: impl AsyncRead + Unpin, bytes_max: usize) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    pipe.take(bytes_max as u64).read_to_end(&mut bytes).await?;
-    Ok(bytes)
-}
-
-impl Ended {
-    fn machine_code(self, code_bytes_max: usize) -> Result<NewCode, CompileError> {
-        if self.output.code.size() > code_bytes_max {
-            return Err(CompileError::GivenUp(GiveUpReason::CodeSize));
-        }
-        if self.status.success() {
-            return Ok(self.output.code);
-        }
-        if self.status.code() == Some(i32::from(EXIT_INVALID)) {
-            let reason = String::from_utf8_lossy(&self.output.first_chunk);
-            return Err(does_not_compile(&reason).into());
-        }
-        let log = String::from_utf8_lossy(&self.log);
-        tracing::warn!(status = %self.status, ?log, "a compiler ended without a result");
-        Err(match give_up_reason(self.status, &log) {
-            Some(reason) => CompileError::GivenUp(reason),
-            None => internal(format!("the compiler failed: {}", log.trim())).into(),
-        })
-    }
-}
-
-/// Why a compiler ended that has neither machine code nor an error of its own. `None` if it could not begin.
-fn give_up_reason(status: ExitStatus, log: &str) -> Option<GiveUpReason> {
-    let Some(signal) = status.signal() else {
-        return (status.code() == Some(EXIT_PANIC)).then_some(GiveUpReason::Crash);
-    };
-    Some(if signal == Signal::XCPU.as_raw() {
-        GiveUpReason::CpuTime
-    } else if signal == Signal::ABORT.as_raw() && log.contains(ALLOCATION_FAILED) {
-        GiveUpReason::Memory
-    } else if CRASHES.iter().any(|crash| signal == crash.as_raw()) {
-        GiveUpReason::Crash
+    tracing::warn!(%status, ?log, "a compiler ended without a result");
+    let ended_by = |signal: Signal| status.signal() == Some(signal.as_raw());
+    let exceeded = |limit| refused(format!("compiling the component takes more than {limit}"));
+    if ended_by(Signal::XCPU) {
+        exceeded(format!("{} s of processor time", limits.cpu_s))
+    } else if ended_by(Signal::ABORT) && log.contains(ALLOCATION_FAILED) {
+        exceeded(format!("{} MiB of memory", limits.memory_mib))
+    } else if status.code() == Some(EXIT_PANIC) || CRASHES.into_iter().any(ended_by) {
+        refused("the compiler crashes on the component; the host's log has details")
+    } else if status.signal().is_some() {
+        interrupted()
+    } else if status.code() == Some(EXIT_DISK.into()) {
+        disk_problem(log).into()
     } else {
-        GiveUpReason::Interrupted
-    })
+        broken(log)
+    }
 }
 
-fn not_started(program: &Path, error: &io::Error) -> CompileError {
-    internal(format!(
-        "the compiler {} does not run: {error}",
-        program.display()
-    ))
-    .into()
+fn refused(detail: impl Into<String>) -> CompileError {
+    let hint = "the host remembers this; `oprc deploy --force` tries again. The limits are --compile-cpu-time and \
+                --compile-memory-mib of the host";
+    let problem = invalid(detail).with_execution(Execution::NotRun);
+    CompileError::Refused(problem.hint(hint), REFUSAL_TIME)
 }
 
-fn internal(detail: String) -> Problem {
-    Problem::new(Code::Internal, detail).with_execution(Execution::NotRun)
+fn interrupted() -> CompileError {
+    let problem =
+        busy("the machine was too busy or had too little memory to compile the component")
+            .retry_after_ms(INTERRUPTION_TIME.as_millis() as u64);
+    CompileError::Refused(problem, INTERRUPTION_TIME)
+}
+
+/// The compiler does not work, whatever the component is.
+fn broken(reason: impl Display) -> CompileError {
+    let problem = internal(format!("the compiler failed: {reason}"));
+    problem.with_execution(Execution::NotRun).into()
+}
+
+pub(super) fn disk_problem(error: impl Display) -> Problem {
+    let detail = format!("this host cannot write compiled code to its disk: {error}");
+    Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun)
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@
 
 use std::os::fd::AsRawFd as _;
 
-use super::super::config::CompileLimits;
 use super::*;
 
 /// Runs a shell script as the compiler. The component is on its standard input.
@@ -29,9 +28,17 @@ async fn compile_in(
     request: &CompileRequest,
 ) -> Result<Vec<u8>, CompileError> {
     let dir = tempfile::tempdir().unwrap();
-    let code = NewCode::new(dir.path().join("a.code"));
-    let code = compile(Path::new(program), args, request, b"wasm\n".to_vec(), code).await;
-    code.map(|code| code.content())
+    let path = dir.path().join("a.code");
+    let output = File::create(&path).unwrap();
+    compile(
+        Path::new(program),
+        args,
+        request,
+        b"wasm\n".to_vec(),
+        output,
+    )
+    .await?;
+    Ok(std::fs::read(path).unwrap())
 }
 
 async fn end_of(script: &str) -> CompileError {
@@ -74,7 +81,7 @@ fn memory_and_processors_limit_the_threads() {
 
 #[tokio::test]
 async fn reason_of_an_invalid_component_is_returned() {
-    let CompileError::Problem(problem) = end_of("printf 'bad section'; exit 65").await else {
+    let CompileError::Failed(problem) = end_of("printf 'bad section' >&2; exit 65").await else {
         panic!()
     };
     assert_eq!(problem.kind(), Code::InvalidComponent);
@@ -87,28 +94,27 @@ async fn reason_of_an_invalid_component_is_returned() {
 #[tokio::test]
 async fn end_of_the_compiler_tells_the_reason() {
     for (script, reason) in [
-        ("kill -XCPU $$", GiveUpReason::CpuTime),
+        ("kill -XCPU $$", "30 s of processor time"),
         (
             "echo 'memory allocation of 64 bytes failed' >&2; kill -ABRT $$",
-            GiveUpReason::Memory,
+            "64 MiB of memory",
         ),
-        ("kill -ABRT $$", GiveUpReason::Crash),
-        ("kill -SEGV $$", GiveUpReason::Crash),
-        ("exit 101", GiveUpReason::Crash),
-        ("kill -KILL $$", GiveUpReason::Interrupted),
-        ("kill -TERM $$", GiveUpReason::Interrupted),
+        ("kill -ABRT $$", "crashes"),
+        ("kill -SEGV $$", "crashes"),
+        ("exit 101", "crashes"),
+        ("kill -KILL $$", "too busy"),
+        ("kill -TERM $$", "too busy"),
     ] {
-        assert_eq!(
-            end_of(script).await,
-            CompileError::GivenUp(reason),
-            "{script}"
-        );
+        let CompileError::Refused(problem, _) = end_of(script).await else {
+            panic!("{script}")
+        };
+        assert!(problem.detail.contains(reason), "{script}: {problem}");
     }
 }
 
 #[tokio::test]
 async fn compiler_that_cannot_begin_is_an_internal_error() {
-    let CompileError::Problem(problem) = end_of("echo 'wrong version' >&2; exit 1").await else {
+    let CompileError::Failed(problem) = end_of("echo 'wrong version' >&2; exit 1").await else {
         panic!()
     };
     assert_eq!(
@@ -127,7 +133,7 @@ async fn compiler_that_cannot_begin_is_an_internal_error() {
         },
     };
     let absent = compile_in("/no/such/program", &[], &request).await;
-    let Err(CompileError::Problem(problem)) = absent else {
+    let Err(CompileError::Failed(problem)) = absent else {
         panic!("{absent:?}")
     };
     assert!(problem.detail.contains("/no/such/program"), "{problem}");
@@ -139,21 +145,7 @@ async fn compiler_that_waits_is_killed_past_its_wall_time() {
     let ended = tokio::time::timeout(Duration::from_mins(1), compiling)
         .await
         .expect("the compiler is killed");
-    assert_eq!(ended, Err(CompileError::GivenUp(GiveUpReason::Interrupted)));
-}
-
-#[tokio::test]
-async fn oversized_code_is_rejected() {
-    let code = |bytes: usize| format!("head -c {bytes} /dev/zero");
-    let bytes_max = code_bytes_max(5);
-    assert_eq!(
-        compile_with(&code(bytes_max), 600).await.unwrap().len(),
-        bytes_max
-    );
-    assert_eq!(
-        end_of(&code(bytes_max + 1)).await,
-        CompileError::GivenUp(GiveUpReason::CodeSize)
-    );
+    assert_eq!(ended, Err(interrupted()));
 }
 
 #[tokio::test]

@@ -1,14 +1,14 @@
 //! Makes methods of the exported functions of a component, and checks their names and types.
 //!
 //! A handle cannot outlive its turn, because each turn has its own instance. So each call of a resource's method also creates the
-//! resource: see [`crate::exports::resource_call`].
+//! resource: see [`crate::exports::invoke`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use oprc_types::error::Problem;
 use oprc_types::id::MethodName;
-use wasmtime::component::types::{ComponentFunc, Type};
+use wasmtime::component::types::{ComponentFunc, ComponentItem, Type};
 use wasmtime::component::{Component, ComponentExportIndex};
 
 use crate::error::{export_is_a_type, invalid};
@@ -53,13 +53,32 @@ pub(crate) struct Constructor {
 pub(crate) struct FunctionExport<'a> {
     /// The interface, such as `acme:shop/stock@1.0.0`. `None` if the world exports the function itself.
     pub(crate) interface: Option<&'a str>,
-    /// The index of the interface. Its name can be long, so its functions neither copy it nor look it up.
-    pub(crate) parent: Option<ComponentExportIndex>,
+    index: ComponentExportIndex,
     pub(crate) name: String,
     pub(crate) func: ComponentFunc,
 }
 
-impl FunctionExport<'_> {
+impl<'a> FunctionExport<'a> {
+    /// Looks up an exported item. Returns `None` if it is no function.
+    pub(super) fn find(
+        component: &Component,
+        interface: Option<&'a str>,
+        name: &str,
+        item: ComponentItem,
+    ) -> Result<Option<Self>, Problem> {
+        let ComponentItem::ComponentFunc(func) = item else {
+            return Ok(None);
+        };
+        let parent = interface.and_then(|name| component.get_export_index(None, name));
+        let index = component.get_export_index(parent.as_ref(), name);
+        Ok(Some(Self {
+            interface,
+            index: index.ok_or_else(export_is_a_type)?,
+            name: name.to_owned(),
+            func,
+        }))
+    }
+
     /// The name of the method with its interface, such as `stock.get`.
     fn qualified_name(&self) -> String {
         let Some(interface) = self.interface else {
@@ -71,158 +90,103 @@ impl FunctionExport<'_> {
     }
 }
 
-/// Appends a function, unless there are too many.
-pub(crate) fn push_function<'a>(
-    functions: &mut Vec<FunctionExport<'a>>,
-    function: FunctionExport<'a>,
-) -> Result<(), Problem> {
-    if functions.len() == METHODS_MAX {
-        return Err(invalid(format!(
-            "the component exports more than {METHODS_MAX} functions"
-        ))
-        .hint("split it into several classes"));
+/// Makes methods of the functions of a component, and checks their number, names, types and total size.
+///
+/// A method has the name of its function. If there are several functions with this name, those of interfaces have their
+/// qualified names. The functions of a resource always have its name before theirs, as in `account.deposit`.
+pub(super) fn collect_methods(
+    functions: &[FunctionExport<'_>],
+) -> Result<BTreeMap<String, ExportedFunction>, Problem> {
+    if functions.len() > METHODS_MAX {
+        let detail = format!("the component exports more than {METHODS_MAX} functions");
+        return Err(invalid(detail).hint("split it into several classes"));
     }
-    functions.push(function);
-    Ok(())
-}
-
-/// Collects the methods of a component, and checks their names, types and total size.
-pub(crate) struct MethodCollector<'a> {
-    component: &'a Component,
-    functions: &'a [FunctionExport<'a>],
-    methods: BTreeMap<String, ExportedFunction>,
-    signature_bytes: usize,
-}
-
-impl<'a> MethodCollector<'a> {
-    /// A method has the name of its function. If there are several functions with this name, those of interfaces have their
-    /// qualified names. The functions of a resource always have its name before theirs, as in `account.deposit`.
-    pub(crate) fn collect(
-        component: &'a Component,
-        functions: &'a [FunctionExport<'a>],
-    ) -> Result<BTreeMap<String, ExportedFunction>, Problem> {
-        let mut collector = Self {
-            component,
-            functions,
-            methods: BTreeMap::new(),
-            signature_bytes: 0,
+    let mut methods = BTreeMap::new();
+    let mut signature_bytes = 0;
+    for function in functions {
+        let namesakes = functions.iter().filter(|it| it.name == function.name);
+        let name = &match function.name.split_once(']') {
+            Some(("[constructor", _)) => continue,
+            Some((_, name)) => name.to_owned(),
+            None if namesakes.count() == 1 => function.name.clone(),
+            None => function.qualified_name(),
         };
-        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-        for function in functions {
-            *counts.entry(&function.name).or_default() += 1;
-        }
-        for function in functions {
-            match function.name.split_once(']') {
-                Some(("[constructor", _)) => {}
-                Some(("[method", name)) => collector.add_resource_method(name, function)?,
-                Some((_, name)) => collector.add_function(name, function)?,
-                None if counts[function.name.as_str()] == 1 => {
-                    collector.add_function(&function.name, function)?;
-                }
-                None => collector.add_function(&function.qualified_name(), function)?,
-            }
-        }
-        Ok(collector.methods)
-    }
-
-    fn add_function(&mut self, name: &str, function: &FunctionExport<'_>) -> Result<(), Problem> {
-        let signature = convert_signature(name, &function.func)?;
-        let bytes_to_bytes =
-            signature.accepts_raw_body() && signature.result == Some(WitType::Bytes);
+        let (signature, constructor) = if function.name.starts_with("[method]") {
+            let (signature, constructor) = resource_method(name, function, functions)?;
+            (signature, Some(constructor))
+        } else {
+            (convert_signature(name, &function.func)?, None)
+        };
         let export = ExportedFunction {
             signature_text: signature.describe(name, false).signature().into(),
+            bytes_to_bytes: constructor.is_none()
+                && signature.accepts_raw_body()
+                && signature.result == Some(WitType::Bytes),
             signature,
-            index: self.index_of(function)?,
-            bytes_to_bytes,
+            index: function.index,
             is_async: function.func.async_(),
-            constructor: None,
+            constructor,
         };
-        self.add(name, export)
-    }
-
-    fn add_resource_method(
-        &mut self,
-        name: &str,
-        method: &FunctionExport<'_>,
-    ) -> Result<(), Problem> {
-        if method.func.async_() {
-            let detail =
-                format!("the method `{name}` of a resource is async, which is not supported");
-            return Err(
-                invalid(detail).hint("remove `async`, or make it a function without a resource")
-            );
-        }
-        let constructor = self.constructor_of(name, method)?;
-        // the first parameter of the method is the handle
-        let params = (constructor.func.params()).chain(method.func.params().skip(1));
-        let mut signature = convert_types(name, params, method.func.results().next())?;
-        let count = constructor.func.params().len();
-        check_parameter_names(name, &signature, count)?;
-        let wraps_result = match constructor.func.results().next() {
-            Some(Type::Result(result)) => {
-                let error = convert_types(name, std::iter::empty(), result.err())?.result;
-                add_constructor_error(name, &mut signature, error)?
-            }
-            _ => false,
-        };
-        let export = ExportedFunction {
-            signature_text: signature.describe(name, false).signature().into(),
-            signature,
-            index: self.index_of(method)?,
-            bytes_to_bytes: false,
-            is_async: false,
-            constructor: Some(Constructor {
-                index: self.index_of(constructor)?,
-                params: count,
-                wraps_result,
-            }),
-        };
-        self.add(name, export)
-    }
-
-    fn constructor_of(
-        &self,
-        name: &str,
-        method: &FunctionExport<'_>,
-    ) -> Result<&'a FunctionExport<'a>, Problem> {
-        let resource = name.split('.').next().unwrap_or(name);
-        let wanted = format!("[constructor]{resource}");
-        let mut functions = self.functions.iter();
-        let found = functions.find(|it| it.parent == method.parent && it.name == wanted);
-        found.ok_or_else(|| {
-            invalid(format!(
-                "the resource `{resource}` has no constructor, so no call could reach `{name}`"
-            ))
-            .hint("add a constructor; each call of a method runs it first")
-        })
-    }
-
-    fn index_of(&self, function: &FunctionExport<'_>) -> Result<ComponentExportIndex, Problem> {
-        let parent = function.parent.as_ref();
-        let name = &function.name;
-        let index = self.component.get_export_index(parent, name);
-        index.ok_or_else(export_is_a_type)
-    }
-
-    fn add(&mut self, name: &str, export: ExportedFunction) -> Result<(), Problem> {
         MethodName::parse(name).map_err(|error| {
             invalid(format!("an exported function has an invalid name: {error}"))
                 .hint("rename it in the WIT of the component")
         })?;
-        self.signature_bytes += export.signature_text.len();
-        if self.signature_bytes > SIGNATURES_BYTES_MAX {
+        signature_bytes += export.signature_text.len();
+        if signature_bytes > SIGNATURES_BYTES_MAX {
             return Err(invalid(format!(
                 "the signatures together take more than {SIGNATURES_BYTES_MAX} bytes"
             ))
             .hint("use types with fewer names, or split the component into several classes"));
         }
-        if self.methods.insert(name.to_owned(), export).is_some() {
+        if methods.insert(name.to_owned(), export).is_some() {
             let detail = format!("the component exports two functions with the name `{name}`");
             let hint = "rename one of them, or its interface or resource";
             return Err(invalid(detail).hint(hint));
         }
-        Ok(())
     }
+    Ok(methods)
+}
+
+/// Returns the signature of the method of a resource, and its constructor among `functions`.
+fn resource_method(
+    name: &str,
+    method: &FunctionExport<'_>,
+    functions: &[FunctionExport<'_>],
+) -> Result<(Signature, Constructor), Problem> {
+    if method.func.async_() {
+        let detail = format!("the method `{name}` of a resource is async, which is not supported");
+        return Err(
+            invalid(detail).hint("remove `async`, or make it a function without a resource")
+        );
+    }
+    let resource = name.split('.').next().unwrap_or(name);
+    let wanted = format!("[constructor]{resource}");
+    let mut functions = functions.iter();
+    let found = functions.find(|it| it.interface == method.interface && it.name == wanted);
+    let constructor = found.ok_or_else(|| {
+        invalid(format!(
+            "the resource `{resource}` has no constructor, so no call could reach `{name}`"
+        ))
+        .hint("add a constructor; each call of a method runs it first")
+    })?;
+    // the first parameter of the method is the handle
+    let params = (constructor.func.params()).chain(method.func.params().skip(1));
+    let mut signature = convert_types(name, params, method.func.results().next())?;
+    let count = constructor.func.params().len();
+    check_parameter_names(name, &signature, count)?;
+    let wraps_result = match constructor.func.results().next() {
+        Some(Type::Result(result)) => {
+            let error = convert_types(name, std::iter::empty(), result.err())?.result;
+            add_constructor_error(name, &mut signature, error)?
+        }
+        _ => false,
+    };
+    let constructor = Constructor {
+        index: constructor.index,
+        params: count,
+        wraps_result,
+    };
+    Ok((signature, constructor))
 }
 
 /// Checks that a call can name each parameter. The first `count` ones are those of the constructor.

@@ -8,13 +8,12 @@ use oprc_types::catalog::Method;
 use oprc_types::error::Problem;
 use oprc_types::wit_types::NamedItems;
 use wasmtime::Engine;
-use wasmtime::component::types::{ComponentInstance, ComponentItem, Type};
+use wasmtime::component::types::{ComponentFunc, ComponentInstance, ComponentItem, Type};
 use wasmtime::component::{Component, ComponentExportIndex};
 
-use crate::backtrace::truncated;
 use crate::error::invalid;
 use crate::exports::functions::{
-    ExportedFunction, FunctionExport, MethodCollector, convert_signature, push_function,
+    ExportedFunction, FunctionExport, collect_methods, convert_signature,
 };
 use crate::exports::stored_state::{STATE_INTERFACE, StateExport};
 use crate::imports::spin::is_spin_interface;
@@ -26,63 +25,24 @@ const HANDLER: &str = "oprc:odgm/handler@0.1.";
 const HTTP_HANDLER: &str = "wasi:http/incoming-handler@0.2.";
 /// The same in any version 0.3.
 const ASYNC_HTTP_HANDLER: &str = "wasi:http/handler@0.3.";
-/// The name of an import or export, or of an item of one. The linker looks up the name of an interface for each of its functions.
-pub(crate) const NAME_BYTES_MAX: usize = 1024;
-/// Unsupported imports that an error lists.
-const LISTED_IMPORTS_MAX: usize = 8;
 /// Methods that an error lists.
 const LISTED_METHODS_MAX: usize = 50;
 
-/// Interfaces that a component may import, without their versions. The linker checks versions and types. This list only serves
-/// for a clear error.
+/// How the names of supported imports begin. The linker checks names, versions and types. This list only serves for a clear error.
 const SUPPORTED_IMPORTS: &[&str] = &[
-    "oprc:odgm/context",
-    "oprc:odgm/events",
-    "oprc:odgm/fields",
-    "oprc:odgm/messages",
-    "oprc:odgm/objects",
-    "oprc:odgm/triggers",
-    "oprc:odgm/types",
-    "wasi:cli/environment",
-    "wasi:cli/exit",
-    "wasi:cli/stderr",
-    "wasi:cli/stdin",
-    "wasi:cli/stdout",
-    "wasi:cli/terminal-input",
-    "wasi:cli/terminal-output",
-    "wasi:cli/terminal-stderr",
-    "wasi:cli/terminal-stdin",
-    "wasi:cli/terminal-stdout",
-    "wasi:cli/types",
-    "wasi:clocks/monotonic-clock",
-    "wasi:clocks/system-clock",
-    "wasi:clocks/types",
-    "wasi:clocks/wall-clock",
-    "wasi:config/runtime",
-    "wasi:config/store",
-    "wasi:filesystem/preopens",
-    "wasi:filesystem/types",
+    "oprc:odgm/",
+    "wasi:cli/",
+    "wasi:clocks/",
+    "wasi:config/",
+    "wasi:filesystem/",
     "wasi:http/client",
     "wasi:http/outgoing-handler",
     "wasi:http/types",
-    "wasi:io/error",
-    "wasi:io/poll",
-    "wasi:io/streams",
-    "wasi:keyvalue/atomics",
-    "wasi:keyvalue/batch",
-    "wasi:keyvalue/store",
-    "wasi:logging/logging",
-    "wasi:random/insecure",
-    "wasi:random/insecure-seed",
-    "wasi:random/random",
-    "wasi:sockets/instance-network",
-    "wasi:sockets/ip-name-lookup",
-    "wasi:sockets/network",
-    "wasi:sockets/tcp",
-    "wasi:sockets/tcp-create-socket",
-    "wasi:sockets/types",
-    "wasi:sockets/udp",
-    "wasi:sockets/udp-create-socket",
+    "wasi:io/",
+    "wasi:keyvalue/",
+    "wasi:logging/",
+    "wasi:random/",
+    "wasi:sockets/",
 ];
 
 /// The exports of a component that the host can call.
@@ -107,54 +67,6 @@ pub(crate) enum ComponentInterface {
     Generic(ComponentExportIndex),
 }
 
-/// Checks the first bytes of an uploaded file, to explain common mistakes.
-///
-/// # Errors
-/// `invalid-component` if the file is not WebAssembly, or is a core module.
-pub(crate) fn check_header(bytes: &[u8]) -> Result<(), Problem> {
-    const MAGIC: &[u8] = b"\0asm";
-    const CORE_MODULE: &[u8] = &[1, 0, 0, 0];
-    if !bytes.starts_with(MAGIC) {
-        return Err(invalid(
-            "this is not WebAssembly: it does not begin with the bytes \"\\0asm\"",
-        ));
-    }
-    if bytes[MAGIC.len()..].starts_with(CORE_MODULE) {
-        let hint = "build for the target wasm32-wasip2 (`cargo build --target wasm32-wasip2`) or with `cargo component build`, \
-                    or wrap the module with `wasm-tools component new`";
-        return Err(invalid("this is a core WebAssembly module, not a component").hint(hint));
-    }
-    Ok(())
-}
-
-/// Checks the length of names. Only deployments do, so that a class from before this limit still runs.
-///
-/// # Errors
-/// `invalid-component` for a name of more than [`NAME_BYTES_MAX`] bytes.
-pub(crate) fn check_names(component: &Component) -> Result<(), Problem> {
-    let check = |name: &str| {
-        if name.len() <= NAME_BYTES_MAX {
-            return Ok(());
-        }
-        let name = truncated(name);
-        Err(invalid(format!(
-            "the name `{name}` of an import or export has more than {NAME_BYTES_MAX} bytes"
-        ))
-        .hint("rename it in the WIT of the component"))
-    };
-    let engine = component.engine();
-    let ty = component.component_type();
-    for (name, item) in ty.imports(engine).chain(ty.exports(engine)) {
-        check(name)?;
-        if let ComponentItem::ComponentInstance(instance) = item.ty {
-            for (name, _) in instance.exports(engine) {
-                check(name)?;
-            }
-        }
-    }
-    Ok(())
-}
-
 /// Checks that the host supports every imported interface.
 ///
 /// # Errors
@@ -165,26 +77,14 @@ pub(crate) fn check_imports(component: &Component, engine: &Engine) -> Result<()
         .imports(engine)
         .filter(|(_, import)| !has_only_types(&import.ty, engine))
         .map(|(name, _)| name)
-        .filter(|name| !SUPPORTED_IMPORTS.contains(&name.split('@').next().unwrap_or(name)))
+        .filter(|name| !SUPPORTED_IMPORTS.iter().any(|it| name.starts_with(it)))
         .filter(|name| !is_spin_interface(name))
         .collect();
     if unsupported.is_empty() {
         return Ok(());
     }
-    let listed: Vec<_> = unsupported
-        .iter()
-        .take(LISTED_IMPORTS_MAX)
-        .map(|name| format!("`{name}`"))
-        .collect();
-    let more = if unsupported.len() > LISTED_IMPORTS_MAX {
-        " and more"
-    } else {
-        ""
-    };
-    let detail = format!(
-        "the component imports {}{more}, which this host does not support",
-        listed.join(", ")
-    );
+    let names = unsupported.join("`, `");
+    let detail = format!("the component imports `{names}`, which this host does not support");
     let hint = "supported are WASI 0.2 and 0.3 (cli, clocks, config, filesystem, http, io, keyvalue, logging, random, sockets) and \
                 oprc:odgm@0.1";
     Err(invalid(detail).hint(hint))
@@ -212,56 +112,25 @@ impl ComponentExports {
         let mut http_handler = None;
         let mut state = None;
         for (name, item) in ty.exports(engine) {
-            match item.ty {
-                ComponentItem::ComponentFunc(func) => {
-                    let function = FunctionExport {
-                        interface: None,
-                        parent: None,
-                        name: name.to_owned(),
-                        func,
-                    };
-                    push_function(&mut functions, function)?;
+            let ComponentItem::ComponentInstance(instance) = &item.ty else {
+                functions.extend(FunctionExport::find(component, None, name, item.ty)?);
+                continue;
+            };
+            if name.starts_with(HTTP_HANDLER) || name.starts_with(ASYNC_HTTP_HANDLER) {
+                http_handler = Some(find_http_handler(component, name)?);
+            } else if name.starts_with(STATE_INTERFACE) {
+                state = Some(StateExport::find(component, name)?);
+            } else if name.starts_with(HANDLER) {
+                handler = Some(find_handler(component, name)?);
+            } else if !name.starts_with("wasi:") && !is_toolchain_export(name, instance, engine) {
+                // other interfaces of WASI are entry points for other hosts, such as the `wasi:cli/run` of every command
+                for (function, item) in instance.exports(engine) {
+                    let found = FunctionExport::find(component, Some(name), function, item.ty)?;
+                    functions.extend(found);
                 }
-                ComponentItem::ComponentInstance(instance)
-                    if name.starts_with(HTTP_HANDLER) || name.starts_with(ASYNC_HTTP_HANDLER) =>
-                {
-                    let handle = instance.get_export(engine, "handle").map(|item| item.ty);
-                    http_handler = Some(find_http_handler(component, name, handle)?);
-                }
-                ComponentItem::ComponentInstance(_) if name.starts_with(STATE_INTERFACE) => {
-                    state = Some(StateExport::find(component, name)?);
-                }
-                // entry points for other hosts, such as the `wasi:cli/run` of every command
-                ComponentItem::ComponentInstance(_) if name.starts_with("wasi:") => {}
-                ComponentItem::ComponentInstance(instance)
-                    if is_toolchain_export(name, &instance, engine) => {}
-                ComponentItem::ComponentInstance(instance) => {
-                    let parent = component.get_export_index(None, name);
-                    if name.starts_with(HANDLER) {
-                        handler = Some(handler_index(
-                            component,
-                            parent.as_ref(),
-                            name,
-                            instance.get_export(engine, "invoke").map(|item| item.ty),
-                        )?);
-                        continue;
-                    }
-                    for (function, item) in instance.exports(engine) {
-                        if let ComponentItem::ComponentFunc(func) = item.ty {
-                            let function = FunctionExport {
-                                interface: Some(name),
-                                parent,
-                                name: function.to_owned(),
-                                func,
-                            };
-                            push_function(&mut functions, function)?;
-                        }
-                    }
-                }
-                _ => {}
             }
         }
-        let methods = MethodCollector::collect(component, &functions)?;
+        let methods = collect_methods(&functions)?;
         let interface = ComponentInterface::select(methods, handler, http_handler.is_some())?;
         Ok(Self {
             interface,
@@ -340,23 +209,10 @@ fn is_toolchain_export(name: &str, instance: &ComponentInstance, engine: &Engine
 }
 
 /// Returns the index of `invoke`. The type check rejects another interface of the same name.
-fn handler_index(
-    component: &Component,
-    parent: Option<&ComponentExportIndex>,
-    name: &str,
-    invoke: Option<ComponentItem>,
-) -> Result<ComponentExportIndex, Problem> {
-    let wrong = || {
-        invalid(format!(
-            "the export {name} is not the interface of that name in oprc:odgm@0.1.0"
-        ))
-    };
-    let Some(ComponentItem::ComponentFunc(func)) = invoke else {
-        return Err(wrong());
-    };
-    if func.async_() {
-        return Err(wrong());
-    }
+fn find_handler(component: &Component, name: &str) -> Result<ComponentExportIndex, Problem> {
+    let wrong = || wrong_interface(name, "oprc:odgm@0.1.0");
+    let found = find_function(component, name, "invoke").filter(|(func, _)| !func.async_());
+    let (func, index) = found.ok_or_else(wrong)?;
     let signature = convert_signature("invoke", &func)?;
     let params: Vec<_> = signature.params.iter().map(|(_, ty)| ty).collect();
     let cases = vec![
@@ -368,27 +224,15 @@ fn handler_index(
     if params != [&WitType::String, &WitType::Bytes] || signature.result != Some(result) {
         return Err(wrong());
     }
-    component
-        .get_export_index(parent, "invoke")
-        .ok_or_else(wrong)
+    Ok(index)
 }
 
 /// Returns the function `handle`. Linking has checked the resource types, so this checks only the number of parameters.
-fn find_http_handler(
-    component: &Component,
-    name: &str,
-    handle: Option<ComponentItem>,
-) -> Result<HttpHandler, Problem> {
+fn find_http_handler(component: &Component, name: &str) -> Result<HttpHandler, Problem> {
     let is_async = name.starts_with(ASYNC_HTTP_HANDLER);
     let version = if is_async { "0.3" } else { "0.2" };
-    let wrong = || {
-        invalid(format!(
-            "the export {name} is not the interface of that name in wasi:http@{version}"
-        ))
-    };
-    let Some(ComponentItem::ComponentFunc(func)) = handle else {
-        return Err(wrong());
-    };
+    let wrong = || wrong_interface(name, &format!("wasi:http@{version}"));
+    let (func, index) = find_function(component, name, "handle").ok_or_else(wrong)?;
     let owned_resources = func
         .params()
         .filter(|(_, ty)| matches!(ty, Type::Own(_)))
@@ -402,10 +246,25 @@ fn find_http_handler(
     {
         return Err(wrong());
     }
-    let parent = component.get_export_index(None, name);
-    let index = component.get_export_index(parent.as_ref(), "handle");
-    let index = index.ok_or_else(wrong)?;
     Ok(HttpHandler { index, is_async })
+}
+
+fn find_function(
+    component: &Component,
+    interface: &str,
+    name: &str,
+) -> Option<(ComponentFunc, ComponentExportIndex)> {
+    let parent = component.get_export_index(None, interface)?;
+    match component.get_export(Some(&parent), name)? {
+        (ComponentItem::ComponentFunc(func), index) => Some((func, index)),
+        _ => None,
+    }
+}
+
+fn wrong_interface(name: &str, package: &str) -> Problem {
+    invalid(format!(
+        "the export {name} is not the interface of that name in {package}"
+    ))
 }
 
 #[cfg(test)]

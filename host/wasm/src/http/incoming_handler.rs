@@ -155,7 +155,7 @@ impl LoadedComponent {
             Err(problem) => return (Err(problem), access),
         };
         let bytes_max = request.response_bytes_max(&call);
-        let mut run = InstanceRun::begin(&self.limits, permit, &self.engine, &call, access);
+        let mut run = InstanceRun::begin(&self.limits, permit, &self.engine, None, &call, access);
         let response = {
             let work = pin!(self.handle(&mut run.store, handler, request, bytes_max));
             cpu_time::run(work, &run.execution_time, run.deadline).await

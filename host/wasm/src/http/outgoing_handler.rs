@@ -30,8 +30,8 @@ use super::exchange::{REQUEST_TOO_LARGE, ResponseHead, Timeouts};
 use super::recording::{BodySink, Recording, fail_run, replay};
 use crate::call::context::CallContext;
 use crate::call::object_access::{EffectPermission, ObjectAccess, OutgoingContext, RequestEffect};
+use crate::error::busy;
 use crate::journal::{Journal, NextRequest, PendingEffect};
-use crate::limits::overload::busy;
 
 /// The header that identifies a repeated request.
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");

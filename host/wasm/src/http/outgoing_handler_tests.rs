@@ -4,7 +4,7 @@ use http_body_util::{BodyExt as _, Empty};
 use oprc_types::egress::EgressPolicy;
 
 use super::*;
-use crate::bench::{MapObject, call};
+use crate::tests::{MapObject, call};
 
 fn requests(origins: &[&str], readonly: bool) -> OutgoingRequests {
     let origins: Vec<_> = origins.iter().map(|&origin| origin.to_owned()).collect();

@@ -16,6 +16,7 @@ use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::Code;
+use oprc_types::error::Problem;
 use oprc_types::limits::HTTP_RECORDED_BYTES_MAX;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
@@ -23,11 +24,11 @@ use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use wasmtime_wasi_http::{Error, WasiHttpHooks as _};
 
+use crate::tests::{MapObject, call};
 use super::outgoing_handler::OutgoingRequests;
-use crate::bench::{MapObject, call};
 use crate::call::context::CallContext;
 use crate::call::object_access::{
-    CallOutcome, Callee, ObjectAccess, OutgoingContext, RemoteObjects, TurnError,
+    CallOutcome, Callee, ObjectAccess, OutgoingContext, RemoteObjects,
 };
 use crate::http::HttpClient;
 use crate::journal::Journal;
@@ -47,7 +48,7 @@ impl ObjectAccess for DurableObject {
         call: &CallContext,
         callee: Callee,
         deadline: Instant,
-    ) -> BoxFuture<'static, Result<CallOutcome, TurnError>> {
+    ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
         self.object.call(call, callee, deadline)
     }
 

@@ -22,17 +22,17 @@ pub(crate) mod keyvalue {
     use oprc_types::id::{Digest, ObjectId};
 
     /// An open store.
-    #[derive(Clone)]
-    pub enum Bucket {
-        /// The object that the method runs on.
-        Bound,
-        /// An object of the class, for a run without an object.
-        Named(ObjectId),
+    pub struct Bucket {
+        /// An object of the class, for a run without an object. `None` for the object that the method runs on.
+        pub object: Option<ObjectId>,
+        /// The cursor and the last key of the page that the guest listed last, if others follow. Only the first draft needs it.
+        pub last_page: Option<(u64, String)>,
     }
 
     /// A compare-and-swap operation.
     pub struct Cas {
-        pub bucket: Bucket,
+        /// That of its [`Bucket`].
+        pub object: Option<ObjectId>,
         pub key: String,
         /// The value that the guest expects. `None` if there is none.
         pub expected: Option<Digest>,
@@ -51,19 +51,7 @@ pub(crate) mod keyvalue {
 
 /// The package `wasi:keyvalue@0.2.0-draft`.
 pub(crate) mod keyvalue_draft {
-    /// An open store.
-    pub struct Bucket {
-        pub store: crate::imports::bindings::keyvalue::Bucket,
-        /// The last page of keys that the guest listed and that others follow.
-        pub last_page: Option<KeyPage>,
-    }
-
-    /// A page of keys.
-    pub struct KeyPage {
-        /// The cursor that the guest got with the page.
-        pub cursor: u64,
-        pub last_key: String,
-    }
+    pub use crate::imports::bindings::keyvalue::Bucket;
 
     wasmtime::component::bindgen!({
         path: "../wit/keyvalue-draft",

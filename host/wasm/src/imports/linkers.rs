@@ -11,14 +11,11 @@ use wasmtime_wasi::p2::bindings::io::poll;
 
 use crate::backtrace::truncated;
 use crate::engine_config;
-use crate::error_mapping::error_chain;
+use crate::error::error_chain;
 use crate::http::add_head_responses;
 use crate::imports::bindings::Generic;
-use crate::imports::config;
-use crate::imports::keyvalue;
-use crate::imports::logging;
-use crate::imports::wasi_p3;
-use crate::instance::recorded_poll::HasRecordedPoll;
+use crate::imports::poll::HasRecordedPoll;
+use crate::imports::{config, keyvalue, logging, wasi_p3};
 use crate::instance::store_data::StoreData;
 use crate::limits::epoch_ticker::EpochTicker;
 

@@ -1,12 +1,16 @@
-//! Implements the imports of `oprc:odgm/messages`.
+//! Implements `oprc:odgm/messages` and `oprc:odgm/events`. What a guest sends or emits leaves only if its turn commits.
 
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
+use oprc_types::id::{FieldKey, IdError};
 use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
+use oprc_types::wire::Emitted;
+use wasmtime::Result;
 
-use crate::call::object_access::GuestMessage;
-use crate::imports::bindings::oprc::odgm::messages::{Due, Host, Options};
-use crate::imports::bindings::oprc::odgm::types::ObjectRef;
+use super::arguments::{callee, field_key};
+use super::bindings::oprc::odgm::events;
+use super::bindings::oprc::odgm::messages::{Due, Host, ObjectRef, Options};
+use crate::call::object_access::{Callee, GuestMessage};
+use crate::error::misuse;
 use crate::instance::store_data::StoreData;
 
 impl Host for StoreData {
@@ -16,19 +20,10 @@ impl Host for StoreData {
         method: String,
         payload: Vec<u8>,
         options: Options,
-    ) -> wasmtime::Result<()> {
+    ) -> Result<()> {
         let operation = "messages.send";
-        let object =
-            ObjectId::parse(&to.id).map_err(|error| misuse(operation, &error.to_string()))?;
-        let message = parse_message(
-            operation,
-            &to.class,
-            Some(object),
-            &method,
-            payload,
-            &options,
-        )?;
-        self.send_due(operation, message, &options.due)
+        let to = callee(&to.class, Some(&to.id), &method, payload, operation)?;
+        send(self, to, options, operation)
     }
 
     fn send_to_function(
@@ -37,76 +32,52 @@ impl Host for StoreData {
         function: String,
         payload: Vec<u8>,
         options: Options,
-    ) -> wasmtime::Result<()> {
+    ) -> Result<()> {
         let operation = "messages.send-to-function";
-        let message = parse_message(operation, &class, None, &function, payload, &options)?;
-        self.send_due(operation, message, &options.due)
+        let to = callee(&class, None, &function, payload, operation)?;
+        send(self, to, options, operation)
     }
 
-    fn cancel(&mut self, key: String) -> wasmtime::Result<bool> {
-        let operation = "messages.cancel";
-        let key = FieldKey::parse(&key).map_err(|error| misuse(operation, &error.to_string()))?;
-        Ok(self.bound_object(operation)?.cancel(&key)?)
-    }
-}
-
-impl StoreData {
-    fn send_due(
-        &mut self,
-        operation: &str,
-        message: GuestMessage,
-        due: &Due,
-    ) -> wasmtime::Result<()> {
-        let object = self.bound_object(operation)?;
-        let due_ms = due_ms(due, object.now_ms());
-        Ok(object.send(GuestMessage { due_ms, ..message })?)
+    fn cancel(&mut self, key: String) -> Result<bool> {
+        let key = field_key(&key, "messages.cancel")?;
+        Ok(self.bound_object("messages.cancel")?.cancel(&key)?)
     }
 }
 
-/// Checks the arguments of a send, except for the time.
-fn parse_message(
-    operation: &str,
-    class: &str,
-    object: Option<ObjectId>,
-    method: &str,
-    payload: Vec<u8>,
-    options: &Options,
-) -> Result<GuestMessage, Problem> {
-    let misuse = |error: oprc_types::id::IdError| misuse(operation, &error.to_string());
-    if payload.len() > FIELD_VALUE_BYTES_MAX {
-        let bytes = payload.len();
+fn send(data: &mut StoreData, to: Callee, options: Options, operation: &str) -> Result<()> {
+    let bytes = to.payload.len();
+    if bytes > FIELD_VALUE_BYTES_MAX {
         let detail = format!(
             "the function sent a message of {bytes} bytes; the limit is {FIELD_VALUE_BYTES_MAX}"
         );
-        return Err(Problem::new(Code::PayloadTooLarge, detail));
+        return Err(Problem::new(Code::PayloadTooLarge, detail).into());
     }
-    Ok(GuestMessage {
-        class: ClassName::parse(class).map_err(misuse)?,
-        object,
-        method: MethodName::parse(method).map_err(misuse)?,
-        payload: payload.into(),
-        due_ms: 0,
-        key: options
-            .key
-            .as_deref()
-            .map(FieldKey::parse)
-            .transpose()
-            .map_err(misuse)?,
-    })
+    let key = options.key.map(|key| field_key(&key, operation));
+    let sender = data.bound_object(operation)?;
+    let now_ms = sender.now_ms();
+    Ok(sender.send(GuestMessage {
+        class: to.class,
+        object: to.object,
+        method: to.method,
+        payload: to.payload,
+        due_ms: match options.due {
+            Due::Now | Due::Delay(0) => 0,
+            Due::Delay(ms) => now_ms.saturating_add(ms),
+            Due::At(ms) => ms,
+        },
+        key: key.transpose()?,
+    })?)
 }
 
-/// Returns when the message is due, in milliseconds since the Unix epoch; 0 for at once.
-fn due_ms(due: &Due, now_ms: u64) -> u64 {
-    match due {
-        Due::Now | Due::Delay(0) => 0,
-        Due::Delay(ms) => now_ms.saturating_add(*ms),
-        Due::At(ms) => *ms,
+impl events::Host for StoreData {
+    fn emit(&mut self, topic: String, payload: Vec<u8>) -> Result<()> {
+        let object = self.bound_object("events.emit")?;
+        // topics have the syntax of field keys
+        if let Err(IdError { allowed, given, .. }) = FieldKey::parse(&topic) {
+            let what = format!("a topic may be {allowed}, and {given:?} is not");
+            return Err(misuse("events.emit", what).into());
+        }
+        let payload = payload.into();
+        Ok(object.emit(Emitted { topic, payload })?)
     }
-}
-
-fn misuse(operation: &str, what: &str) -> Problem {
-    Problem::new(
-        Code::Invalid,
-        format!("the function misused {operation}: {what}"),
-    )
 }

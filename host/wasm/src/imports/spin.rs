@@ -5,7 +5,6 @@
 //! world. Only a call fails.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use oprc_types::error::{Code, Problem};
 use wasmtime::component::types::ComponentItem;
@@ -15,8 +14,6 @@ use crate::backtrace::truncated;
 use crate::imports::bindings::config::wasi::config::store;
 use crate::instance::store_data::StoreData;
 
-/// Functions and types that one component may import from Spin. Each takes memory while the component is loaded.
-pub(crate) const SPIN_ITEMS_MAX: usize = 1_000;
 /// The interfaces for variables, without their versions.
 const VARIABLES: [&str; 2] = ["fermyon:spin/variables@", "spin:variables/variables@"];
 
@@ -44,16 +41,12 @@ pub(crate) fn is_spin_interface(name: &str) -> bool {
 }
 
 /// Returns `linker` with the interfaces of Spin that `component` imports.
-///
-/// # Errors
-/// If the component imports more than [`SPIN_ITEMS_MAX`] functions and types of them.
 pub(crate) fn with_spin_imports<'l>(
     linker: &'l Linker<StoreData>,
     component: &Component,
 ) -> wasmtime::Result<Cow<'l, Linker<StoreData>>> {
     let engine = linker.engine();
     let mut extended = Cow::Borrowed(linker);
-    let mut items = 0;
     let ty = component.component_type();
     for (name, import) in ty.imports(engine) {
         let ComponentItem::ComponentInstance(interface) = import.ty else {
@@ -62,12 +55,7 @@ pub(crate) fn with_spin_imports<'l>(
         if !is_spin_interface(name) || name == KEY_VALUE {
             continue;
         }
-        items += interface.exports(engine).len();
-        if items > SPIN_ITEMS_MAX {
-            wasmtime::bail!("Spin has no more than {SPIN_ITEMS_MAX} functions and types");
-        }
         let has_variables = VARIABLES.iter().any(|prefix| name.starts_with(prefix));
-        let missing = Arc::new(missing_service(name));
         let mut instance = extended.to_mut().instance(name)?;
         for (item, export) in interface.exports(engine) {
             match export.ty {
@@ -75,7 +63,7 @@ pub(crate) fn with_spin_imports<'l>(
                     define_variables(&mut instance, func.async_())?;
                 }
                 ComponentItem::ComponentFunc(func) => {
-                    define_failure(&mut instance, item, func.async_(), Arc::clone(&missing))?;
+                    define_failure(&mut instance, item, func.async_(), missing_service(name))?;
                 }
                 // no function returns a handle, so one type serves for all
                 ComponentItem::Resource(_) => {
@@ -115,9 +103,9 @@ fn define_failure(
     instance: &mut LinkerInstance<'_, StoreData>,
     name: &str,
     is_async: bool,
-    problem: Arc<Problem>,
+    problem: Problem,
 ) -> wasmtime::Result<()> {
-    let fail = move || Err(Problem::clone(&problem).into());
+    let fail = move || Err(problem.clone().into());
     if is_async {
         return instance
             .func_new_concurrent(name, move |_, _, _, _| Box::pin(std::future::ready(fail())));
@@ -126,7 +114,6 @@ fn define_failure(
 }
 
 fn missing_service(interface: &str) -> Problem {
-    let interface = truncated(interface);
     let detail = format!("the function called `{interface}`, which only Spin provides");
     Problem::new(Code::Trap, detail)
         .hint("keep data in the fields of objects, and reach other services with wasi:http")

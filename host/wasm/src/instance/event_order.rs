@@ -2,7 +2,7 @@
 //!
 //! A guest can wait for several timers and responses at once. If another one were first in a later run, the guest could take
 //! another branch. So an event that is ready waits until the guest has nothing else to do. Then the guest gets one event, and the
-//! journal records its number. [`crate::instance::recorded_poll`] does the same for WASI 0.2.
+//! journal records its number. [`crate::imports::poll`] does the same for WASI 0.2.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;

@@ -3,8 +3,7 @@
 pub(crate) mod event_loop;
 pub(crate) mod event_order;
 pub(crate) mod idle;
-pub(crate) mod object_fields;
-pub(crate) mod recorded_poll;
 pub(crate) mod run;
 pub(crate) mod stdio;
 pub(crate) mod store_data;
+mod trap;

@@ -8,10 +8,10 @@ use tokio::time::Instant;
 use wasmtime::component::Instance;
 use wasmtime::{Engine, Store};
 
+use crate::http::HttpClient;
+use super::trap::to_problem;
 use crate::call::context::CallContext;
 use crate::call::object_access::ObjectAccess;
-use crate::error_mapping;
-use crate::http::HttpClient;
 use crate::instance::idle::{IdleInstance, IdleInstances};
 use crate::instance::stdio;
 use crate::instance::store_data::{StoreData, begin_call, new_store};
@@ -67,37 +67,14 @@ pub(crate) struct InstanceRun<'p> {
 pub(crate) type RunResult<T> = (Result<T, Problem>, Box<dyn ObjectAccess>);
 
 impl<'p> InstanceRun<'p> {
-    /// Creates the store of a turn that has its permit.
+    /// Begins a turn that has its permit, in the store of an `idle` instance or in a new one.
     pub(crate) fn begin(
         limits: &'p RuntimeLimits,
         permit: CallPermit,
         engine: &Engine,
+        idle: Option<Store<StoreData>>,
         call: &Arc<CallContext>,
         access: Box<dyn ObjectAccess>,
-    ) -> Self {
-        Self::with_store(limits, permit, call, access, |data| new_store(engine, data))
-    }
-
-    /// Like [`Self::begin`], in the store of an idle instance.
-    pub(crate) fn resume(
-        limits: &'p RuntimeLimits,
-        permit: CallPermit,
-        mut store: Store<StoreData>,
-        call: &Arc<CallContext>,
-        access: Box<dyn ObjectAccess>,
-    ) -> Self {
-        Self::with_store(limits, permit, call, access, |data| {
-            store.data_mut().replace_turn(data);
-            store
-        })
-    }
-
-    fn with_store(
-        limits: &'p RuntimeLimits,
-        permit: CallPermit,
-        call: &Arc<CallContext>,
-        access: Box<dyn ObjectAccess>,
-        store: impl FnOnce(StoreData) -> Store<StoreData>,
     ) -> Self {
         let ticker_guard = limits.ticker.begin_turn();
         let wall_deadline = Instant::now() + call.wall_time();
@@ -111,7 +88,13 @@ impl<'p> InstanceRun<'p> {
             wall_deadline,
             &execution_time,
         );
-        let mut store = store(data);
+        let mut store = match idle {
+            Some(mut store) => {
+                store.data_mut().replace_turn(data);
+                store
+            }
+            None => new_store(engine, data),
+        };
         begin_call(&mut store, permit);
         Self {
             _ticker_guard: ticker_guard,
@@ -130,7 +113,7 @@ impl<'p> InstanceRun<'p> {
             (Some(misuse), _) => Err(misuse),
             (None, Some(Ok(value))) => Ok(value),
             (None, Some(Err(error))) => Err(limit_error_size(
-                error_mapping::to_problem(&error, &data.memory),
+                to_problem(&error, &data.memory),
                 &self.call,
             )),
             (None, None) => Err(timeout_problem(
@@ -165,9 +148,7 @@ impl<'p> InstanceRun<'p> {
 
 /// Returns the limit on the request and, separately, on the result.
 pub(crate) fn payload_bytes_max(call: &CallContext) -> usize {
-    usize::try_from(call.limits.payload_kib)
-        .unwrap_or(usize::MAX)
-        .saturating_mul(1024)
+    (call.limits.payload_kib as usize).saturating_mul(1024)
 }
 
 /// Checks a request before it runs.
@@ -262,7 +243,7 @@ pub fn is_queue_timeout(problem: &Problem) -> bool {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::bench::call;
+    use crate::tests::call;
 
     #[test]
     fn run_that_was_queued_for_long_does_not_exceed_its_wall_limit() {

@@ -18,6 +18,7 @@ use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
 use crate::call::context::CallContext;
 use crate::call::object_access::ObjectAccess;
+use crate::error::misuse;
 use crate::logs::{GuestLogger, LogSource};
 
 /// Longer lines are split.
@@ -201,7 +202,10 @@ impl Pollable for GuestOutput {
 impl OutputStream for GuestOutput {
     fn write(&mut self, bytes: Bytes) -> StreamResult<()> {
         if bytes.len() > WRITE_BYTES_MAX {
-            return Err(StreamError::Trap(oversized_write(bytes.len()).into()));
+            let size = bytes.len();
+            let what = format!("{size} bytes of output at once; allowed are {WRITE_BYTES_MAX}");
+            let problem = misuse("output-stream.write", what);
+            return Err(StreamError::Trap(problem.into()));
         }
         self.append(&bytes);
         Ok(())
@@ -214,14 +218,6 @@ impl OutputStream for GuestOutput {
     fn check_write(&mut self) -> StreamResult<usize> {
         Ok(WRITE_BYTES_MAX)
     }
-}
-
-/// The problem of a guest that writes more than `check-write` allows.
-fn oversized_write(bytes: usize) -> Problem {
-    let detail = format!(
-        "the function misused output-stream.write: {bytes} bytes of output at once; allowed are {WRITE_BYTES_MAX}"
-    );
-    Problem::new(Code::Invalid, detail)
 }
 
 impl AsyncWrite for GuestOutput {

@@ -27,10 +27,13 @@ use crate::journal::{MonotonicClock, WallClock};
 use crate::limits::CallPermit;
 use crate::limits::cpu_time::ExecutionTime;
 use crate::limits::epoch_ticker::TICK;
-use crate::limits::memory_footprint::{ASYNC_ITEMS_MAX, HANDLES_MAX};
 use crate::limits::memory_limiter::MemoryLimiter;
 use crate::limits::scheduler::mark_preempted;
 
+/// Handles of resources that the instances of one turn may hold at the same time. The memory limiter does not see them.
+pub(crate) const HANDLES_MAX: usize = 16_000;
+/// Entries in the async engine's table of one turn. A timer or a request takes one, a stream or a future three.
+pub(crate) const ASYNC_ITEMS_MAX: usize = 4_096;
 /// Host resources (streams, pollables, clocks) that one turn may hold.
 const RESOURCES_MAX: usize = 1_024;
 /// Resources that an instance may keep between turns: its three standard streams, each with a pollable.
@@ -92,12 +95,12 @@ pub(crate) fn arguments_bytes_max(limits: &ClassLimits) -> usize {
 }
 
 fn memory_bytes_max(limits: &ClassLimits) -> usize {
-    usize_of(limits.memory_mib).saturating_mul(MIB)
+    (limits.memory_mib as usize).saturating_mul(MIB)
 }
 
 /// The size of the largest payload as a `list<u8>`, for which the engine has one [`Val`] per byte.
 fn payload_value_bytes(limits: &ClassLimits) -> usize {
-    usize_of(limits.payload_kib).saturating_mul(KIB * size_of::<Val>())
+    (limits.payload_kib as usize).saturating_mul(KIB * size_of::<Val>())
 }
 
 /// Sets the limits of the call in a new or reused store.
@@ -127,28 +130,17 @@ pub(crate) fn new_store(engine: &Engine, data: StoreData) -> Store<StoreData> {
     store
 }
 
-fn usize_of(n: u64) -> usize {
-    usize::try_from(n).unwrap_or(usize::MAX)
-}
-
 impl WasiView for StoreData {
     fn ctx(&mut self) -> WasiCtxView<'_> {
-        let Self {
-            wasi,
-            table,
-            call,
-            access,
-            output,
-            ..
-        } = self;
-        let ctx = wasi.get_or_insert_with(|| {
-            let output = output.get_or_insert_with(|| {
-                let logger = guest_logger(call, &**access);
+        let ctx = self.wasi.get_or_insert_with(|| {
+            let output = self.output.get_or_insert_with(|| {
+                let logger = guest_logger(&self.call, &*self.access);
                 [LogStream::Stdout, LogStream::Stderr]
                     .map(|stream| GuestOutput::new(logger.clone(), stream))
             });
-            Box::new(wasi_ctx(output.clone(), &**access))
+            Box::new(wasi_ctx(output.clone(), &*self.access))
         });
+        let table = &mut self.table;
         WasiCtxView { ctx, table }
     }
 }
@@ -331,8 +323,8 @@ fn wasi_ctx([stdout, stderr]: [GuestOutput; 2], access: &dyn ObjectAccess) -> Wa
         .allow_ip_name_lookup(false);
     if let Some(journal) = access.journal() {
         let seed = journal.seed();
-        // `insecure-seed` leaves half of `seed` unknown. Another derivation needs a flag in the held turn: it changes the
-        // order of a guest's hash maps, so a replay after an upgrade could make other calls.
+        // The insecure seed folds the two halves together, so it does not reveal the secure one. This derivation must not change:
+        // it decides the order of a guest's hash maps, so a replay after an upgrade could make other calls.
         let other_seed = seed.map(|byte| !byte);
         wasi.secure_random(ChaCha20Rng::from_seed(seed))
             .insecure_random(ChaCha20Rng::from_seed(other_seed))
@@ -351,9 +343,9 @@ mod tests {
     use std::task::{Context, Waker};
 
     use super::*;
-    use crate::bench::{MapObject, call};
-    use crate::engine_config::new_async_compiler_engine;
+    use crate::engine_config::new_compiler_engine;
     use crate::journal::Journal;
+    use crate::tests::{MapObject, call};
 
     #[tokio::test]
     async fn guest_that_is_interrupted_after_any_transition_gets_no_event() {
@@ -365,7 +357,7 @@ mod tests {
             call.deadline,
             &Arc::new(ExecutionTime::new()),
         );
-        let mut store = new_store(&new_async_compiler_engine(0).unwrap(), data);
+        let mut store = new_store(&new_compiler_engine(0, true).unwrap(), data);
         let order = Arc::new(EventOrder::new(Arc::new(Journal::new([0; 32]))));
         store.data_mut().event_order = Some(Arc::clone(&order));
         let mut event = order.event();

@@ -5,11 +5,16 @@
 //! level of nesting may use more slots of it than the one before, so the deepest call always gets a slot. The recovery of an
 //! unfinished turn counts as [`RECOVERY_LEVELS`] deeper, so that new calls do not keep it out.
 
-use oprc_types::error::{Code, Execution, Problem};
+use std::sync::Arc;
+
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::limits::{CALL_DEPTH, KIB, MIB};
+use tokio::sync::OwnedSemaphorePermit;
 
-use super::class_pool::{ClassPool, LimitReached, PoolSize, PoolUsage, Reservation};
+use super::class_pool::{ClassPool, LimitReached, PoolUsage, Reservation};
+use super::keyed_semaphores::KeyedSemaphores;
+use crate::error::{RETRY_AFTER_MS, busy};
 
 /// The slots of a component with the most linear memories and tables. Nearly all components need one.
 pub(crate) const SLOTS_PER_CALL_MAX: u32 = 4;
@@ -18,12 +23,10 @@ const RECOVERY_LEVELS: usize = CALL_DEPTH.default as usize + 1;
 const LEVELS_MAX: usize = CALL_DEPTH.cap as usize + RECOVERY_LEVELS;
 /// One part in this many of the memory is the reserve.
 const RESERVE_DIVISOR: usize = 8;
-/// One class alone can use three quarters of the other memory; see [`PoolSize::factor`].
+/// One class alone can use three quarters of the other memory.
 const MEMORY_FACTOR: usize = 3;
 /// The bytes of a permit are a multiple of this, so that small growth does not lock the pool.
 const GRANULE_BYTES: usize = 256 * KIB;
-/// When a rejected caller may retry.
-const RETRY_AFTER_MS: u64 = 50;
 
 /// The slots and the memory for the calls of a host. Clones refer to the same ones.
 #[derive(Debug, Clone)]
@@ -31,8 +34,8 @@ pub(crate) struct CallPermits {
     slots: ClassPool,
     memory: ClassPool,
     reserve_bytes: usize,
-    /// Counts the calls of classes that have the limit `concurrency`. It has no total of its own.
-    limited_calls: ClassPool,
+    /// Enforces the limit `concurrency`. The limit is part of the key, so a deployment that changes it starts a new count.
+    limited_calls: Arc<KeyedSemaphores<(ClassName, usize)>>,
 }
 
 /// The call that asks for a permit.
@@ -53,7 +56,7 @@ pub(crate) struct PermitRequest<'c> {
 pub(crate) struct CallPermit {
     _slots: Reservation,
     memory: Reservation,
-    limited_call: Option<Reservation>,
+    limited_call: Option<OwnedSemaphorePermit>,
 }
 
 impl CallPermits {
@@ -62,12 +65,9 @@ impl CallPermits {
         let reserve_bytes = bytes / RESERVE_DIVISOR;
         Self {
             slots: ClassPool::new(slots as usize),
-            memory: ClassPool::with_size(PoolSize {
-                shared: bytes - reserve_bytes,
-                factor: MEMORY_FACTOR,
-            }),
+            memory: ClassPool::with_factor(bytes - reserve_bytes, MEMORY_FACTOR),
             reserve_bytes,
-            limited_calls: ClassPool::new(usize::MAX),
+            limited_calls: Arc::new(KeyedSemaphores::new(0)),
         }
     }
 
@@ -97,14 +97,14 @@ impl CallPermits {
         })
     }
 
-    fn count_call(&self, request: PermitRequest<'_>) -> Result<Reservation, Problem> {
-        let mut call = self.limited_calls.reservation(request.class);
-        match call.grow_within(1, request.concurrency as usize) {
-            Ok(()) => Ok(call),
-            Err(LimitReached { class, held, .. }) => Err(overloaded(format!(
-                "class {class} runs {held} calls on this host, and so has reached its limit concurrency"
-            ))),
-        }
+    fn count_call(&self, request: PermitRequest<'_>) -> Result<OwnedSemaphorePermit, Problem> {
+        let (class, max) = (request.class, request.concurrency as usize);
+        let calls = self.limited_calls.with_permits(&(class.clone(), max), max);
+        calls.try_acquire_owned().map_err(|_| {
+            busy(&format!(
+                "class {class} runs {max} calls on this host, and so has reached its limit concurrency"
+            ))
+        })
     }
 
     /// The slots, with their reserve.
@@ -163,17 +163,11 @@ fn no_memory(reached: &LimitReached, bytes: usize) -> Problem {
         return Problem::new(Code::MemoryLimit, detail)
             .hint("give the host more memory, or use less");
     }
-    overloaded(format!(
+    busy(&format!(
         "class {class} uses its quota of the memory for running functions on this host: {} of {} MiB",
         held / MIB,
         max / MIB
     ))
-}
-
-fn overloaded(detail: String) -> Problem {
-    Problem::new(Code::Overloaded, detail)
-        .with_execution(Execution::NotRun)
-        .retry_after_ms(RETRY_AFTER_MS)
 }
 
 #[cfg(test)]

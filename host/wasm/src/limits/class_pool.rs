@@ -11,7 +11,7 @@ use oprc_types::id::ClassName;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::class_semaphores::ClassSemaphores;
+use super::keyed_semaphores::ClassSemaphores;
 
 /// Units that classes share. Clones refer to the same units.
 #[derive(Debug, Clone)]
@@ -19,21 +19,15 @@ pub struct ClassPool(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    size: PoolSize,
+    /// The units that classes share.
+    size: usize,
+    /// How many times the free units a class may hold: 1 allows one class alone half of all, and 3 allows it three quarters.
+    factor: usize,
     usage: Mutex<Usage>,
     /// Notified when units were returned.
     returned: Notify,
     /// The tasks of a class wait in the order of their arrival. Only the first one competes with other classes.
     queues: ClassSemaphores,
-}
-
-/// The size of a pool, and what one class may use of it.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct PoolSize {
-    /// The units that classes share.
-    pub shared: usize,
-    /// How many times the free units a class may hold: 1 allows one class alone half of all, and 3 allows it three quarters.
-    pub factor: usize,
 }
 
 #[derive(Debug, Default)]
@@ -74,13 +68,14 @@ pub struct LimitReached {
 
 impl ClassPool {
     /// Creates a pool. One class alone can use half of it.
-    pub fn new(shared: usize) -> Self {
-        Self::with_size(PoolSize { shared, factor: 1 })
+    pub fn new(size: usize) -> Self {
+        Self::with_factor(size, 1)
     }
 
-    pub(crate) fn with_size(size: PoolSize) -> Self {
+    pub(crate) fn with_factor(size: usize, factor: usize) -> Self {
         Self(Arc::new(Inner {
             size,
+            factor,
             usage: Mutex::default(),
             returned: Notify::new(),
             queues: ClassSemaphores::new(1),
@@ -92,7 +87,7 @@ impl ClassPool {
         let usage = self.0.usage.lock();
         PoolUsage {
             in_use: usage.shared + usage.reserve,
-            max: self.0.size.shared,
+            max: self.0.size,
         }
     }
 
@@ -133,7 +128,7 @@ impl ClassPool {
     /// Returns whether the class may take one unit now.
     pub fn has_room(&self, class: &ClassName) -> bool {
         let usage = self.0.usage.lock();
-        usage.has_room(self.0.size, usage.of(class), 1)
+        usage.has_room(&self.0, usage.of(class), 1)
     }
 }
 
@@ -143,9 +138,9 @@ impl Usage {
     }
 
     /// Whether a class that has `held` units may take more. Without the `+ 1`, no class could take the last unit.
-    fn has_room(&self, size: PoolSize, held: usize, units: usize) -> bool {
-        let free = (size.shared - self.shared).checked_sub(units);
-        free.is_some_and(|free| held + units <= size.factor * (free + 1))
+    fn has_room(&self, pool: &Inner, held: usize, units: usize) -> bool {
+        let free = (pool.size - self.shared).checked_sub(units);
+        free.is_some_and(|free| held + units <= pool.factor * (free + 1))
     }
 }
 
@@ -161,15 +156,10 @@ impl Reservation {
     /// # Errors
     /// [`LimitReached`]. The reservation is unchanged.
     pub(crate) fn grow(&mut self, units: usize) -> Result<(), LimitReached> {
-        self.grow_within(units, usize::MAX)
-    }
-
-    /// Like [`Self::grow`], for a class with a cap of its own.
-    pub(super) fn grow_within(&mut self, units: usize, cap: usize) -> Result<(), LimitReached> {
-        let Inner { size, usage, .. } = &*self.pool.0;
-        let mut usage = usage.lock();
+        let pool = &*self.pool.0;
+        let mut usage = pool.usage.lock();
         let held = usage.of(&self.class);
-        if usage.has_room(*size, held, units) && held + units <= cap {
+        if usage.has_room(pool, held, units) {
             usage.by_class.insert(self.class.clone(), held + units);
             usage.shared += units;
             self.shared += units;
@@ -180,7 +170,7 @@ impl Reservation {
             return Err(LimitReached {
                 class: self.class.clone(),
                 held,
-                max: size.shared,
+                max: pool.size,
             });
         }
         Ok(())

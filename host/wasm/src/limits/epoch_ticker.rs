@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn timers_fire_while_a_step_blocks_the_thread_that_watched_them() {
+    async fn timers_fire_while_a_poll_blocks_the_thread_that_watched_them() {
         let ticker = EpochTicker::start(&Engine::default()).unwrap();
         let (sender, receiver) = std::sync::mpsc::channel();
         tokio::spawn(async move {

@@ -5,20 +5,17 @@
 
 mod call_permits;
 mod class_pool;
-mod class_semaphores;
 pub(crate) mod cpu_time;
 pub(crate) mod epoch_ticker;
-pub(crate) mod memory_footprint;
+mod keyed_semaphores;
 pub(crate) mod memory_limiter;
-pub(crate) mod overload;
 pub(crate) mod scheduler;
 mod threads;
 pub(crate) mod total_memory;
 
 pub(crate) use call_permits::{CallPermit, CallPermits, PermitRequest, SLOTS_PER_CALL_MAX};
 pub use class_pool::{ClassPool, LimitReached, Reservation};
-pub(crate) use class_pool::{PoolSize, PoolUsage};
-pub use class_semaphores::ClassSemaphores;
+pub use keyed_semaphores::{ClassSemaphores, KeyedSemaphores};
 pub(crate) use threads::{runtime_threads, thread_nanos};
 
 /// Parses the name of a class.

@@ -8,6 +8,8 @@ use oprc_types::limits::{KIB, MIB};
 
 /// The memory of a host on a system that does not tell its size.
 const DEFAULT_BYTES: usize = 4_096 * MIB;
+/// The memory in which a Python or JavaScript component compiles.
+const COMPILER_BYTES_MIN: usize = 512 * MIB;
 
 /// The memory of a host, in bytes.
 #[derive(Debug, Clone, Copy)]
@@ -25,9 +27,10 @@ impl TotalMemory {
         self.0 / 3
     }
 
-    /// The MiB for all compilations together.
+    /// The MiB for all compilations together. A small host gives them up to half of its memory, so that it can compile a Python
+    /// component. If the memory then runs out, the kernel ends the compiler first, and the deployment fails with `overloaded`.
     pub(crate) fn compiler_mib(self) -> u64 {
-        (self.0 / 3 / MIB) as u64
+        (COMPILER_BYTES_MIN.clamp(self.0 / 3, self.0 / 2) / MIB) as u64
     }
 
     /// The bytes for loaded components.
@@ -76,6 +79,12 @@ fn physical_bytes() -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn small_host_gives_its_compiler_more_than_a_third() {
+        let compiler_mib = |mib| TotalMemory::new(Some(mib)).compiler_mib();
+        assert_eq!([512, 1_024, 3_072].map(compiler_mib), [256, 512, 1_024]);
+    }
 
     #[test]
     fn machine_memory_is_read_from_proc() {

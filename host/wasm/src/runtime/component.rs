@@ -17,28 +17,18 @@ use wasmtime::{Engine, Store};
 use crate::call::context::CallContext;
 use crate::call::object_access::{NoAccess, ObjectAccess};
 use crate::engine_config::slots_of;
-use crate::error::invalid;
-use crate::error_mapping;
-use crate::exports::async_call;
+use crate::error::{error_chain, invalid};
 use crate::exports::functions::ExportedFunction;
 use crate::exports::interface::{
     ComponentExports, ComponentInterface, HttpHandler, check_imports, names,
 };
-use crate::exports::resource_call::ResourceCall;
+use crate::exports::invoke::{Guest, unknown_method};
 use crate::exports::stored_state::{StateExport, record_version};
-use crate::exports::sync_call::call_with_values;
-use crate::imports::bindings::exports::oprc::odgm::handler::Error as HandlerError;
 use crate::imports::spin::with_spin_imports;
 use crate::instance::run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
-use crate::instance::store_data;
-use crate::instance::store_data::StoreData;
+use crate::instance::store_data::{self, StoreData};
 use crate::limits::cpu_time;
-use crate::value::{
-    ArgumentMemory, CallOutput, bytes_output, handler_error, is_json, list_bytes, too_large,
-};
-
-/// The types of a method take up to about this many bytes for each byte of their text.
-const SIGNATURE_FACTOR: usize = 16;
+use crate::value::{ArgumentMemory, CallOutput, bytes_output, list_bytes, too_large};
 
 /// The name of the call that asks for the shape of the state. Only a deployment makes it: its context has no state version yet.
 const DESCRIBE_METHOD: &str = "oprc.describe";
@@ -86,30 +76,19 @@ impl LoadedComponent {
         let pre = pre.map_err(|error| {
             invalid(format!(
                 "an import of the component has another version or type than this host's: {}",
-                error_mapping::error_chain(&error)
+                error_chain(&error)
             ))
         })?;
-        let ComponentExports {
-            interface,
-            http_handler,
-            state,
-        } = ComponentExports::find(component, &engine)?;
+        let exports = ComponentExports::find(component, &engine)?;
         Ok(Self {
             engine,
             pre,
             slots: slots_of(component),
-            interface,
-            http_handler,
-            state,
+            interface: exports.interface,
+            http_handler: exports.http_handler,
+            state: exports.state,
             limits,
         })
-    }
-
-    /// Returns the memory for the types of the methods. A small component can have large ones, because they are written out.
-    pub(crate) fn signature_bytes(&self) -> usize {
-        let methods = self.methods(&[]).unwrap_or_default();
-        let text_bytes: usize = methods.iter().map(|method| method.signature().len()).sum();
-        text_bytes * SIGNATURE_FACTOR
     }
 
     /// Returns the methods in name order, with those in `readonly` marked. A generic component has none.
@@ -236,7 +215,7 @@ impl LoadedComponent {
             Ok(permit) => permit,
             Err(problem) => return (Err(problem), access),
         };
-        let mut run = InstanceRun::begin(&self.limits, permit, &self.engine, &call, access);
+        let mut run = InstanceRun::begin(&self.limits, permit, &self.engine, None, &call, access);
         let output = self.run_guest(&mut run, &mut None, &call).await;
         run.end(output)
     }
@@ -268,17 +247,19 @@ impl LoadedComponent {
             Some(instance) => instance,
             None => *instance.insert(self.pre.instantiate_async(&mut *store).await?),
         };
-        store.data_mut().signature = match &plan {
-            CallPlan::Bytes(export, ..) | CallPlan::Values(export, _) => {
-                Some(export.signature_text.clone())
-            }
-            CallPlan::Describe(_) | CallPlan::Upgrade | CallPlan::Handler(_) => None,
-        };
+        if let CallPlan::Bytes(export, _) | CallPlan::Values(export, _) = &plan {
+            store.data_mut().signature = Some(export.signature_text.clone());
+        }
         if let Some(state) = &self.state {
             state
                 .upgrade(store, instance, matches!(plan, CallPlan::Upgrade))
                 .await?;
         }
+        let guest = Guest {
+            store,
+            instance,
+            call,
+        };
         let output = match plan {
             CallPlan::Describe(state) => {
                 let shape = Box::pin(state.describe(store, instance, call)).await?;
@@ -288,74 +269,13 @@ impl LoadedComponent {
                 payload: None,
                 form: PayloadForm::Json,
             },
-            CallPlan::Handler(index) => {
-                let invoke = instance
-                    .get_typed_func::<(&str, &[u8]), (Result<Vec<u8>, HandlerError>,)>(
-                        &mut *store,
-                        index,
-                    )?;
-                let (result,) = invoke
-                    .call_async(&mut *store, (call.method.as_str(), &call.payload))
-                    .await?;
-                match result {
-                    Ok(bytes) => handler_output(bytes, call.accept),
-                    Err(HandlerError::UnknownMethod) => {
-                        return Err(unknown_method(call, "none of that name").into());
-                    }
-                    Err(HandlerError::Failed(text)) => {
-                        return Err(handler_error(text, payload_bytes_max(call)).into());
-                    }
-                }
-            }
-            CallPlan::Bytes(export, bytes) if export.is_async => {
-                let result = async_call::call_with_bytes(store, instance, export, bytes);
-                bytes_output(Box::pin(result).await?, call.accept)
-            }
-            CallPlan::Bytes(export, bytes) => {
-                let func =
-                    instance.get_typed_func::<(&[u8],), (Vec<u8>,)>(&mut *store, &export.index)?;
-                let (result,) = func.call_async(&mut *store, (&bytes,)).await?;
-                bytes_output(result, call.accept)
-            }
-            CallPlan::Values(method, arguments) if let Some(constructor) = &method.constructor => {
-                let resource_call = ResourceCall {
-                    store,
-                    instance,
-                    method,
-                    constructor,
-                };
-                // boxed, so that the futures of other calls stay small
-                Box::pin(resource_call.run(arguments, call)).await?
-            }
-            CallPlan::Values(export, arguments) => {
-                let result = if export.is_async {
-                    let result = async_call::call_with_values(store, instance, export, arguments);
-                    Box::pin(result).await?
-                } else {
-                    call_with_values(store, instance, export, &arguments).await?
-                };
-                let bytes_max = payload_bytes_max(call);
-                export
-                    .signature
-                    .encode_result(result.as_ref(), call.accept, bytes_max)?
-            }
+            CallPlan::Handler(index) => guest.call_handler(*index).await?,
+            CallPlan::Bytes(export, bytes) => guest.call_bytes(export, bytes).await?,
+            CallPlan::Values(export, arguments) => guest.call_values(export, arguments).await?,
         };
         let output = check_result_size(output, call)?;
         record_version(store.data_mut())?;
         Ok(output)
-    }
-}
-
-/// Returns the result of a generic handler unchanged. Its form is JSON if the caller accepts JSON and the bytes are JSON.
-fn handler_output(bytes: Vec<u8>, accept: PayloadForm) -> CallOutput {
-    let json = accept == PayloadForm::Json && std::str::from_utf8(&bytes).is_ok_and(is_json);
-    CallOutput {
-        payload: Some(bytes.into()),
-        form: if json {
-            PayloadForm::Json
-        } else {
-            PayloadForm::Raw
-        },
     }
 }
 
@@ -392,9 +312,4 @@ fn check_result_size(output: CallOutput, call: &CallContext) -> Result<CallOutpu
         &format!("the result has {bytes} bytes"),
         bytes_max,
     ))
-}
-
-fn unknown_method(call: &CallContext, methods: &str) -> Problem {
-    let detail = format!("class {} has no method `{}`", call.class, call.method);
-    Problem::new(Code::NotFound, detail).hint(format!("its methods: {methods}"))
 }

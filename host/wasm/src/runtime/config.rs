@@ -17,10 +17,8 @@ pub struct RuntimeConfig {
     pub turns_max: u32,
     /// Loaded components in memory. The cache evicts an idle one; its next call loads it from `aot/`.
     pub components_max: usize,
-    /// The same for their bytes. If too few components are idle, a load fails with `overloaded`.
+    /// The same for their bytes.
     pub code_bytes_max: usize,
-    /// Compiled code in `aot/` that no deployed class runs. Beyond it, the host deletes the oldest.
-    pub undeployed_code_bytes_max: u64,
     /// The classes of teams may use the async engine.
     pub allow_team_async: bool,
 }
@@ -45,7 +43,6 @@ impl RuntimeConfig {
             turns_max: 2_048,
             components_max: 512,
             code_bytes_max: memory.code_bytes(),
-            undeployed_code_bytes_max: 1 << 30,
             allow_team_async: false,
         }
     }

@@ -40,10 +40,7 @@ impl LoadedComponent {
         };
         let idle = limits.idle.take(&key);
         let (store, mut instance) = idle.map(|idle| (idle.store, idle.instance)).unzip();
-        let mut run = match store {
-            Some(store) => InstanceRun::resume(limits, permit, store, call, access),
-            None => InstanceRun::begin(limits, permit, &self.engine, call, access),
-        };
+        let mut run = InstanceRun::begin(limits, permit, &self.engine, store, call, access);
         run.store.data_mut().ends_before_effect =
             instance.is_some() && reuse == InstanceReuse::UntilEffect;
         let output = self.run_guest(&mut run, &mut instance, call).await;

@@ -8,29 +8,23 @@ use oprc_telemetry::metrics::Counter;
 use oprc_types::access::Team;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest};
-use wasmtime::component::{Component, Linker};
+use tokio::sync::Semaphore;
 
+use super::component::LoadedComponent;
+use super::config::RuntimeConfig;
+use super::loaded_components::LoadedComponents;
 use crate::call::context::ClassRevision;
-use crate::compiler::compiled_cache::{CompiledCache, CompiledCode};
-use crate::compiler::component_store::{COMPONENTS_DIR, ComponentStore};
-use crate::compiler::{Compiler, CompilerParts, LoadPurpose};
-use crate::engine_config;
-use crate::error::{RuntimeError, invalid};
-use crate::error_mapping;
-use crate::exports::interface::check_names;
-use crate::http::HttpClient;
+use crate::compiler::component_store::COMPONENTS_DIR;
+use crate::compiler::{CompiledCache, CompiledCode, Compiler, ComponentStore, LoadPurpose};
+use crate::engine_config::new_engine;
+use crate::error::{RuntimeError, blocking, error_chain, invalid};
 use crate::imports::linkers::Linkers;
 use crate::instance::idle::{IdleInstance, IdleInstances};
 use crate::instance::run::RuntimeLimits;
-use crate::instance::store_data::StoreData;
 use crate::limits::epoch_ticker::EpochTicker;
-use crate::limits::overload::no_memory_to_load;
 use crate::limits::scheduler::Scheduler;
-use crate::limits::{CallPermits, Reservation};
-use crate::runtime::component::LoadedComponent;
-use crate::runtime::config::RuntimeConfig;
-use crate::runtime::loaded_components::LoadedComponents;
-use crate::runtime::usage::RuntimeUsage;
+use crate::limits::{CallPermits, KeyedSemaphores, runtime_threads};
+use crate::http::HttpClient;
 
 /// Loads components. Clones share everything.
 #[derive(Clone)]
@@ -40,10 +34,12 @@ struct Shared {
     linkers: Linkers,
     limits: RuntimeLimits,
     scheduler: Scheduler,
-    components: ComponentStore,
-    compiled: Arc<CompiledCache>,
-    compiler: Compiler,
+    compiler: Arc<Compiler>,
     loaded: LoadedComponents,
+    /// A lock for each component that is being loaded.
+    loading: KeyedSemaphores<Digest>,
+    /// A permit for each thread that verifies code on disk, which keeps a processor busy.
+    disk_loads: Arc<Semaphore>,
     loads: LoadCounts,
     allow_team_async: bool,
 }
@@ -56,48 +52,58 @@ struct LoadCounts {
     compiled: Counter,
 }
 
+/// The resources in use, for metrics.
+pub struct RuntimeUsage {
+    /// Slots of the running turns and the idle instances.
+    pub instances: usize,
+    pub instances_max: usize,
+    /// Memory of the running turns and the idle instances.
+    pub memory_bytes: usize,
+    pub memory_bytes_max: usize,
+    /// Memory of the loaded components.
+    pub code_bytes: usize,
+    pub code_bytes_max: usize,
+    /// Component loads since the start, by source.
+    pub loads: [(&'static str, u64); 3],
+    /// Components that are being compiled or wait for it.
+    pub compilations: usize,
+    /// Compilations since the start that ended at a limit, or in a crash.
+    pub refused: u64,
+}
+
 impl Runtime {
     /// Starts the engine and opens the stores. Blocks on the file system.
     ///
     /// # Errors
     /// [`RuntimeError`] if the engine does not start or a directory cannot be opened.
     pub fn new(config: &RuntimeConfig) -> Result<Self, RuntimeError> {
-        let engine_error =
-            |error: wasmtime::Error| RuntimeError::Engine(error_mapping::error_chain(&error));
+        let engine_error = |error: wasmtime::Error| RuntimeError::Engine(error_chain(&error));
         let permits = CallPermits::new(config.turns_max, config.memory.call_bytes());
         let all_slots = permits.slot_usage().max as u32;
-        let engine = engine_config::new_engine(all_slots).map_err(engine_error)?;
+        let engine = new_engine(all_slots).map_err(engine_error)?;
         let linkers = Linkers::new(&engine, all_slots).map_err(engine_error)?;
-        let ticker =
-            EpochTicker::start(&engine).map_err(|error| RuntimeError::Engine(error.to_string()))?;
-        let scheduler =
-            Scheduler::start().map_err(|error| RuntimeError::Engine(error.to_string()))?;
+        let ticker = EpochTicker::start(&engine).map_err(|error| engine_error(error.into()))?;
+        let scheduler = Scheduler::start().map_err(|error| engine_error(error.into()))?;
         let limits = RuntimeLimits {
             ticker: Arc::new(ticker),
             idle: Arc::new(IdleInstances::new(permits.clone())),
             permits,
             http_client: HttpClient::new(),
         };
-        let components = ComponentStore::open(&config.data_dir.join(COMPONENTS_DIR))?;
-        let compiled = Arc::new(CompiledCache::open(
-            &config.data_dir.join("aot"),
-            &engine,
-            config.undeployed_code_bytes_max,
-        )?);
-        let parts = CompilerParts {
-            engine,
-            components: components.clone(),
-            compiled: compiled.clone(),
-            refusals: config.data_dir.join("refused-components.json"),
-            total_mib: config.memory.compiler_mib(),
-        };
+        let path = config.data_dir.join(COMPONENTS_DIR);
+        let components =
+            ComponentStore::open(&path).map_err(|source| RuntimeError::Io { path, source })?;
+        let path = config.data_dir.join("aot");
+        let cache = CompiledCache::open(&path, &engine)
+            .map_err(|source| RuntimeError::Io { path, source })?;
+        let compiler_mib = config.memory.compiler_mib();
         Ok(Self(Arc::new(Shared {
             linkers,
             scheduler,
             limits,
-            components,
-            compiled,
-            compiler: Compiler::new(&config.compiler, parts),
+            compiler: Compiler::new(config.compiler.clone(), compiler_mib, components, cache),
+            loading: KeyedSemaphores::new(1),
+            disk_loads: Arc::new(Semaphore::new(runtime_threads())),
             loaded: LoadedComponents::new(config.code_bytes_max, config.components_max),
             loads: LoadCounts::default(),
             allow_team_async: config.allow_team_async,
@@ -106,7 +112,7 @@ impl Runtime {
 
     /// The components on this host's disk.
     pub fn components(&self) -> &ComponentStore {
-        &self.0.components
+        &self.0.compiler.components
     }
 
     /// Decides on which threads guests run.
@@ -121,31 +127,22 @@ impl Runtime {
 
     /// Returns the resources in use.
     pub fn usage(&self) -> RuntimeUsage {
-        let Shared {
-            limits,
-            loads,
-            compiler,
-            ..
-        } = &*self.0;
-        let slots = limits.permits.slot_usage();
-        let memory = limits.permits.memory_usage();
-        let code = self.0.loaded.usage();
-        let loads = [
-            ("memory", &loads.memory),
-            ("disk", &loads.disk),
-            ("compiled", &loads.compiled),
-        ]
-        .map(|(source, count)| (source, count.get()));
+        let slots = self.0.limits.permits.slot_usage();
+        let memory = self.0.limits.permits.memory_usage();
         RuntimeUsage {
             instances: slots.in_use,
             instances_max: slots.max,
             memory_bytes: memory.in_use,
             memory_bytes_max: memory.max,
-            code_bytes: code.in_use,
-            code_bytes_max: code.max,
-            loads,
-            compilations: compiler.compilations(),
-            refused: compiler.refused(),
+            code_bytes: self.0.loaded.bytes(),
+            code_bytes_max: self.0.loaded.bytes_max,
+            loads: [
+                ("memory", self.0.loads.memory.get()),
+                ("disk", self.0.loads.disk.get()),
+                ("compiled", self.0.loads.compiled.get()),
+            ],
+            compilations: self.0.compiler.compilations(),
+            refused: self.0.compiler.refused.get(),
         }
     }
 
@@ -155,12 +152,12 @@ impl Runtime {
     }
 
     /// Loads a component that this host stores: from memory, from compiled code on disk, or by compilation. Concurrent calls
-    /// for one digest share one load. The compilation, the thread and the memory count for `class`.
+    /// for one digest share one load. The compilation counts for `class`.
     ///
     /// # Errors
-    /// `not-found` if the host does not store the component, `invalid-component` if it cannot run, `overloaded` if
-    /// components with calls leave too little memory, `denied` if its `team` may not use the async engine, and the errors of
-    /// [`Compiler::compile`].
+    /// `not-found` if the host does not store the component, `invalid-component` if it cannot run,
+    /// `denied` if its `team` may not use the async engine, and the errors of
+    /// the compiler.
     pub async fn load(
         &self,
         digest: &Digest,
@@ -179,57 +176,55 @@ impl Runtime {
         team: Option<Team>,
         purpose: LoadPurpose,
     ) -> Result<Arc<LoadedComponent>, Problem> {
-        // The blocking tasks go on if this future is dropped. So they keep the lock too.
-        let lock = Arc::new(self.0.loaded.begin_load(digest).await);
+        // The blocking threads go on if this future is dropped, so they own the lock and the permit.
+        let lock = self.0.loading.of(&digest).acquire_owned().await;
         if let Some(component) = self.loaded(&digest) {
             self.0
                 .check_engine(team, component.engine.get_concurrency_support())?;
             self.0.loads.memory.increment();
             return Ok(component);
         }
-        let slot = self.0.loaded.disk_loads.wait(class).await;
-        let task_lock = Arc::clone(&lock);
-        let reservation = self.0.loaded.reservation(class);
-        let stored = self.blocking(digest, move |shared, digest| {
-            let _held = (task_lock, slot);
-            shared.load_stored(digest, reservation, team, purpose)
-        });
-        if let Some(component) = stored.await? {
+        let permit = Arc::clone(&self.0.disk_loads).acquire_owned().await;
+        let shared = Arc::clone(&self.0);
+        let (stored, lock) = blocking(move || {
+            let _permit = permit;
+            Ok((shared.load_stored(&digest, team)?, lock))
+        })
+        .await?;
+        if let Some(component) = stored {
+            self.0.loads.disk.increment();
             return Ok(component);
         }
-        let code = self.0.compiler.compile(&digest, class, purpose).await?;
+        let code = self.0.compiler.start(digest, class, purpose)?.await?;
         self.0.loads.compiled.increment();
-        self.0.check_engine(team, code.footprint.is_async)?;
-        let slot = self.0.loaded.new_loads.wait(class).await;
-        let reservation = self.0.loaded.reservation(class);
-        let new = self.blocking(digest, move |shared, digest| {
-            let _held = (lock, slot);
-            shared.load_new(digest, &code, reservation, purpose)
-        });
-        new.await
+        let shared = Arc::clone(&self.0);
+        blocking(move || {
+            let _lock = lock;
+            shared.link(&digest, &code, team)?.map_err(|reason| {
+                shared.compiler.cache.remove(&digest);
+                invalid(format!(
+                    "the component exceeds a limit of this host: {reason}"
+                ))
+            })
+        })
+        .await
     }
 
     /// Returns whether components may be loaded before their first call. Half of the memory is left for those with calls.
     pub fn has_room_to_preload(&self) -> bool {
-        let code = self.0.loaded.usage();
-        code.in_use < code.max / 2
+        self.0.loaded.bytes() < self.0.loaded.bytes_max / 2
     }
 
     /// Compiles the component of a deployed class without loading it, unless its code is on disk.
     ///
     /// # Errors
-    /// Those of [`Compiler::compile`].
+    /// Those of the compiler.
     pub async fn compile(&self, digest: &Digest, class: &ClassName) -> Result<(), Problem> {
-        if self.0.compiled.contains(digest) {
+        if self.0.compiler.cache.contains(digest) {
             return Ok(());
         }
-        let code = self.0.compiler.compile(digest, class, LoadPurpose::Calls);
+        let code = self.0.compiler.start(*digest, class, LoadPurpose::Calls)?;
         code.await.map(drop)
-    }
-
-    /// Sets the components of the deployed classes. The compiled code of all others has a limit on disk.
-    pub fn set_deployed(&self, deployed: BTreeSet<Digest>) {
-        self.0.compiled.set_deployed(deployed);
     }
 
     /// Takes the idle instances that have expired at `now`, and those of revisions that are not deployed. Dropping them blocks.
@@ -242,67 +237,27 @@ impl Runtime {
         idle.take_expired(now, |key| !is_deployed(&key.class))
     }
 
-    /// Forgets that the host refused to compile a component, so that the next load tries it again.
-    pub async fn forget_refusal(&self, digest: Digest) {
-        self.0.compiler.forget_refusal(digest).await;
-    }
-
-    /// Ends all compilations, and starts no more.
-    pub async fn stop_compiler(&self) {
-        self.0.compiler.stop().await;
-    }
-
-    /// Stops the start of compilations until the returned slots are dropped.
-    #[cfg(test)]
-    pub(crate) fn pause_compiler(&self) -> Vec<crate::limits::Reservation> {
-        self.0.compiler.pause()
-    }
-
-    /// The slots for loads from disk.
-    #[cfg(test)]
-    pub(crate) fn disk_loads(&self) -> &crate::limits::ClassPool {
-        &self.0.loaded.disk_loads
-    }
-
-    async fn blocking<T: Send + 'static>(
-        &self,
-        digest: Digest,
-        work: impl FnOnce(&Shared, &Digest) -> Result<T, Problem> + Send + 'static,
-    ) -> Result<T, Problem> {
-        let shared = Arc::clone(&self.0);
-        let result = tokio::task::spawn_blocking(move || work(&shared, &digest)).await;
-        result.map_err(|error| internal(&format!("loading a component failed: {error}")))?
-    }
-
     /// Removes components that no class has used for some time, with their compiled code; see
     /// [`ComponentStore::remove_unused`]. Returns them.
     pub async fn remove_unused(&self, used: BTreeSet<Digest>, as_of: Instant) -> Vec<Digest> {
         let shared = Arc::clone(&self.0);
-        let remove = move || {
-            let removed = shared
-                .components
-                .remove_unused(&used, Instant::now(), as_of);
+        let removed = blocking(move || {
+            let components = &shared.compiler.components;
+            let removed = components.remove_unused(&used, Instant::now(), as_of);
             for digest in &removed {
-                shared.compiled.remove(digest);
+                shared.remove_code(digest);
             }
-            removed
-        };
-        // a panic only delays the removal
-        let removed = tokio::task::spawn_blocking(remove)
-            .await
-            .unwrap_or_default();
-        for digest in &removed {
-            self.0.loaded.remove(digest);
-        }
-        removed
+            Ok(removed)
+        });
+        removed.await.unwrap_or_default() // a panic only delays the removal
     }
 
     /// Removes a component and its compiled code. The caller checks that no class refers to it.
     pub async fn remove(&self, digest: Digest) {
-        self.0.loaded.remove(&digest);
-        let removed = self.blocking(digest, |shared, digest| {
-            shared.compiled.remove(digest);
-            shared.components.remove(digest)
+        let shared = Arc::clone(&self.0);
+        let removed = blocking(move || {
+            shared.remove_code(&digest);
+            shared.compiler.components.remove(&digest)
         });
         if let Err(problem) = removed.await {
             tracing::warn!(%digest, %problem, "cannot remove an unused component");
@@ -315,63 +270,40 @@ impl Shared {
     fn load_stored(
         &self,
         digest: &Digest,
-        mut reservation: Reservation,
         team: Option<Team>,
-        purpose: LoadPurpose,
     ) -> Result<Option<Arc<LoadedComponent>>, Problem> {
-        // Callers retry a rejected load, which must not read the whole file each time.
-        if let Some(footprint) = self.compiled.known_footprint(digest) {
-            self.check_engine(team, footprint.is_async)?;
-            self.reserve(&mut reservation, footprint.loaded_bytes)?;
-        }
-        let Some(code) = self.compiled.get(digest) else {
+        let cache = &self.compiler.cache;
+        let Some(code) = cache.get(digest) else {
             return Ok(None);
         };
-        self.check_engine(team, code.footprint.is_async)?;
-        let missing = code
-            .footprint
-            .loaded_bytes
-            .saturating_sub(reservation.units());
-        if missing > 0 {
-            self.reserve(&mut reservation, missing)?;
+        let linked = self.link(digest, &code, team)?;
+        if let Err(reason) = &linked {
+            cache.remove_unusable(digest, reason);
         }
-        let linker = self
-            .linkers
-            .select(code.footprint.is_async, &self.limits.ticker)?;
-        match code.load(linker.engine()) {
-            Ok(component) => {
-                self.loads.disk.increment();
-                self.link(digest, &component, linker, reservation, purpose)
-                    .map(Some)
-            }
-            Err(error) => {
-                let reason = error_mapping::error_chain(&error);
-                self.compiled.remove_unusable(digest, &reason);
-                Ok(None)
-            }
-        }
+        Ok(linked.ok())
     }
 
-    /// Loads code that was just compiled.
-    fn load_new(
+    /// Loads code into its engine, links it, and adds it to the loaded components. The inner error is why the engine rejects it.
+    fn link(
         &self,
         digest: &Digest,
         code: &CompiledCode,
-        mut reservation: Reservation,
-        purpose: LoadPurpose,
-    ) -> Result<Arc<LoadedComponent>, Problem> {
-        self.reserve(&mut reservation, code.footprint.loaded_bytes)?;
-        let linker = self
-            .linkers
-            .select(code.footprint.is_async, &self.limits.ticker)?;
-        let component = code.load(linker.engine()).map_err(|error| {
-            self.compiled.remove(digest);
-            invalid(format!(
-                "the component exceeds a limit of this host: {}",
-                error_mapping::error_chain(&error)
-            ))
-        })?;
-        self.link(digest, &component, linker, reservation, purpose)
+        team: Option<Team>,
+    ) -> Result<Result<Arc<LoadedComponent>, String>, Problem> {
+        self.check_engine(team, code.is_async)?;
+        let linker = self.linkers.select(code.is_async, &self.limits.ticker)?;
+        let loaded = match code.load(linker.engine()) {
+            Ok(component) => LoadedComponent::new(&component, linker, self.limits.clone())?,
+            Err(error) => return Ok(Err(error_chain(&error))),
+        };
+        let loaded = Arc::new(loaded);
+        self.loaded.insert(*digest, Arc::clone(&loaded), code.bytes);
+        Ok(Ok(loaded))
+    }
+
+    fn remove_code(&self, digest: &Digest) {
+        self.loaded.remove(digest);
+        self.compiler.cache.remove(digest);
     }
 
     /// Keeps the code of teams out of the async engine, which gets no security fixes. Called before the engine sees the code.
@@ -387,33 +319,4 @@ impl Shared {
         let problem = Problem::new(Code::Denied, detail).hint(hint);
         Err(problem.with_execution(Execution::NotRun))
     }
-
-    /// Links a component, and adds it to the cache.
-    fn link(
-        &self,
-        digest: &Digest,
-        component: &Component,
-        linker: &Linker<StoreData>,
-        mut reservation: Reservation,
-        purpose: LoadPurpose,
-    ) -> Result<Arc<LoadedComponent>, Problem> {
-        if purpose == LoadPurpose::Deployment {
-            check_names(component)?;
-        }
-        let loaded = LoadedComponent::new(component, linker, self.limits.clone())?;
-        let component = Arc::new(loaded);
-        self.reserve(&mut reservation, component.signature_bytes())?;
-        self.loaded
-            .insert(*digest, Arc::clone(&component), reservation);
-        Ok(component)
-    }
-
-    fn reserve(&self, reservation: &mut Reservation, bytes: usize) -> Result<(), Problem> {
-        let reserved = self.loaded.reserve(reservation, bytes);
-        reserved.map_err(|reached| no_memory_to_load(&reached, reservation.units() + bytes))
-    }
-}
-
-fn internal(detail: &str) -> Problem {
-    Problem::new(Code::Internal, detail)
 }

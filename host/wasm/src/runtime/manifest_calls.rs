@@ -1,6 +1,6 @@
 //! Checks the calls that a manifest asks for, by its schedules and WebSockets, against the methods of the component.
 
-use oprc_types::catalog::{ClassSettings, Schedule, SocketMethods};
+use oprc_types::catalog::ClassSettings;
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::MIB;
 use oprc_types::wire::PayloadForm;
@@ -45,30 +45,19 @@ impl LoadedComponent {
                 problem
             })
         };
-        for Schedule {
-            name,
-            method,
-            arguments,
-            ..
-        } in &settings.schedules
-        {
-            check(&format!("schedule {name}"), method, arguments)?;
+        for schedule in &settings.schedules {
+            let setting = format!("schedule {}", schedule.name);
+            check(&setting, &schedule.method, &schedule.arguments)?;
         }
-        let Some(SocketMethods {
-            connect,
-            message,
-            close,
-            ..
-        }) = &settings.socket
-        else {
+        let Some(socket) = &settings.socket else {
             return Ok(());
         };
-        for (setting, method) in [("on_connect", connect), ("on_close", close)] {
+        for (setting, method) in [("on_connect", &socket.connect), ("on_close", &socket.close)] {
             if let Some(method) = method {
                 check(setting, method, r#"{"connection":""}"#)?;
             }
         }
-        let Some(message) = message else {
+        let Some(message) = &socket.message else {
             return Ok(());
         };
         // a method can accept texts, bytes, or both

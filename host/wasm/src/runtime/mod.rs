@@ -6,4 +6,3 @@ pub(crate) mod instance_reuse;
 pub(crate) mod loaded_components;
 pub(crate) mod loader;
 pub(crate) mod manifest_calls;
-pub(crate) mod usage;

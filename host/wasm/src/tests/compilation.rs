@@ -57,24 +57,17 @@ async fn refused_component_is_not_compiled_again() {
         problem
     );
     assert_eq!((starts(), runtime.usage().refused), (1, 1));
-    // after a restart too
-    let again = runtime_with(dir.path(), SCRIPT);
-    assert_eq!(
-        load_error(&again, &digest, LoadPurpose::Deployment).await,
-        problem
-    );
-    assert_eq!(starts(), 1);
     // a deployed class gets more time
-    let problem = load_error(&again, &digest, LoadPurpose::Calls).await;
+    let problem = load_error(&runtime, &digest, LoadPurpose::Calls).await;
     assert!(
         problem.detail.contains("120 s of processor time"),
         "{problem}"
     );
     assert_eq!(starts(), 2);
-    load_error(&again, &digest, LoadPurpose::Calls).await;
+    load_error(&runtime, &digest, LoadPurpose::Calls).await;
     assert_eq!(starts(), 2);
-    again.forget_refusal(digest).await;
-    load_error(&again, &digest, LoadPurpose::Deployment).await;
+    runtime.compiler().forget_refusal(&digest);
+    load_error(&runtime, &digest, LoadPurpose::Deployment).await;
     assert_eq!(starts(), 3);
 }
 
@@ -90,7 +83,7 @@ async fn stopping_host_ends_compilations_and_starts_none() {
     while !dir.path().join("started").exists() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    runtime.stop_compiler().await;
+    runtime.compiler().stop().await;
     for problem in [
         compilation.await.unwrap(),
         load_error(&runtime, &digest, LoadPurpose::Deployment).await,
@@ -108,7 +101,7 @@ async fn compilation_continues_after_its_caller_was_dropped() {
     let digest = upload(&fixture.runtime, &guest("guest_empty"))
         .await
         .unwrap();
-    let paused = fixture.runtime.pause_compiler();
+    let paused = fixture.runtime.compiler().pause();
     {
         let mut load = Box::pin(fixture.load_stored(&digest));
         while fixture.runtime.usage().compilations == 0 {

@@ -5,8 +5,8 @@ use oprc_types::manifest::Manifest;
 
 use super::{Fixture, call_error, class, guest, json};
 use crate::LoadPurpose;
-use crate::bench::upload;
 use crate::compiler::COMPILATIONS_MAX;
+use crate::tests::upload;
 
 pub(super) async fn rejection(component: &[u8]) -> (String, String) {
     let problem = Fixture::new()
@@ -425,10 +425,10 @@ async fn missing_component_is_not_found() {
 }
 
 #[tokio::test]
-async fn compilation_past_the_share_of_its_class_is_rejected() {
+async fn compilation_past_the_quota_of_its_class_is_rejected() {
     const OF_CLASS: usize = COMPILATIONS_MAX / 2;
     let fixture = Fixture::new();
-    let paused = fixture.runtime.pause_compiler();
+    let paused = fixture.runtime.compiler().pause();
     let mut loads = tokio::task::JoinSet::new();
     for n in 0..OF_CLASS + 3 {
         let component = wat::parse_str(exporting(&[&format!("f{n}")])).unwrap();

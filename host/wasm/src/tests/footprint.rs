@@ -10,7 +10,7 @@ use oprc_types::limits::MIB;
 
 use super::{CallContext, CallOutput, Fixture, call_error, json, run};
 use crate::LoadedComponent;
-use crate::limits::memory_footprint::HANDLES_MAX;
+use crate::instance::store_data::HANDLES_MAX;
 
 /// A component with `instances` instances of a module with these `items`. Its method `run` returns at once, and `spin` never.
 fn component(items: &str, instances: usize) -> String {
@@ -86,7 +86,7 @@ async fn growth_of_a_table_counts_unless_it_fails() {
 }
 
 #[tokio::test]
-async fn tables_use_the_memory_share_of_their_class() {
+async fn tables_use_the_memory_quota_of_their_class() {
     let fixture = Fixture::new();
     let text = component("(table 131072 funcref) (table 131072 funcref)", 1);
     let component = fixture.load_text(&text).await.unwrap();

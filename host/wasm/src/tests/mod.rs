@@ -13,9 +13,11 @@ mod instance_reuse;
 mod limits;
 mod loaded_code;
 mod logs;
+mod map_object;
 mod replays;
 mod resources;
 mod spin_imports;
+mod support;
 mod types;
 mod writes;
 
@@ -32,7 +34,8 @@ use oprc_types::limits::{CPU_MS, WALL_MS};
 use oprc_types::wire::PayloadForm;
 use parking_lot::Mutex;
 
-use super::bench::{MapObject, call, compiler_in_this_process, upload};
+pub(crate) use self::map_object::MapObject;
+pub(crate) use self::support::{call, compiler_in_this_process, upload};
 use super::{CallContext, LoadPurpose, LoadedComponent, Runtime, RuntimeConfig};
 use crate::limits::test_class;
 use crate::value::CallOutput;
@@ -101,7 +104,7 @@ async fn types() -> (Fixture, Arc<LoadedComponent>) {
 }
 
 /// Returns the component of the guest `guest_NAME` in `host/tests/guests/NAME`. It is built at its first use.
-pub fn guest(name: &str) -> Vec<u8> {
+pub(crate) fn guest(name: &str) -> Vec<u8> {
     static BUILT: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
     let mut built = BUILT.lock();

@@ -1,11 +1,9 @@
-//! A component may import services of Spin, up to a limit.
+//! A component may import services of Spin.
 
 use oprc_types::error::Code;
 
-use super::deploy::rejection;
 use super::hostile::unlimited;
 use super::{Fixture, call_error, call_json};
-use crate::imports::spin::SPIN_ITEMS_MAX;
 
 /// A component that imports this many functions and types of Spin, and calls none of them.
 fn importing(items: usize) -> String {
@@ -22,16 +20,10 @@ fn importing(items: usize) -> String {
 }
 
 #[tokio::test]
-async fn unused_imports_are_accepted_up_to_their_limit() {
+async fn unused_imports_are_accepted() {
     let fixture = Fixture::new();
-    let largest = fixture.load_text(&importing(SPIN_ITEMS_MAX)).await.unwrap();
-    assert_eq!(call_json(&largest, "go", "").await, "7");
-    let too_large = wat::parse_str(importing(SPIN_ITEMS_MAX + 1)).unwrap();
-    let (detail, _) = rejection(&too_large).await;
-    assert!(
-        detail.ends_with("Spin has no more than 1000 functions and types"),
-        "{detail}"
-    );
+    let component = fixture.load_text(&importing(10)).await.unwrap();
+    assert_eq!(call_json(&component, "go", "").await, "7");
 }
 
 #[tokio::test]

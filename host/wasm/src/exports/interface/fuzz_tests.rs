@@ -7,9 +7,11 @@ use std::sync::LazyLock;
 use proptest::prelude::*;
 
 use super::*;
+use crate::compiler::invalid_component::check_header;
 use crate::engine_config::new_compiler_engine;
 
-static ENGINE: LazyLock<Engine> = LazyLock::new(|| new_compiler_engine(COMPONENT.len()).unwrap());
+static ENGINE: LazyLock<Engine> =
+    LazyLock::new(|| new_compiler_engine(COMPONENT.len(), false).unwrap());
 
 /// A component that exports `join: func(text: string, maybe: option<u64>) -> u32`.
 static COMPONENT: LazyLock<Vec<u8>> = LazyLock::new(|| {

@@ -3,11 +3,14 @@
 use oprc_types::id::Digest;
 use wasmtime::component::Resource;
 
-use super::open_bucket::Swap;
+use super::open_bucket::{Entry, Handle, OpenBucket, Swap, Value};
 use super::{ImportResult, RejectedOperation, for_guest};
+use crate::imports::bindings::keyvalue::Cas;
 use crate::imports::bindings::keyvalue::wasi::keyvalue::{atomics, batch, store};
-use crate::imports::bindings::keyvalue::{Bucket, Cas};
 use crate::instance::store_data::StoreData;
+
+/// The result of an import, with the error type of this interface.
+type Reply<T> = ImportResult<T, store::Error>;
 
 impl From<RejectedOperation> for store::Error {
     fn from(RejectedOperation(reason): RejectedOperation) -> Self {
@@ -16,48 +19,27 @@ impl From<RejectedOperation> for store::Error {
 }
 
 impl store::Host for StoreData {
-    async fn open(&mut self, identifier: String) -> ImportResult<Resource<Bucket>, store::Error> {
-        match self.find_bucket(&identifier) {
-            Some(bucket) => Ok(Ok(self.table.push(bucket)?)),
-            None => Ok(Err(store::Error::NoSuchStore)),
-        }
+    async fn open(&mut self, name: String) -> Reply<Handle> {
+        Ok(self.open_bucket(&name)?.ok_or(store::Error::NoSuchStore))
     }
 }
 
 impl store::HostBucket for StoreData {
-    async fn get(
-        &mut self,
-        bucket: Resource<Bucket>,
-        key: String,
-    ) -> ImportResult<Option<Vec<u8>>, store::Error> {
-        let value = self.bucket_of(&bucket, "bucket.get")?.get(&key).await;
-        for_guest(value.map(|value| value.map(Vec::from)))
+    async fn get(&mut self, bucket: Handle, key: String) -> Reply<Value> {
+        for_guest(self.bucket_of(&bucket, "bucket.get")?.get(&key).await)
     }
 
-    async fn set(
-        &mut self,
-        bucket: Resource<Bucket>,
-        key: String,
-        value: Vec<u8>,
-    ) -> ImportResult<(), store::Error> {
+    async fn set(&mut self, bucket: Handle, key: String, value: Vec<u8>) -> Reply<()> {
         let mut bucket = self.bucket_of(&bucket, "bucket.set")?;
         for_guest(bucket.set(vec![(key, value)]).await)
     }
 
-    async fn delete(
-        &mut self,
-        bucket: Resource<Bucket>,
-        key: String,
-    ) -> ImportResult<(), store::Error> {
+    async fn delete(&mut self, bucket: Handle, key: String) -> Reply<()> {
         let mut bucket = self.bucket_of(&bucket, "bucket.delete")?;
         for_guest(bucket.delete(vec![key]).await)
     }
 
-    async fn exists(
-        &mut self,
-        bucket: Resource<Bucket>,
-        key: String,
-    ) -> ImportResult<bool, store::Error> {
+    async fn exists(&mut self, bucket: Handle, key: String) -> Reply<bool> {
         let value = self.bucket_of(&bucket, "bucket.exists")?.get(&key).await;
         for_guest(value.map(|value| value.is_some()))
     }
@@ -65,9 +47,9 @@ impl store::HostBucket for StoreData {
     /// The cursor is the last key of the page before.
     async fn list_keys(
         &mut self,
-        bucket: Resource<Bucket>,
+        bucket: Handle,
         cursor: Option<String>,
-    ) -> ImportResult<store::KeyResponse, store::Error> {
+    ) -> Reply<store::KeyResponse> {
         let mut bucket = self.bucket_of(&bucket, "bucket.list-keys")?;
         let page = bucket.list_keys(&cursor.unwrap_or_default()).await;
         for_guest(page.map(|(keys, more)| {
@@ -76,19 +58,14 @@ impl store::HostBucket for StoreData {
         }))
     }
 
-    async fn drop(&mut self, bucket: Resource<Bucket>) -> wasmtime::Result<()> {
+    async fn drop(&mut self, bucket: Handle) -> wasmtime::Result<()> {
         self.table.delete(bucket)?;
         Ok(())
     }
 }
 
 impl atomics::Host for StoreData {
-    async fn increment(
-        &mut self,
-        bucket: Resource<Bucket>,
-        key: String,
-        delta: i64,
-    ) -> ImportResult<i64, store::Error> {
+    async fn increment(&mut self, bucket: Handle, key: String, delta: i64) -> Reply<i64> {
         let mut bucket = self.bucket_of(&bucket, "atomics.increment")?;
         for_guest(bucket.increment(&key, delta).await)
     }
@@ -99,8 +76,12 @@ impl atomics::Host for StoreData {
         value: Vec<u8>,
     ) -> ImportResult<(), atomics::CasError> {
         let cas = self.table.delete(cas)?;
-        let mut bucket = self.bucket(cas.bucket.clone(), "atomics.swap");
-        let swap = bucket.swap(&cas.key, cas.expected, value).await;
+        let mut bucket = OpenBucket {
+            data: self,
+            object: cas.object.clone(),
+            operation: "atomics.swap",
+        };
+        let swap = bucket.swap(&cas.key, cas.expected, value.into()).await;
         Ok(match for_guest(swap)? {
             Ok(Swap::Done) => Ok(()),
             Ok(Swap::Changed(expected)) => {
@@ -114,35 +95,35 @@ impl atomics::Host for StoreData {
 
 impl atomics::HostCas for StoreData {
     /// The handle has the digest of the value. It takes little memory, however large the value is.
-    async fn new(
-        &mut self,
-        bucket: Resource<Bucket>,
-        key: String,
-    ) -> ImportResult<Resource<Cas>, store::Error> {
-        let bucket = self.table.get(&bucket)?.clone();
-        let value = self.bucket(bucket.clone(), "cas.new").get(&key).await;
+    async fn new(&mut self, bucket: Handle, key: String) -> Reply<Resource<Cas>> {
+        let object = self.table.get(&bucket)?.object.clone();
+        let value = self.bucket_of(&bucket, "cas.new")?.get(&key).await;
         let expected = match for_guest(value)? {
             Ok(value) => value.as_deref().map(Digest::of),
             Err(error) => return Ok(Err(error)),
         };
         Ok(Ok(self.table.push(Cas {
-            bucket,
+            object,
             key,
             expected,
         })?))
     }
 
-    async fn current(&mut self, cas: Resource<Cas>) -> ImportResult<Option<Vec<u8>>, store::Error> {
+    async fn current(&mut self, cas: Resource<Cas>) -> Reply<Value> {
         let handle = self.table.get(&cas)?;
-        let bucket = handle.bucket.clone();
         let key = handle.key.clone();
-        let is_named = matches!(bucket, Bucket::Named(_));
-        let value = self.bucket(bucket, "cas.current").get(&key).await;
-        // The guest computes from this value. Others may change it, and restore the one that `new` has read.
+        let is_named = handle.object.is_some();
+        let mut bucket = OpenBucket {
+            object: handle.object.clone(),
+            data: self,
+            operation: "cas.current",
+        };
+        let value = bucket.get(&key).await;
+        // The guest computes its new value from this one, so the swap must expect this one. Other writers may have changed it since `new`.
         if is_named && let Ok(value) = &value {
             self.table.get_mut(&cas)?.expected = value.as_deref().map(Digest::of);
         }
-        for_guest(value.map(|value| value.map(Vec::from)))
+        for_guest(value)
     }
 
     async fn drop(&mut self, cas: Resource<Cas>) -> wasmtime::Result<()> {
@@ -152,35 +133,18 @@ impl atomics::HostCas for StoreData {
 }
 
 impl batch::Host for StoreData {
-    async fn get_many(
-        &mut self,
-        bucket: Resource<Bucket>,
-        keys: Vec<String>,
-    ) -> ImportResult<Vec<(String, Option<Vec<u8>>)>, store::Error> {
-        let values = self
-            .bucket_of(&bucket, "batch.get-many")?
-            .get_many(&keys)
-            .await;
+    async fn get_many(&mut self, bucket: Handle, keys: Vec<String>) -> Reply<Vec<(String, Value)>> {
+        let mut bucket = self.bucket_of(&bucket, "batch.get-many")?;
+        let values = bucket.get_many(&keys).await;
         for_guest(values.map(|values| keys.into_iter().zip(values).collect()))
     }
 
-    async fn set_many(
-        &mut self,
-        bucket: Resource<Bucket>,
-        items: Vec<(String, Vec<u8>)>,
-    ) -> ImportResult<(), store::Error> {
+    async fn set_many(&mut self, bucket: Handle, items: Vec<Entry>) -> Reply<()> {
         for_guest(self.bucket_of(&bucket, "batch.set-many")?.set(items).await)
     }
 
-    async fn delete_many(
-        &mut self,
-        bucket: Resource<Bucket>,
-        keys: Vec<String>,
-    ) -> ImportResult<(), store::Error> {
-        for_guest(
-            self.bucket_of(&bucket, "batch.delete-many")?
-                .delete(keys)
-                .await,
-        )
+    async fn delete_many(&mut self, bucket: Handle, keys: Vec<String>) -> Reply<()> {
+        let mut bucket = self.bucket_of(&bucket, "batch.delete-many")?;
+        for_guest(bucket.delete(keys).await)
     }
 }

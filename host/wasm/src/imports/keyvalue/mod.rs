@@ -11,9 +11,7 @@ mod spin;
 use oprc_types::error::{Code, Problem};
 use wasmtime::component::{HasSelf, Linker};
 
-use super::bindings::keyvalue::wasi::keyvalue as draft2_imports;
-use super::bindings::keyvalue_draft::wasi::keyvalue as draft_imports;
-use super::bindings::spin_key_value::fermyon::spin::key_value as spin_imports;
+use super::bindings::{keyvalue, keyvalue_draft, spin_key_value};
 use crate::instance::store_data::StoreData;
 
 /// The result of an import. The outer one fails if the call ends the turn.
@@ -24,13 +22,9 @@ struct RejectedOperation(String);
 
 /// Adds the interfaces of both versions, and Spin's.
 pub(crate) fn add_to_linker(linker: &mut Linker<StoreData>) -> wasmtime::Result<()> {
-    spin_imports::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
-    draft_imports::store::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
-    draft_imports::atomics::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
-    draft_imports::batch::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
-    draft2_imports::store::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
-    draft2_imports::atomics::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)?;
-    draft2_imports::batch::add_to_linker::<StoreData, HasSelf<StoreData>>(linker, |data| data)
+    spin_key_value::Imports::add_to_linker::<_, HasSelf<StoreData>>(linker, |data| data)?;
+    keyvalue_draft::Imports::add_to_linker::<_, HasSelf<StoreData>>(linker, |data| data)?;
+    keyvalue::Imports::add_to_linker::<_, HasSelf<StoreData>>(linker, |data| data)
 }
 
 /// Converts the result of an operation. The guest can handle the errors that it has caused; others end the turn.

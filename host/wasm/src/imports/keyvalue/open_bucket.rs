@@ -4,28 +4,35 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use oprc_types::error::Problem;
-use oprc_types::id::{Digest, FieldKey, ObjectId};
+use oprc_types::id::{Digest, ObjectId};
 use oprc_types::limits::{FIELD_KEY_BYTES_MAX, PAGE_ITEMS_MAX};
-use oprc_types::wire::{FieldPage, FieldWrite, Precondition};
+use oprc_types::wire::{FieldWrite, Precondition};
 use wasmtime::component::Resource;
 
 use crate::call::object_access::{BucketRead, BucketWrite};
+use crate::error::misuse;
+use crate::imports::arguments::{check_range, check_values_bytes, field_key, field_keys};
 use crate::imports::bindings::keyvalue::Bucket;
-use crate::instance::object_fields::{
-    add, check_count, check_range, check_values_bytes, field_key, field_keys,
-};
+use crate::imports::fields;
 use crate::instance::store_data::StoreData;
 
 /// The bucket that the empty name stands for.
 const DEFAULT: &str = "default";
 
+/// The guest's handle of a bucket, in all three interfaces.
+pub(super) type Handle = Resource<Bucket>;
+/// A key with its value.
+pub(super) type Entry = (String, Vec<u8>);
+/// The value of a key, if it has one.
+pub(super) type Value = Option<Vec<u8>>;
+
 /// A bucket, for one call of an import.
 pub(super) struct OpenBucket<'a> {
-    data: &'a mut StoreData,
+    pub(super) data: &'a mut StoreData,
     /// `None` for the object that the method runs on.
-    object: Option<ObjectId>,
+    pub(super) object: Option<ObjectId>,
     /// The import, for error messages.
-    operation: &'static str,
+    pub(super) operation: &'static str,
 }
 
 /// The result of a compare-and-swap.
@@ -36,112 +43,93 @@ pub(super) enum Swap {
 }
 
 impl StoreData {
-    /// Returns the bucket with this name. A method has only its object; other runs have the objects of their class.
+    /// Opens the bucket with this name, if there is one. A method has only its object; other runs have the objects of their class.
     ///
     /// A function has no default bucket: a client can call any method as a function, which would run it without its transaction.
-    pub(super) fn find_bucket(&self, name: &str) -> Option<Bucket> {
+    pub(super) fn open_bucket(&mut self, name: &str) -> wasmtime::Result<Option<Handle>> {
         let name = if name.is_empty() { DEFAULT } else { name };
-        if self.access.object().is_some() {
-            return (name == DEFAULT).then_some(Bucket::Bound);
-        }
-        if name == DEFAULT && self.http_method.is_none() {
-            return None;
-        }
-        ObjectId::parse(name).ok().map(Bucket::Named)
+        let object = match (self.access.object(), ObjectId::parse(name)) {
+            (Some(_), _) if name == DEFAULT => None,
+            (None, Ok(id)) if name != DEFAULT || self.http_method.is_some() => Some(id),
+            _ => return Ok(None),
+        };
+        let last_page = None;
+        Ok(Some(self.table.push(Bucket { object, last_page })?))
     }
 
     /// Returns the bucket of a handle for `operation`.
     pub(super) fn bucket_of(
         &mut self,
-        handle: &Resource<Bucket>,
+        handle: &Handle,
         operation: &'static str,
     ) -> wasmtime::Result<OpenBucket<'_>> {
-        let bucket = self.table.get(handle)?.clone();
-        Ok(self.bucket(bucket, operation))
-    }
-
-    /// Returns `bucket` for `operation`.
-    pub(super) fn bucket(&mut self, bucket: Bucket, operation: &'static str) -> OpenBucket<'_> {
-        let object = match bucket {
-            Bucket::Bound => None,
-            Bucket::Named(object) => Some(object),
-        };
-        OpenBucket {
+        let object = self.table.get(handle)?.object.clone();
+        Ok(OpenBucket {
             data: self,
             object,
             operation,
-        }
+        })
     }
 }
 
 impl OpenBucket<'_> {
     /// A key's value.
-    pub(super) async fn get(&mut self, name: &str) -> Result<Option<Bytes>, Problem> {
+    pub(super) async fn get(&mut self, name: &str) -> Result<Value, Problem> {
         let data = &mut *self.data;
-        let Some(object) = &self.object else {
-            return data.object_fields(self.operation)?.get(name);
-        };
         let key = field_key(name, self.operation)?;
+        let Some(object) = &self.object else {
+            return Ok(data.access.get(&key)?.map(Vec::from));
+        };
         let objects = data.access.remote_objects(&data.call);
         let read = objects.read(&data.call.class, object, &key, data.deadline);
-        let value = read.await?;
-        Ok(value)
+        Ok(read.await?.map(Vec::from))
     }
 
     /// The values of several keys, in their order.
-    pub(super) async fn get_many(
-        &mut self,
-        names: &[String],
-    ) -> Result<Vec<Option<Vec<u8>>>, Problem> {
+    pub(super) async fn get_many(&mut self, names: &[String]) -> Result<Vec<Value>, Problem> {
         field_keys(names, self.operation)?;
         let mut bytes = 0;
         let mut values = Vec::with_capacity(names.len());
         for name in names {
             let value = self.get(name).await?;
-            bytes += value.as_ref().map_or(0, Bytes::len);
+            bytes += value.as_ref().map_or(0, Vec::len);
             check_values_bytes(bytes, self.operation)?;
-            values.push(value.map(Vec::from));
+            values.push(value);
         }
         Ok(values)
     }
 
     /// Sets keys. Later ones win.
-    pub(super) async fn set(&mut self, items: Vec<(String, Vec<u8>)>) -> Result<(), Problem> {
-        let Some(object) = self.object.clone() else {
-            return self.data.object_fields(self.operation)?.set_many(items);
-        };
+    pub(super) async fn set(&mut self, items: Vec<Entry>) -> Result<(), Problem> {
         let items = items
             .into_iter()
             .map(|(key, value)| (key, Some(value.into())));
-        self.commit(object, items.collect(), None).await.map(drop)
+        self.write(items.collect(), None).await.map(drop)
     }
 
-    /// Deletes keys.
+    /// Deletes keys, or none if one is invalid.
     pub(super) async fn delete(&mut self, names: Vec<String>) -> Result<(), Problem> {
-        let Some(object) = self.object.clone() else {
-            let mut fields = self.data.object_fields(self.operation)?;
-            return fields.delete_many(&names);
-        };
-        check_count(&names, self.operation)?;
+        field_keys(&names, self.operation)?;
         let items = names.into_iter().map(|key| (key, None));
-        self.commit(object, items.collect(), None).await.map(drop)
+        self.write(items.collect(), None).await.map(drop)
     }
 
     /// A page of the keys after `after`, and whether more follow.
     pub(super) async fn list_keys(&mut self, after: &str) -> Result<(Vec<String>, bool), Problem> {
+        check_range("", after, FIELD_KEY_BYTES_MAX, self.operation)?;
+        let data = &mut *self.data;
         let (items, more) = if let Some(object) = self.object.clone() {
-            check_range("", after, FIELD_KEY_BYTES_MAX, self.operation)?;
             let read = BucketRead {
                 object,
                 prefix: String::new(),
                 after: after.to_owned(),
                 limit: PAGE_ITEMS_MAX,
             };
-            let page = self.read(read).await?.unwrap_or_default();
+            let page = data.access.read_bucket(&data.call, read, data.deadline);
+            let page = page.await?.unwrap_or_default();
             (page.items, page.more)
         } else {
-            let mut fields = self.data.object_fields(self.operation)?;
-            fields.list("", after, PAGE_ITEMS_MAX).await?
+            data.access.list("", after, PAGE_ITEMS_MAX).await?
         };
         Ok((items.into_iter().map(|field| field.key).collect(), more))
     }
@@ -165,23 +153,15 @@ impl OpenBucket<'_> {
         }
     }
 
-    /// Adds `delta` to a number and returns the sum. It begins again after each other write to the object, until the run's deadline.
+    /// Adds `delta` to a number and returns the sum. It retries after each other write to the object, until the run's deadline.
     pub(super) async fn increment(&mut self, name: &str, delta: i64) -> Result<i64, Problem> {
-        let Some(object) = self.object.clone() else {
-            return self
-                .data
-                .object_fields(self.operation)?
-                .increment(name, delta);
-        };
         let key = field_key(name, self.operation)?;
         loop {
-            let (value, unchanged) = self.read_for_update(&object, &key).await?;
-            let sum = add(&key, value.as_deref(), delta, self.operation)?;
-            let item = [(name.to_owned(), Some(sum.to_string().into()))];
-            if self
-                .commit(object.clone(), item.into(), Some(unchanged))
-                .await?
-            {
+            let (value, unchanged) = self.read_for_update(name).await?;
+            let sum = fields::add(&key, value.as_deref(), delta)
+                .map_err(|what| misuse(self.operation, what))?;
+            let item = (name.to_owned(), Some(sum.to_string().into()));
+            if self.write(vec![item], unchanged).await? {
                 return Ok(sum);
             }
         }
@@ -192,48 +172,41 @@ impl OpenBucket<'_> {
         &mut self,
         name: &str,
         expected: Option<Digest>,
-        value: Vec<u8>,
+        value: Bytes,
     ) -> Result<Swap, Problem> {
-        let Some(object) = self.object.clone() else {
-            let mut fields = self.data.object_fields(self.operation)?;
-            let current = fields.get(name)?.as_deref().map(Digest::of);
-            if current != expected {
-                return Ok(Swap::Changed(current));
-            }
-            return fields.set(name, value).map(|()| Swap::Done);
-        };
-        let key = field_key(name, self.operation)?;
-        let value = Bytes::from(value);
         loop {
-            let (current, unchanged) = self.read_for_update(&object, &key).await?;
-            let current = current.map(|current| Digest::of(&current));
+            let (current, unchanged) = self.read_for_update(name).await?;
+            let current = current.as_deref().map(Digest::of);
             if current != expected {
                 return Ok(Swap::Changed(current));
             }
-            let item = [(name.to_owned(), Some(value.clone()))];
-            if self
-                .commit(object.clone(), item.into(), Some(unchanged))
-                .await?
-            {
+            let item = (name.to_owned(), Some(value.clone()));
+            if self.write(vec![item], unchanged).await? {
                 return Ok(Swap::Done);
             }
         }
     }
 
-    /// Returns a key's value, and the precondition that the object is still as it was then.
+    /// Returns a key's value, and the precondition that the object is still as it was then. A method needs none for its own
+    /// object, which nothing else changes during its turn.
     async fn read_for_update(
         &mut self,
-        object: &ObjectId,
-        key: &FieldKey,
-    ) -> Result<(Option<Bytes>, Precondition), Problem> {
+        name: &str,
+    ) -> Result<(Option<Bytes>, Option<Precondition>), Problem> {
+        let data = &mut *self.data;
+        let key = field_key(name, self.operation)?;
+        let Some(object) = self.object.clone() else {
+            return Ok((data.access.get(&key)?, None));
+        };
         // unlike the read of a field, a page has the object's version also if the field is missing
         let read = BucketRead {
-            object: object.clone(),
+            object,
             prefix: key.as_str().to_owned(),
             after: String::new(),
             limit: 1,
         };
-        let page = self.read(read).await?;
+        let page = data.access.read_bucket(&data.call, read, data.deadline);
+        let page = page.await?;
         let unchanged = Precondition {
             absent: page.is_none(),
             present: false,
@@ -241,31 +214,32 @@ impl OpenBucket<'_> {
         };
         let mut fields = page.into_iter().flat_map(|page| page.items);
         let field = fields.find(|field| field.key == key.as_str());
-        Ok((field.map(|field| field.value), unchanged))
+        Ok((field.map(|field| field.value), Some(unchanged)))
     }
 
-    async fn read(&mut self, read: BucketRead) -> Result<Option<FieldPage>, Problem> {
-        let data = &mut *self.data;
-        let page = data.access.read_bucket(&data.call, read, data.deadline);
-        let page = page.await?;
-        Ok(page)
-    }
-
-    /// Writes all `items` or none; one without a value is deleted. Returns `false` if the precondition fails.
-    async fn commit(
+    /// Writes `items` to the turn, or commits them together. One without a value is deleted. Returns `false` if the precondition fails.
+    async fn write(
         &mut self,
-        object: ObjectId,
-        items: BTreeMap<String, Option<Bytes>>,
+        items: Vec<(String, Option<Bytes>)>,
         precondition: Option<Precondition>,
     ) -> Result<bool, Problem> {
-        let fields: Vec<_> = items
-            .into_iter()
-            .map(|(key, value)| FieldWrite { key, value })
-            .collect();
         let data = &mut *self.data;
+        let Some(object) = self.object.clone() else {
+            for (name, value) in items {
+                let key = field_key(&name, self.operation)?;
+                match value {
+                    Some(value) => fields::set(&mut *data.access, key, value)?,
+                    None => _ = data.access.delete(&key)?,
+                }
+            }
+            return Ok(true);
+        };
+        // a commit has each key once
+        let items = BTreeMap::from_iter(items).into_iter();
+        let fields = items.map(|(key, value)| FieldWrite { key, value });
         let write = BucketWrite {
             object,
-            fields,
+            fields: fields.collect(),
             precondition,
         };
         let written = data.access.write_bucket(&data.call, write, data.deadline);

@@ -7,7 +7,7 @@ use wasmtime::component::{HasData, Resource, ResourceTable};
 use wasmtime_wasi::p2::DynPollable;
 use wasmtime_wasi::p2::bindings::io::poll::{Host, HostPollable};
 
-use crate::instance::object_fields::misuse;
+use crate::error::misuse;
 use crate::instance::store_data::StoreData;
 use crate::journal::Journal;
 

@@ -6,8 +6,8 @@ use wasmtime::{PoolConcurrencyLimitError, Trap, WasmBacktrace};
 use wasmtime_wasi::I32Exit;
 
 use crate::backtrace::format_backtrace;
+use crate::error::busy;
 use crate::limits::memory_limiter::MemoryLimiter;
-use crate::limits::overload::busy;
 
 /// The engine's message if one call passed too much data between guest and host. The error has no type of its own.
 const HOSTCALL_FUEL_TEXT: &str = "fuel allocated for hostcalls has been exhausted";
@@ -59,13 +59,4 @@ pub(crate) fn to_problem(error: &wasmtime::Error, memory: &MemoryLimiter) -> Pro
         .map(format_backtrace)
         .unwrap_or_default();
     problem
-}
-
-/// Formats an error with all its causes on one line. An error with a backtrace shows only its root cause; see
-/// [`crate::backtrace`].
-pub(crate) fn error_chain(error: &wasmtime::Error) -> String {
-    if error.is::<WasmBacktrace>() {
-        return error.root_cause().to_string();
-    }
-    format!("{error:#}")
 }

@@ -1,0 +1,76 @@
+//! Implements `oprc:odgm/context`: what a guest may know about its call.
+
+use oprc_types::error::{Code, Problem};
+use tokio::time::Instant;
+
+use super::bindings::oprc::odgm::types::ObjectRef;
+use super::bindings::oprc::odgm::{context, triggers, types};
+use crate::instance::store_data::StoreData;
+use crate::journal::Clock;
+
+/// The length of the message of `context.abort`. The rest is dropped.
+const ABORT_CHARS_MAX: usize = 1_000;
+
+impl context::Host for StoreData {
+    fn self_(&mut self) -> wasmtime::Result<Option<ObjectRef>> {
+        let object = self.access.object();
+        Ok(object.map(|(class, id)| ObjectRef {
+            class: class.to_string(),
+            id: id.to_string(),
+        }))
+    }
+
+    fn invocation_id(&mut self) -> wasmtime::Result<String> {
+        Ok(self.call.invocation.clone())
+    }
+
+    fn method(&mut self) -> wasmtime::Result<String> {
+        Ok(self.call.method.to_string())
+    }
+
+    fn signature(&mut self) -> wasmtime::Result<String> {
+        Ok(self.signature.as_deref().unwrap_or_default().to_owned())
+    }
+
+    fn abort(&mut self, message: String) -> wasmtime::Result<()> {
+        let message: String = message.chars().take(ABORT_CHARS_MAX).collect();
+        Err(Problem::new(Code::Trap, format!("the function failed: {message}")).into())
+    }
+
+    fn caller(&mut self) -> wasmtime::Result<Option<String>> {
+        Ok(Some(self.call.caller.clone()).filter(|caller| !caller.is_empty()))
+    }
+
+    fn calling_class(&mut self) -> wasmtime::Result<Option<String>> {
+        Ok(self.call.calling_class.clone())
+    }
+
+    fn deadline(&mut self) -> wasmtime::Result<u64> {
+        let deadline = self.deadline;
+        let time_left = || {
+            let time_left = deadline.saturating_duration_since(Instant::now());
+            u64::try_from(time_left.as_millis()).unwrap_or(u64::MAX)
+        };
+        Ok(match self.access.journal() {
+            Some(journal) => journal.read_clock(Clock::Deadline, time_left),
+            None => time_left(),
+        })
+    }
+
+    fn headers(&mut self) -> wasmtime::Result<Vec<(String, String)>> {
+        Ok(self
+            .call
+            .headers
+            .iter()
+            .map(|header| (header.name.clone(), header.value.clone()))
+            .collect())
+    }
+
+    fn version(&mut self) -> wasmtime::Result<u64> {
+        Ok(self.access.object().map_or(0, |_| self.access.version()))
+    }
+}
+
+impl types::Host for StoreData {}
+
+impl triggers::Host for StoreData {}

@@ -1,0 +1,120 @@
+//! Implements `oprc:odgm/fields`: the fields of the object that the method runs on.
+
+use bytes::Bytes;
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::FieldKey;
+use oprc_types::limits::{FIELD_KEY_BYTES_MAX, FIELD_VALUE_BYTES_MAX};
+use wasmtime::Result;
+
+use super::arguments::{check_range, check_values_bytes, field_key, field_keys, page_limit};
+use super::bindings::oprc::odgm::fields::{Field, Host, Page};
+use crate::call::object_access::ObjectAccess;
+use crate::error::misuse;
+use crate::instance::store_data::StoreData;
+
+impl Host for StoreData {
+    fn get(&mut self, key: String) -> Result<Option<Vec<u8>>> {
+        let object = self.bound_object("fields.get")?;
+        Ok(object.get(&field_key(&key, "fields.get")?)?.map(Vec::from))
+    }
+
+    fn get_many(&mut self, keys: Vec<String>) -> Result<Vec<Option<Vec<u8>>>> {
+        let operation = "fields.get-many";
+        let object = self.bound_object(operation)?;
+        let mut bytes = 0;
+        let mut values = Vec::new();
+        for key in field_keys(&keys, operation)? {
+            let value = object.get(&key)?;
+            bytes += value.as_ref().map_or(0, Bytes::len);
+            check_values_bytes(bytes, operation)?;
+            values.push(value.map(Vec::from));
+        }
+        Ok(values)
+    }
+
+    fn set(&mut self, key: String, value: Vec<u8>) -> Result<()> {
+        let object = self.bound_object("fields.set")?;
+        Ok(set(object, field_key(&key, "fields.set")?, value.into())?)
+    }
+
+    fn set_many(&mut self, items: Vec<Field>) -> Result<()> {
+        let object = self.bound_object("fields.set-many")?;
+        for Field { key, value } in items {
+            set(object, field_key(&key, "fields.set-many")?, value.into())?;
+        }
+        Ok(())
+    }
+
+    fn delete(&mut self, key: String) -> Result<bool> {
+        let object = self.bound_object("fields.delete")?;
+        Ok(object.delete(&field_key(&key, "fields.delete")?)?)
+    }
+
+    async fn list(&mut self, prefix: String, after: String, limit: u32) -> Result<Page> {
+        let operation = "fields.list";
+        let object = self.bound_object(operation)?;
+        let limit = page_limit(limit, operation)?;
+        check_range(&prefix, &after, FIELD_KEY_BYTES_MAX, operation)?;
+        let (items, more) = object.list(&prefix, &after, limit).await?;
+        let items = items.into_iter().map(|field| Field {
+            key: field.key,
+            value: field.value.into(),
+        });
+        let items = items.collect();
+        Ok(Page { items, more })
+    }
+
+    fn increment(&mut self, key: String, delta: i64) -> Result<i64> {
+        let operation = "fields.increment";
+        let object = self.bound_object(operation)?;
+        let key = field_key(&key, operation)?;
+        let value = object.get(&key)?;
+        let sum = add(&key, value.as_deref(), delta).map_err(|what| misuse(operation, what))?;
+        object.set(key, sum.to_string().into())?;
+        Ok(sum)
+    }
+
+    fn expire(&mut self, key: String, after: Option<u64>) -> Result<()> {
+        let object = self.bound_object("fields.expire")?;
+        Ok(object.expire(field_key(&key, "fields.expire")?, after)?)
+    }
+
+    fn clear(&mut self) -> Result<()> {
+        Ok(self.bound_object("fields.clear")?.clear()?)
+    }
+}
+
+/// Sets a field, if the value is within its limit.
+pub(super) fn set(
+    object: &mut dyn ObjectAccess,
+    key: FieldKey,
+    value: Bytes,
+) -> Result<(), Problem> {
+    if value.len() > FIELD_VALUE_BYTES_MAX {
+        let detail = format!(
+            "the function set field {key:?} to {} bytes; a value has at most {FIELD_VALUE_BYTES_MAX}",
+            value.len()
+        );
+        return Err(Problem::new(Code::PayloadTooLarge, detail));
+    }
+    object.set(key, value)
+}
+
+/// Returns the sum of `delta` and the number in a field, or why there is none. A missing field counts as 0.
+pub(super) fn add(key: &FieldKey, value: Option<&[u8]>, delta: i64) -> Result<i64, String> {
+    let value = value.unwrap_or(b"0");
+    let current = decimal(value).ok_or_else(|| {
+        let shown = String::from_utf8_lossy(&value[..value.len().min(32)]);
+        format!("field {key:?} holds {shown:?}, which is not a decimal s64")
+    })?;
+    current.checked_add(delta).ok_or_else(|| {
+        format!("field {key:?} holds {current}; adding {delta} leaves the range of s64")
+    })
+}
+
+/// Parses a decimal number in ASCII. Accepts only the form that `increment` writes, without a plus sign or leading zeros.
+fn decimal(value: &[u8]) -> Option<i64> {
+    let text = std::str::from_utf8(value).ok()?;
+    let number: i64 = text.parse().ok()?;
+    (number.to_string() == text).then_some(number)
+}

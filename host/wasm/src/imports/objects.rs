@@ -1,0 +1,147 @@
+//! Implements `oprc:odgm/objects`: committed reads of any object, and nested calls.
+
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::indexes::ObjectQuery;
+use oprc_types::limits::OBJECT_ID_BYTES_MAX;
+use oprc_types::wire::QueryMatch;
+use wasmtime::Result;
+
+use super::arguments::{callee, check_range, field_key, page_limit};
+use super::bindings::oprc::odgm::objects::{self, FoundPage, ObjectRef, Query};
+use crate::call::context::call_deadline;
+use crate::call::object_access::{CallOutcome, Callee};
+use crate::error::misuse;
+use crate::instance::store_data::StoreData;
+
+/// The result of a nested call. The guest gets the inner error; the outer one ends the turn.
+type CallResult = Result<Result<Vec<u8>, objects::Error>>;
+
+impl objects::Host for StoreData {
+    fn signature(&mut self, class_name: String, method: String) -> Result<Option<String>> {
+        let class = class(&class_name, "objects.signature")?;
+        Ok(self
+            .access
+            .remote_objects(&self.call)
+            .signature(&class, &method))
+    }
+
+    async fn get(&mut self, object: ObjectRef, name: String) -> Result<Option<Vec<u8>>> {
+        let operation = "objects.get";
+        let class = class(&object.class, operation)?;
+        let id = ObjectId::parse(&object.id).map_err(|error| misuse(operation, error))?;
+        let key = field_key(&name, operation)?;
+        let objects = self.access.remote_objects(&self.call);
+        if self.access.object() == Some((&class, &id)) {
+            self.access.wait_committed(self.deadline).await?;
+        }
+        let value = objects.read(&class, &id, &key, self.deadline).await?;
+        Ok(value.map(Vec::from))
+    }
+
+    async fn list(
+        &mut self,
+        class_name: String,
+        prefix: String,
+        after: String,
+        limit: u32,
+    ) -> Result<objects::Page> {
+        let operation = "objects.list";
+        let class = class(&class_name, operation)?;
+        let limit = page_limit(limit, operation)?;
+        check_range(&prefix, &after, OBJECT_ID_BYTES_MAX, operation)?;
+        let objects = self.access.remote_objects(&self.call);
+        if self.access.object().is_some_and(|(own, _)| *own == class) {
+            self.access.wait_committed(self.deadline).await?;
+        }
+        let (items, more) = objects
+            .list(&class, &prefix, &after, limit, self.deadline)
+            .await?;
+        let items = items.into_iter().map(|entry| objects::Entry {
+            id: entry.id,
+            version: entry.tag.version,
+        });
+        Ok(objects::Page {
+            items: items.collect(),
+            more,
+        })
+    }
+
+    async fn find(&mut self, class_name: String, query: Query, limit: u32) -> Result<FoundPage> {
+        let operation = "objects.find";
+        let class = class(&class_name, operation)?;
+        let limit = page_limit(limit, operation)?;
+        let query = ObjectQuery {
+            conditions: query.conditions,
+            order: query.order,
+            fields: query.fields,
+            after: query.after.unwrap_or_default().into(),
+        };
+        let objects = self.access.remote_objects(&self.call);
+        if self.access.object().is_some_and(|(own, _)| *own == class) {
+            self.access.wait_committed(self.deadline).await?;
+        }
+        let page = objects.find(&class, query, limit, self.deadline).await?;
+        let last = page.items.last().filter(|_| page.more);
+        let next = last.map(|last| last.position.to_vec());
+        Ok(FoundPage {
+            items: page.items.into_iter().map(found_object).collect(),
+            next,
+        })
+    }
+
+    async fn invoke(&mut self, to: ObjectRef, method: String, payload: Vec<u8>) -> CallResult {
+        let callee = callee(&to.class, Some(&to.id), &method, payload, "objects.invoke")?;
+        self.nested_call(callee).await
+    }
+
+    async fn call(&mut self, class: String, function: String, payload: Vec<u8>) -> CallResult {
+        let callee = callee(&class, None, &function, payload, "objects.call")?;
+        self.nested_call(callee).await
+    }
+}
+
+impl StoreData {
+    /// Calls a method or function for the guest. The wait counts towards the turn's `wall_ms`, but not its `cpu_ms`.
+    async fn nested_call(&mut self, callee: Callee) -> CallResult {
+        self.check_effect()?;
+        let deadline = call_deadline(self.deadline);
+        // if the turn reaches its deadline meanwhile, the timeout's message names the callee
+        self.pending_callee = Some(callee.to_string());
+        let outcome = self.access.call(&self.call, callee, deadline).await;
+        self.pending_callee = None;
+        Ok(match outcome? {
+            CallOutcome::Returned(payload) => Ok(payload.into()),
+            CallOutcome::Failed(problem) => Err(guest_error(problem)),
+        })
+    }
+}
+
+/// Converts the problem of a nested call to its WIT type.
+fn guest_error(problem: Problem) -> objects::Error {
+    if problem.kind() == Code::FunctionError {
+        return objects::Error::Failed(problem.error);
+    }
+    let code = problem.kind().as_str().to_owned();
+    objects::Error::Problem(objects::Problem {
+        code,
+        detail: problem.detail,
+    })
+}
+
+fn found_object(found: QueryMatch) -> objects::FoundObject {
+    let fields = found
+        .fields
+        .into_iter()
+        .map(|field| (field.key, Vec::from(field.value)));
+    objects::FoundObject {
+        id: found.object.id,
+        version: found.object.tag.version,
+        fields: fields.collect(),
+        omitted: found.omitted,
+    }
+}
+
+fn class(name: &str, operation: &str) -> Result<ClassName, Problem> {
+    ClassName::parse(name).map_err(|error| misuse(operation, error))
+}

@@ -89,7 +89,6 @@ impl PreloadState {
     }
 }
 
-
 /// Preloads classes whenever the catalog changes. Returns when the catalog closes.
 pub(crate) async fn run(classes: Arc<ClassRegistry>) {
     let mut views = classes.odgm.catalog().watch();

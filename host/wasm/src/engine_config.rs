@@ -12,8 +12,7 @@ use wasmtime::{
     Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, WasmFeatures,
 };
 
-use crate::limits::SLOTS_PER_CALL_MAX;
-use crate::limits::memory_limiter::TABLE_ELEMENTS_MAX;
+use crate::limits::{SLOTS_PER_CALL_MAX, TABLE_ELEMENTS_MAX};
 
 /// The features of WebAssembly that a component can use. The list is explicit, so that a new version of the engine adds none.
 ///

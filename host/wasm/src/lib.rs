@@ -17,7 +17,7 @@
 //! | `call` | what the host passes to a call: [`CallContext`] and [`ObjectAccess`] |
 //! | `limits` | slots, memory and processor time, for one call and for all classes |
 //! | `value` | converts between JSON and WIT values |
-//! | `http` | `wasi:http` in both directions |
+//! | `http`, `serve` | the HTTP requests that a guest sends, and those that it answers |
 //! | `journal` | records what a durable turn sees, for its replay |
 //! | `configuration`, `logs` | the settings and secrets of a class, and its output |
 
@@ -39,24 +39,23 @@ pub mod journal;
 pub mod limits;
 pub mod logs;
 mod runtime;
+mod serve;
 #[cfg(test)]
 mod tests;
 pub mod value;
 
-pub use call::context::{CallContext, ClassRevision, call_deadline};
-pub use call::object_access::{
-    BucketRead, BucketWrite, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease,
-    InstanceReuse, ObjectAccess, OutgoingContext, OutputGateCheck, RemoteObjects, RequestEffect,
+pub use call::{
+    BucketRead, BucketWrite, CallContext, CallOutcome, Callee, ClassRevision, EffectPermission,
+    GuestMessage, InstanceLease, InstanceReuse, ObjectAccess, OutgoingContext, OutputGateCheck,
+    RemoteObjects, RequestEffect, call_deadline,
 };
 pub use compiler::{
     Compiler, CompilerConfig, CompilerProgram, ComponentStore, LoadPurpose, restore_component,
     run_as_compiler,
 };
-pub use http::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
-pub use instance::run::is_queue_timeout;
-pub use limits::scheduler::ScheduledCall;
-pub use runtime::component::LoadedComponent;
-pub use runtime::config::RuntimeConfig;
-pub use runtime::loader::{Runtime, RuntimeUsage};
+pub use instance::is_queue_timeout;
+pub use limits::ScheduledCall;
+pub use runtime::{LoadedComponent, Runtime, RuntimeConfig, RuntimeUsage};
+pub use serve::{HttpRequest, ReceivedResponse, UploadBody, UploadPiece};
 
 pub use crate::value::CallOutput;

@@ -1,4 +1,11 @@
 //! What the host passes to a call: its context, and its access to the grid.
 
-pub(crate) mod context;
-pub(crate) mod object_access;
+mod context;
+mod object_access;
+
+pub use context::{CallContext, ClassRevision, call_deadline};
+pub(crate) use object_access::NoAccess;
+pub use object_access::{
+    BucketRead, BucketWrite, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease,
+    InstanceReuse, ObjectAccess, OutgoingContext, OutputGateCheck, RemoteObjects, RequestEffect,
+};

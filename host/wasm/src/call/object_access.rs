@@ -14,7 +14,7 @@ use oprc_types::indexes::ObjectQuery;
 use oprc_types::wire;
 use tokio::time::Instant;
 
-use crate::call::context::CallContext;
+use super::context::CallContext;
 use crate::journal::Journal;
 
 /// The grid as one run of a guest sees it: its own object with the run's buffered writes, other objects, messages and HTTP.

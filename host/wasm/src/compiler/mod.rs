@@ -7,17 +7,22 @@
 
 mod compile_component;
 mod compiled_cache;
-pub(crate) mod component_store;
+mod component_store;
 mod config;
-pub(crate) mod invalid_component;
+mod invalid_component;
 mod process;
 mod service;
 mod temporary_file;
 
 pub use compile_component::run_as_compiler;
 pub(crate) use compiled_cache::{CompiledCache, CompiledCode};
+pub(crate) use component_store::COMPONENTS_DIR;
+#[cfg(test)]
+pub(crate) use component_store::UNUSED_RETENTION;
 pub use component_store::{ComponentStore, restore_component};
 pub use config::{CompilerConfig, CompilerProgram, LoadPurpose};
+#[cfg(test)]
+pub(crate) use invalid_component::check_header;
 #[cfg(test)]
 pub(crate) use service::COMPILATIONS_MAX;
 pub use service::Compiler;

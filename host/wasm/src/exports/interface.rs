@@ -11,12 +11,10 @@ use wasmtime::Engine;
 use wasmtime::component::types::{ComponentFunc, ComponentInstance, ComponentItem, Type};
 use wasmtime::component::{Component, ComponentExportIndex};
 
+use super::functions::{ExportedFunction, FunctionExport, collect_methods, convert_signature};
+use super::stored_state::{STATE_INTERFACE, StateExport};
 use crate::error::invalid;
-use crate::exports::functions::{
-    ExportedFunction, FunctionExport, collect_methods, convert_signature,
-};
-use crate::exports::stored_state::{STATE_INTERFACE, StateExport};
-use crate::imports::spin::is_spin_interface;
+use crate::imports::is_spin_interface;
 use crate::value::WitType;
 
 /// The interface of a generic component, in any version 0.1.

@@ -11,12 +11,10 @@ use wasmtime::Store;
 use wasmtime::component::{ComponentExportIndex, Func, Instance, ResourceAny, Val};
 
 use super::functions::{Constructor, ExportedFunction};
-use crate::call::context::CallContext;
+use crate::call::CallContext;
 use crate::error::export_is_a_type;
 use crate::imports::bindings::exports::oprc::odgm::handler::Error as HandlerError;
-use crate::instance::event_loop::EventLoop;
-use crate::instance::run::payload_bytes_max;
-use crate::instance::store_data::StoreData;
+use crate::instance::{EventLoop, StoreData, payload_bytes_max};
 use crate::value::{CallOutput, bytes_output, handler_error, is_json};
 
 /// The encoded result of a method. The method's own error is the problem `function-error`.

@@ -1,6 +1,13 @@
 //! Finds, checks and calls the exports of a component.
 
-pub(crate) mod functions;
-pub(crate) mod interface;
-pub(crate) mod invoke;
-pub(crate) mod stored_state;
+mod functions;
+mod interface;
+mod invoke;
+mod stored_state;
+
+pub(crate) use functions::ExportedFunction;
+pub(crate) use interface::{
+    ComponentExports, ComponentInterface, HttpHandler, check_imports, names,
+};
+pub(crate) use invoke::{Guest, unknown_method};
+pub(crate) use stored_state::{StateExport, record_version};

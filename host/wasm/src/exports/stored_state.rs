@@ -7,9 +7,9 @@ use oprc_types::id::FieldKey;
 use wasmtime::Store;
 use wasmtime::component::{Component, ComponentExportIndex, ComponentType, Instance, Lift};
 
-use crate::call::context::CallContext;
+use crate::call::CallContext;
 use crate::error::invalid;
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
 
 /// The interface, in any version 0.1.
 pub(crate) const STATE_INTERFACE: &str = "oprc:odgm/stored-state@0.1.";

@@ -28,8 +28,7 @@ use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 use super::client::{HttpClient, PreparedRequest};
 use super::exchange::{REQUEST_TOO_LARGE, ResponseHead, Timeouts};
 use super::recording::{BodySink, Recording, fail_run, replay};
-use crate::call::context::CallContext;
-use crate::call::object_access::{EffectPermission, ObjectAccess, OutgoingContext, RequestEffect};
+use crate::call::{CallContext, EffectPermission, ObjectAccess, OutgoingContext, RequestEffect};
 use crate::error::busy;
 use crate::journal::{Journal, NextRequest, PendingEffect};
 
@@ -381,7 +380,7 @@ fn check_size(request: &Request<WasiBody>) -> Result<(), Error> {
 }
 
 /// Returns the size of all names and values.
-pub(super) fn headers_bytes(headers: &HeaderMap) -> usize {
+pub(crate) fn headers_bytes(headers: &HeaderMap) -> usize {
     headers
         .iter()
         .map(|(name, value)| name.as_str().len() + value.len())

@@ -24,14 +24,11 @@ use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use wasmtime_wasi_http::{Error, WasiHttpHooks as _};
 
-use crate::tests::{MapObject, call};
+use super::HttpClient;
 use super::outgoing_handler::OutgoingRequests;
-use crate::call::context::CallContext;
-use crate::call::object_access::{
-    CallOutcome, Callee, ObjectAccess, OutgoingContext, RemoteObjects,
-};
-use crate::http::HttpClient;
+use crate::call::{CallContext, CallOutcome, Callee, ObjectAccess, OutgoingContext, RemoteObjects};
 use crate::journal::Journal;
+use crate::tests::{MapObject, call};
 
 const SEED: [u8; 32] = [7; 32];
 

@@ -20,9 +20,8 @@ use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpCtx, WasiHttpH
 use super::client::HttpClient;
 use super::exchange::ResponseHead;
 use super::outgoing_handler::{BODY_CHUNK_BYTES, OutgoingRequests, PendingResponse};
-use crate::call::context::CallContext;
-use crate::call::object_access::ObjectAccess;
-use crate::instance::event_order::{Event, EventOrder};
+use crate::call::{CallContext, ObjectAccess};
+use crate::journal::{Event, EventOrder};
 
 /// The context of `wasi:http`, and the requests that the turn sends. It belongs to the turn's store, so no other turn
 /// can see it.

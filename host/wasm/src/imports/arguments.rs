@@ -4,9 +4,9 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
 use oprc_types::limits::{MIB, PAGE_ITEMS_MAX};
 
-use crate::call::object_access::{Callee, ObjectAccess};
+use crate::call::{Callee, ObjectAccess};
 use crate::error::misuse;
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
 
 /// Bytes of all values that one call returns.
 const VALUES_BYTES_MAX: usize = 16 * MIB;

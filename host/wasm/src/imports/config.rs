@@ -6,7 +6,7 @@ use wasmtime_wasi::p2::bindings::cli::environment;
 use wasmtime_wasi::p3::bindings::cli::environment as async_environment;
 
 use crate::imports::bindings::config::wasi::config::store;
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
 
 /// The names of `wasi:config/store`. Its drafts have the same functions; the SDKs of Spin and wasmCloud import those.
 const STORE_NAMES: [&str; 4] = [

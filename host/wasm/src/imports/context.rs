@@ -5,7 +5,7 @@ use tokio::time::Instant;
 
 use super::bindings::oprc::odgm::types::ObjectRef;
 use super::bindings::oprc::odgm::{context, triggers, types};
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
 use crate::journal::Clock;
 
 /// The length of the message of `context.abort`. The rest is dropped.

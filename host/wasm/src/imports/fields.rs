@@ -8,9 +8,9 @@ use wasmtime::Result;
 
 use super::arguments::{check_range, check_values_bytes, field_key, field_keys, page_limit};
 use super::bindings::oprc::odgm::fields::{Field, Host, Page};
-use crate::call::object_access::ObjectAccess;
+use crate::call::ObjectAccess;
 use crate::error::misuse;
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
 
 impl Host for StoreData {
     fn get(&mut self, key: String) -> Result<Option<Vec<u8>>> {

@@ -9,15 +9,14 @@ use wasmtime::{Engine, StoreContextMut};
 use wasmtime_wasi::p2::bindings::cli::environment;
 use wasmtime_wasi::p2::bindings::io::poll;
 
+use super::bindings::Generic;
+use super::poll::HasRecordedPoll;
+use super::{config, head_response, keyvalue, logging, wasi_p3};
 use crate::backtrace::truncated;
 use crate::engine_config;
 use crate::error::error_chain;
-use crate::http::add_head_responses;
-use crate::imports::bindings::Generic;
-use crate::imports::poll::HasRecordedPoll;
-use crate::imports::{config, keyvalue, logging, wasi_p3};
-use crate::instance::store_data::StoreData;
-use crate::limits::epoch_ticker::EpochTicker;
+use crate::instance::StoreData;
+use crate::limits::EpochTicker;
 
 /// The linkers of a runtime. Each one has its engine.
 pub(crate) struct Linkers {
@@ -84,7 +83,7 @@ fn linker(engine: &Engine) -> wasmtime::Result<Linker<StoreData>> {
     linker.allow_shadowing(true);
     poll::add_to_linker::<StoreData, HasRecordedPoll>(&mut linker, StoreData::recorded_poll)?;
     environment::add_to_linker::<StoreData, HasSelf<StoreData>>(&mut linker, |data| data)?;
-    add_head_responses(&mut linker)?;
+    head_response::add_to_linker(&mut linker)?;
     linker
         .instance("wasi:io/error@0.2.12")?
         .func_wrap("[method]error.to-debug-string", describe_error)?;

@@ -4,7 +4,7 @@ use wasmtime::component::{ComponentType, Lift, Linker};
 use wasmtime_wasi::cli::WasiCliView as _;
 use wasmtime_wasi::p2::bindings::cli::{stderr, stdout};
 
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
 
 /// Components import the interface by both names.
 const INTERFACES: [&str; 2] = ["wasi:logging/logging", "wasi:logging/logging@0.1.0-draft"];

@@ -9,9 +9,9 @@ use wasmtime::Result;
 use super::arguments::{callee, field_key};
 use super::bindings::oprc::odgm::events;
 use super::bindings::oprc::odgm::messages::{Due, Host, ObjectRef, Options};
-use crate::call::object_access::{Callee, GuestMessage};
+use crate::call::{Callee, GuestMessage};
 use crate::error::misuse;
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
 
 impl Host for StoreData {
     fn send(

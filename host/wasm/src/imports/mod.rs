@@ -1,4 +1,4 @@
-//! The interfaces that guests may import, except for HTTP.
+//! The interfaces that guests may import, except for the HTTP client.
 //!
 //! Each file implements one interface for the data of a store, and [`linkers`] puts them together. An import parses the guest's
 //! strings into checked types. An invalid one ends the turn with a problem for the caller.
@@ -8,11 +8,15 @@ pub(crate) mod bindings;
 mod config;
 mod context;
 mod fields;
+mod head_response;
 mod keyvalue;
-pub(crate) mod linkers;
+mod linkers;
 mod logging;
 mod messages;
 mod objects;
 mod poll;
-pub(crate) mod spin;
+mod spin;
 mod wasi_p3;
+
+pub(crate) use linkers::Linkers;
+pub(crate) use spin::{is_spin_interface, with_spin_imports};

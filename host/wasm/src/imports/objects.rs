@@ -9,10 +9,9 @@ use wasmtime::Result;
 
 use super::arguments::{callee, check_range, field_key, page_limit};
 use super::bindings::oprc::odgm::objects::{self, FoundPage, ObjectRef, Query};
-use crate::call::context::call_deadline;
-use crate::call::object_access::{CallOutcome, Callee};
+use crate::call::{CallOutcome, Callee, call_deadline};
 use crate::error::misuse;
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
 
 /// The result of a nested call. The guest gets the inner error; the outer one ends the turn.
 type CallResult = Result<Result<Vec<u8>, objects::Error>>;

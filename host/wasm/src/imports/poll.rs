@@ -8,7 +8,7 @@ use wasmtime_wasi::p2::DynPollable;
 use wasmtime_wasi::p2::bindings::io::poll::{Host, HostPollable};
 
 use crate::error::misuse;
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
 use crate::journal::Journal;
 
 /// Entries in the list of one poll. A guest can repeat a pollable, and the host needs memory for each entry while it waits.

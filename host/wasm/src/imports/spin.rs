@@ -12,7 +12,7 @@ use wasmtime::component::{Component, ComponentType, Linker, LinkerInstance, Lowe
 
 use crate::backtrace::truncated;
 use crate::imports::bindings::config::wasi::config::store;
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
 
 /// The interfaces for variables, without their versions.
 const VARIABLES: [&str; 2] = ["fermyon:spin/variables@", "spin:variables/variables@"];

@@ -7,8 +7,8 @@ use wasmtime_wasi::p3::bindings::clocks::monotonic_clock::HostWithStore as _;
 use wasmtime_wasi_http::WasiHttp;
 use wasmtime_wasi_http::p3::bindings::http::client;
 
-use crate::instance::event_order::EventOrder;
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
+use crate::journal::EventOrder;
 
 /// The interface in the version that `wasmtime_wasi` implements.
 const MONOTONIC_CLOCK: &str = "wasi:clocks/monotonic-clock@0.3.0";

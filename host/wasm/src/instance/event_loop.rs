@@ -11,8 +11,8 @@ use futures::future::BoxFuture;
 use wasmtime::Store;
 use wasmtime::component::Accessor;
 
-use crate::instance::event_order::EventOrder;
-use crate::instance::store_data::StoreData;
+use super::store_data::StoreData;
+use crate::journal::EventOrder;
 
 /// Work that needs the event loop.
 type Work<'a, T> = BoxFuture<'a, wasmtime::Result<T>>;

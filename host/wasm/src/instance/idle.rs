@@ -12,9 +12,8 @@ use parking_lot::Mutex;
 use wasmtime::Store;
 use wasmtime::component::Instance;
 
-use crate::call::context::ClassRevision;
-use crate::call::object_access::InstanceLease;
-use crate::instance::store_data::StoreData;
+use super::store_data::StoreData;
+use crate::call::{ClassRevision, InstanceLease};
 use crate::limits::CallPermits;
 
 /// Idle instances of one revision of a class, with those whose turn waits for its commit.

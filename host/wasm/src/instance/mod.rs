@@ -1,9 +1,18 @@
 //! The state of one instance, and the run of a call in it.
 
-pub(crate) mod event_loop;
-pub(crate) mod event_order;
-pub(crate) mod idle;
-pub(crate) mod run;
-pub(crate) mod stdio;
-pub(crate) mod store_data;
+mod event_loop;
+mod idle;
+mod run;
+mod stdio;
+mod store_data;
 mod trap;
+
+pub(crate) use event_loop::EventLoop;
+#[cfg(test)]
+pub(crate) use idle::{IDLE_INSTANCES_MAX, IDLE_TIME_MAX};
+pub(crate) use idle::{IdleInstance, IdleInstances, InstanceKey};
+pub use run::is_queue_timeout;
+pub(crate) use run::{InstanceRun, RunResources, RunResult, check_request, payload_bytes_max};
+#[cfg(test)]
+pub(crate) use store_data::HANDLES_MAX;
+pub(crate) use store_data::{FreshInstanceNeeded, StoreData, arguments_bytes_max};

@@ -8,17 +8,15 @@ use tokio::time::Instant;
 use wasmtime::component::Instance;
 use wasmtime::{Engine, Store};
 
-use crate::http::HttpClient;
+use super::idle::{IdleInstance, IdleInstances};
+use super::stdio;
+use super::store_data::{StoreData, begin_call, new_store};
 use super::trap::to_problem;
-use crate::call::context::CallContext;
-use crate::call::object_access::ObjectAccess;
-use crate::instance::idle::{IdleInstance, IdleInstances};
-use crate::instance::stdio;
-use crate::instance::store_data::{StoreData, begin_call, new_store};
-use crate::limits::cpu_time::ExecutionTime;
-use crate::limits::epoch_ticker::{EpochTicker, TickerGuard};
-use crate::limits::scheduler::queued_time;
-use crate::limits::{CallPermit, CallPermits, PermitRequest};
+use crate::call::{CallContext, ObjectAccess};
+use crate::http::HttpClient;
+use crate::limits::{
+    CallPermit, CallPermits, EpochTicker, ExecutionTime, PermitRequest, TickerGuard, queued_time,
+};
 use crate::value::too_large;
 
 /// A late run is not at fault if it was queued for more than this part of its time. The extra time of a replay covers a shorter wait.
@@ -31,14 +29,14 @@ const RETRY_AFTER_MS: u64 = 1_000;
 
 /// Limits and services that the turns of all components share.
 #[derive(Clone)]
-pub(crate) struct RuntimeLimits {
+pub(crate) struct RunResources {
     pub(crate) ticker: Arc<EpochTicker>,
     pub(crate) permits: CallPermits,
     pub(crate) idle: Arc<IdleInstances>,
     pub(crate) http_client: HttpClient,
 }
 
-impl RuntimeLimits {
+impl RunResources {
     /// Takes the permit of a call whose component needs these `slots`. Fails like [`CallPermits::acquire`].
     pub(crate) fn permit(&self, call: &CallContext, slots: u32) -> Result<CallPermit, Problem> {
         self.permits.acquire(PermitRequest {
@@ -51,7 +49,7 @@ impl RuntimeLimits {
     }
 }
 
-/// One run. The caller polls its work with [`crate::limits::cpu_time::run`] until `deadline`, and then calls [`Self::end`].
+/// One run. The caller polls its work with [`crate::limits::run_metered`] until `deadline`, and then calls [`Self::end`].
 pub(crate) struct InstanceRun<'p> {
     _ticker_guard: TickerGuard<'p>,
     pub(crate) store: Store<StoreData>,
@@ -69,7 +67,7 @@ pub(crate) type RunResult<T> = (Result<T, Problem>, Box<dyn ObjectAccess>);
 impl<'p> InstanceRun<'p> {
     /// Begins a turn that has its permit, in the store of an `idle` instance or in a new one.
     pub(crate) fn begin(
-        limits: &'p RuntimeLimits,
+        limits: &'p RunResources,
         permit: CallPermit,
         engine: &Engine,
         idle: Option<Store<StoreData>>,

@@ -16,8 +16,7 @@ use tokio::io::AsyncWrite;
 use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
-use crate::call::context::CallContext;
-use crate::call::object_access::ObjectAccess;
+use crate::call::{CallContext, ObjectAccess};
 use crate::error::misuse;
 use crate::logs::{GuestLogger, LogSource};
 

@@ -17,18 +17,11 @@ use wasmtime_wasi::p2::{DynInputStream, DynOutputStream, DynPollable};
 use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView};
 
-use crate::call::context::CallContext;
-use crate::call::object_access::{NoAccess, ObjectAccess};
-use crate::http::HttpClient;
-use crate::http::HttpState;
-use crate::instance::event_order::EventOrder;
-use crate::instance::stdio::{GuestOutput, guest_logger};
-use crate::journal::{MonotonicClock, WallClock};
-use crate::limits::CallPermit;
-use crate::limits::cpu_time::ExecutionTime;
-use crate::limits::epoch_ticker::TICK;
-use crate::limits::memory_limiter::MemoryLimiter;
-use crate::limits::scheduler::mark_preempted;
+use super::stdio::{GuestOutput, guest_logger};
+use crate::call::{CallContext, NoAccess, ObjectAccess};
+use crate::http::{HttpClient, HttpState};
+use crate::journal::{EventOrder, MonotonicClock, WallClock};
+use crate::limits::{CallPermit, ExecutionTime, MemoryLimiter, TICK, mark_preempted};
 
 /// Handles of resources that the instances of one turn may hold at the same time. The memory limiter does not see them.
 pub(crate) const HANDLES_MAX: usize = 16_000;
@@ -254,24 +247,12 @@ impl StoreData {
     }
 
     fn http_state(&mut self) -> (&mut HttpState, &mut ResourceTable) {
-        let Self {
-            http,
-            table,
-            call,
-            access,
-            http_client,
-            deadline,
-            ..
-        } = self;
-        let state = http.get_or_insert_with(|| {
-            Box::new(HttpState::new(
-                http_client.clone(),
-                Arc::clone(call),
-                &**access,
-                *deadline,
-            ))
+        let state = self.http.get_or_insert_with(|| {
+            let client = self.http_client.clone();
+            let call = Arc::clone(&self.call);
+            Box::new(HttpState::new(client, call, &*self.access, self.deadline))
         });
-        (state, table)
+        (state, &mut self.table)
     }
 
     /// Prepares the guest to yield at an interrupt.
@@ -312,7 +293,7 @@ impl StoreData {
 }
 
 /// Creates a context with clocks, random numbers and output; without arguments, files or network. A turn that may have to run
-/// again gets its clocks and random numbers from its journal. [`crate::imports::config`] has the environment.
+/// again gets its clocks and random numbers from its journal. `imports/config.rs` has the environment.
 fn wasi_ctx([stdout, stderr]: [GuestOutput; 2], access: &dyn ObjectAccess) -> WasiCtx {
     let mut wasi = WasiCtx::builder();
     wasi.stdout(stdout)

@@ -7,7 +7,7 @@ use wasmtime_wasi::I32Exit;
 
 use crate::backtrace::format_backtrace;
 use crate::error::busy;
-use crate::limits::memory_limiter::MemoryLimiter;
+use crate::limits::MemoryLimiter;
 
 /// The engine's message if one call passed too much data between guest and host. The error has no type of its own.
 const HOSTCALL_FUEL_TEXT: &str = "fuel allocated for hostcalls has been exhausted";

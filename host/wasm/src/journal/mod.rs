@@ -7,6 +7,7 @@
 
 mod clocks;
 mod effect_list;
+mod event_order;
 mod polls;
 mod record;
 mod response_journal;
@@ -22,3 +23,4 @@ pub use self::record::{Answer, OptionalBytes};
 pub(crate) use self::response_journal::{NextRequest, ResponseJournal, ResponseRecorder};
 pub(crate) use self::response_record::{BodyComparison, BodyHasher, ResponseRecord};
 pub use self::turn_journal::{Asked, Clock, Journal, Question, stored_effects};
+pub(crate) use event_order::{Event, EventOrder};

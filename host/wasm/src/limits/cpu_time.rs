@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use oprc_types::error::{Code, Problem};
 use tokio::task::coop::unconstrained;
 
-use crate::limits::epoch_ticker::TICK;
-use crate::limits::thread_nanos;
+use super::epoch_ticker::TICK;
+use super::thread_nanos;
 
 /// The maximum that the first poll counts. The ticker interrupts a running guest, and so ends its poll, at the first or second
 /// tick. If more time passed, the thread was not running.
@@ -83,7 +83,7 @@ fn nanos(time: Duration) -> u64 {
 
 /// Runs `future` and measures its time. Returns `None` if it is not ready by `deadline`. Only a future that needs a second poll
 /// pays for a timer.
-pub(crate) async fn run<F: Future>(
+pub(crate) async fn run_metered<F: Future>(
     mut future: Pin<&mut F>,
     execution_time: &ExecutionTime,
     deadline: tokio::time::Instant,
@@ -137,7 +137,9 @@ mod tests {
             spin_until(|| meter.used() >= Duration::from_millis(20)).await;
             before
         };
-        let before = run(pin!(work), &meter, far_deadline()).await.unwrap();
+        let before = run_metered(pin!(work), &meter, far_deadline())
+            .await
+            .unwrap();
         assert!(
             before <= FIRST_POLL_MAX * 2,
             "waiting counted as {before:?}"
@@ -161,7 +163,9 @@ mod tests {
                 std::thread::sleep(Duration::from_millis(500));
                 meter.used()
             };
-            let used = run(pin!(work), &meter, far_deadline()).await.unwrap();
+            let used = run_metered(pin!(work), &meter, far_deadline())
+                .await
+                .unwrap();
             assert!(
                 used < Duration::from_millis(100),
                 "{used:?} after {polls_before} polls"
@@ -181,7 +185,7 @@ mod tests {
             let meter = ExecutionTime::new();
             let work = spin_until(|| meter.used() >= OTHER_TIME);
             runtime
-                .block_on(run(pin!(work), &meter, far_deadline()))
+                .block_on(run_metered(pin!(work), &meter, far_deadline()))
                 .unwrap();
         };
         let meter = ExecutionTime::new();
@@ -191,7 +195,9 @@ mod tests {
             std::thread::spawn(other_turn).join().unwrap();
             meter.used()
         };
-        let used = run(pin!(work), &meter, far_deadline()).await.unwrap();
+        let used = run_metered(pin!(work), &meter, far_deadline())
+            .await
+            .unwrap();
         assert!(used < OTHER_TIME / 2, "{used:?}");
     }
 
@@ -204,14 +210,17 @@ mod tests {
             }
         };
         let soon = start + Duration::from_millis(5);
-        assert_eq!(run(pin!(work), &ExecutionTime::new(), soon).await, None);
+        assert_eq!(
+            run_metered(pin!(work), &ExecutionTime::new(), soon).await,
+            None
+        );
     }
 
     #[tokio::test]
     async fn waiting_future_ends_at_its_deadline() {
         let soon = tokio::time::Instant::now() + Duration::from_millis(5);
         assert_eq!(
-            run(
+            run_metered(
                 pin!(std::future::pending::<()>()),
                 &ExecutionTime::new(),
                 soon

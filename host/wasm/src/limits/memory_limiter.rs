@@ -4,7 +4,7 @@ use oprc_types::error::Problem;
 use oprc_types::limits::{KIB, MIB};
 use wasmtime::ResourceLimiter;
 
-use crate::limits::CallPermit;
+use super::CallPermit;
 
 /// Elements of one table.
 pub(crate) const TABLE_ELEMENTS_MAX: usize = 128 * 1024;

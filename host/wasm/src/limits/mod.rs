@@ -5,18 +5,24 @@
 
 mod call_permits;
 mod class_pool;
-pub(crate) mod cpu_time;
-pub(crate) mod epoch_ticker;
+mod cpu_time;
+mod epoch_ticker;
 mod keyed_semaphores;
-pub(crate) mod memory_limiter;
-pub(crate) mod scheduler;
+mod memory_limiter;
+mod scheduler;
 mod threads;
-pub(crate) mod total_memory;
+mod total_memory;
 
 pub(crate) use call_permits::{CallPermit, CallPermits, PermitRequest, SLOTS_PER_CALL_MAX};
 pub use class_pool::{ClassPool, LimitReached, Reservation};
+pub(crate) use cpu_time::{ExecutionTime, run_metered};
+pub(crate) use epoch_ticker::{EpochTicker, TICK, TickerGuard};
 pub use keyed_semaphores::{ClassSemaphores, KeyedSemaphores};
+pub(crate) use memory_limiter::{MemoryLimiter, TABLE_ELEMENTS_MAX};
+pub use scheduler::ScheduledCall;
+pub(crate) use scheduler::{Scheduler, mark_preempted, queued_time};
 pub(crate) use threads::{runtime_threads, thread_nanos};
+pub(crate) use total_memory::TotalMemory;
 
 /// Parses the name of a class.
 #[cfg(test)]

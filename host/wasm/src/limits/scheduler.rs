@@ -25,8 +25,8 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, timeout_at};
 
-use crate::call::context::CallContext;
-use crate::limits::{ClassSemaphores, runtime_threads};
+use super::{ClassSemaphores, runtime_threads};
+use crate::call::CallContext;
 
 /// Computing guests of one class, for each thread of the pool. With more than one, a few long calls do not block their class.
 const GUESTS_PER_THREAD: usize = 2;

@@ -14,20 +14,19 @@ use prost::Message as _;
 use wasmtime::component::{Component, ComponentExportIndex, Instance, InstancePre, Linker, Val};
 use wasmtime::{Engine, Store};
 
-use crate::call::context::CallContext;
-use crate::call::object_access::{NoAccess, ObjectAccess};
+use crate::call::{CallContext, NoAccess, ObjectAccess};
 use crate::engine_config::slots_of;
 use crate::error::{error_chain, invalid};
-use crate::exports::functions::ExportedFunction;
-use crate::exports::interface::{
-    ComponentExports, ComponentInterface, HttpHandler, check_imports, names,
+use crate::exports::{
+    ComponentExports, ComponentInterface, ExportedFunction, Guest, HttpHandler, StateExport,
+    check_imports, names, record_version, unknown_method,
 };
-use crate::exports::invoke::{Guest, unknown_method};
-use crate::exports::stored_state::{StateExport, record_version};
-use crate::imports::spin::with_spin_imports;
-use crate::instance::run::{InstanceRun, RuntimeLimits, check_request, payload_bytes_max};
-use crate::instance::store_data::{self, StoreData};
-use crate::limits::cpu_time;
+use crate::imports::with_spin_imports;
+use crate::instance::{
+    InstanceRun, RunResources, RunResult, StoreData, arguments_bytes_max, check_request,
+    payload_bytes_max,
+};
+use crate::limits::run_metered;
 use crate::value::{ArgumentMemory, CallOutput, bytes_output, list_bytes, too_large};
 
 /// The name of the call that asks for the shape of the state. Only a deployment makes it: its context has no state version yet.
@@ -42,7 +41,7 @@ pub struct LoadedComponent {
     pub(crate) interface: ComponentInterface,
     pub(crate) http_handler: Option<HttpHandler>,
     state: Option<StateExport>,
-    pub(crate) limits: RuntimeLimits,
+    pub(crate) limits: RunResources,
 }
 
 /// The function of a call and its decoded arguments. They are checked before an instance is created.
@@ -67,7 +66,7 @@ impl LoadedComponent {
     pub(crate) fn new(
         component: &Component,
         linker: &Linker<StoreData>,
-        limits: RuntimeLimits,
+        limits: RunResources,
     ) -> Result<Self, Problem> {
         let engine = linker.engine().clone();
         check_imports(component, &engine)?;
@@ -133,7 +132,7 @@ impl LoadedComponent {
         call.team = settings.team();
         call.limits.memory_mib = call.limits.memory_mib.max(settings.limits.memory_mib);
         call.deadline += call.wall_time();
-        let (output, _) = self.run(Arc::new(call), Box::new(NoAccess)).await;
+        let (output, _) = self.run(&Arc::new(call), Box::new(NoAccess)).await;
         let shape = StateShape::decode(output?.payload.unwrap_or_default());
         shape
             .map(Some)
@@ -150,18 +149,13 @@ impl LoadedComponent {
         call: CallContext,
         access: A,
     ) -> (Result<CallOutput, Problem>, A) {
-        let subject = subject(&call, &access);
-        let (result, access) = match check_request(&call, call.payload.len()) {
-            Ok(()) => {
-                let (result, access) = self.run(Arc::new(call), Box::new(access)).await;
-                (result, unbox(access))
-            }
+        let call = Arc::new(call);
+        let access: Box<dyn ObjectAccess> = Box::new(access);
+        let ended = match check_request(&call, call.payload.len()) {
+            Ok(()) => self.run(&call, access).await,
             Err(problem) => (Err(problem.with_execution(Execution::NotRun)), access),
         };
-        (
-            result.map_err(|problem| problem.on("invoke", subject())),
-            access,
-        )
+        finish_call("invoke", &call, ended)
     }
 
     /// Decodes the arguments, and counts their size in `memory`.
@@ -201,22 +195,22 @@ impl LoadedComponent {
 
     async fn run(
         &self,
-        call: Arc<CallContext>,
+        call: &Arc<CallContext>,
         mut access: Box<dyn ObjectAccess>,
-    ) -> (Result<CallOutput, Problem>, Box<dyn ObjectAccess>) {
+    ) -> RunResult<CallOutput> {
         if let Some(class) = &call.reuse {
             // boxed, so that the futures of other calls stay small
-            match Box::pin(self.run_with_reuse(class, &call, access)).await {
+            match Box::pin(self.run_with_reuse(class, call, access)).await {
                 ControlFlow::Break(result) => return result,
                 ControlFlow::Continue(unused) => access = unused,
             }
         }
-        let permit = match self.limits.permit(&call, self.slots) {
+        let permit = match self.limits.permit(call, self.slots) {
             Ok(permit) => permit,
             Err(problem) => return (Err(problem), access),
         };
-        let mut run = InstanceRun::begin(&self.limits, permit, &self.engine, None, &call, access);
-        let output = self.run_guest(&mut run, &mut None, &call).await;
+        let mut run = InstanceRun::begin(&self.limits, permit, &self.engine, None, call, access);
+        let output = self.run_guest(&mut run, &mut None, call).await;
         run.end(output)
     }
 
@@ -228,7 +222,7 @@ impl LoadedComponent {
         call: &Arc<CallContext>,
     ) -> Option<wasmtime::Result<CallOutput>> {
         let work = pin!(self.execute(&mut run.store, instance, call));
-        cpu_time::run(work, &run.execution_time, run.deadline).await
+        run_metered(work, &run.execution_time, run.deadline).await
     }
 
     async fn execute(
@@ -237,7 +231,7 @@ impl LoadedComponent {
         instance: &mut Option<Instance>,
         call: &CallContext,
     ) -> wasmtime::Result<CallOutput> {
-        let mut arguments = ArgumentMemory::new(store_data::arguments_bytes_max(&call.limits));
+        let mut arguments = ArgumentMemory::new(arguments_bytes_max(&call.limits));
         let plan = self
             .plan(call, &mut arguments)
             .map_err(|problem| problem.with_execution(Execution::NotRun))?;
@@ -279,27 +273,20 @@ impl LoadedComponent {
     }
 }
 
-/// Returns the access as its original type.
-#[expect(clippy::panic, reason = "the caller created the box from this type")]
-pub(crate) fn unbox<A: ObjectAccess>(access: Box<dyn ObjectAccess>) -> A {
-    let access: Box<dyn Any> = access;
-    *access
-        .downcast::<A>()
-        .unwrap_or_else(|_| panic!("the access has another type than at the start of the turn"))
-}
-
-/// Returns a function that formats the callee for error messages, such as `Counter/alice.increment`.
-pub(crate) fn subject<A: ObjectAccess>(
+/// Returns the access of a run as its original type. A problem gets the operation and the callee, such as `Counter/alice.increment`.
+#[expect(clippy::expect_used, reason = "the caller has boxed this type")]
+pub(crate) fn finish_call<T, A: ObjectAccess>(
+    operation: &'static str,
     call: &CallContext,
-    access: &A,
-) -> impl FnOnce() -> String + use<A> {
-    let class = call.class.clone();
-    let method = call.method.clone();
-    let object = access.object().map(|(_, id)| id.clone());
-    move || match object {
-        Some(id) => format!("{class}/{id}.{method}"),
-        None => format!("{class}.{method}"),
-    }
+    (result, access): RunResult<T>,
+) -> (Result<T, Problem>, A) {
+    let CallContext { class, method, .. } = call;
+    let result = result.map_err(|problem| match access.object() {
+        Some((_, id)) => problem.on(operation, format!("{class}/{id}.{method}")),
+        None => problem.on(operation, format!("{class}.{method}")),
+    });
+    let access: Box<dyn Any> = access;
+    (result, *access.downcast().expect("the type is unchanged"))
 }
 
 fn check_result_size(output: CallOutput, call: &CallContext) -> Result<CallOutput, Problem> {

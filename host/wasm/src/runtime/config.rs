@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::compiler::CompilerConfig;
-use crate::limits::total_memory::TotalMemory;
+use crate::limits::TotalMemory;
 
 /// The directory and the limits of a runtime.
 #[derive(Debug, Clone)]

@@ -3,12 +3,9 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use crate::call::context::{CallContext, ClassRevision};
-use crate::call::object_access::{InstanceReuse, ObjectAccess};
-use crate::instance::idle::InstanceKey;
-use crate::instance::run::{InstanceRun, RunResult};
-use crate::instance::store_data::FreshInstanceNeeded;
-use crate::runtime::component::LoadedComponent;
+use super::component::LoadedComponent;
+use crate::call::{CallContext, ClassRevision, InstanceReuse, ObjectAccess};
+use crate::instance::{FreshInstanceNeeded, InstanceKey, InstanceRun, RunResult};
 use crate::value::CallOutput;
 
 impl LoadedComponent {

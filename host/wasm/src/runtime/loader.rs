@@ -13,18 +13,16 @@ use tokio::sync::Semaphore;
 use super::component::LoadedComponent;
 use super::config::RuntimeConfig;
 use super::loaded_components::LoadedComponents;
-use crate::call::context::ClassRevision;
-use crate::compiler::component_store::COMPONENTS_DIR;
-use crate::compiler::{CompiledCache, CompiledCode, Compiler, ComponentStore, LoadPurpose};
+use crate::call::ClassRevision;
+use crate::compiler::{
+    COMPONENTS_DIR, CompiledCache, CompiledCode, Compiler, ComponentStore, LoadPurpose,
+};
 use crate::engine_config::new_engine;
 use crate::error::{RuntimeError, blocking, error_chain, invalid};
-use crate::imports::linkers::Linkers;
-use crate::instance::idle::{IdleInstance, IdleInstances};
-use crate::instance::run::RuntimeLimits;
-use crate::limits::epoch_ticker::EpochTicker;
-use crate::limits::scheduler::Scheduler;
-use crate::limits::{CallPermits, KeyedSemaphores, runtime_threads};
 use crate::http::HttpClient;
+use crate::imports::Linkers;
+use crate::instance::{IdleInstance, IdleInstances, RunResources};
+use crate::limits::{CallPermits, EpochTicker, KeyedSemaphores, Scheduler, runtime_threads};
 
 /// Loads components. Clones share everything.
 #[derive(Clone)]
@@ -32,7 +30,7 @@ pub struct Runtime(Arc<Shared>);
 
 struct Shared {
     linkers: Linkers,
-    limits: RuntimeLimits,
+    limits: RunResources,
     scheduler: Scheduler,
     compiler: Arc<Compiler>,
     loaded: LoadedComponents,
@@ -84,7 +82,7 @@ impl Runtime {
         let linkers = Linkers::new(&engine, all_slots).map_err(engine_error)?;
         let ticker = EpochTicker::start(&engine).map_err(|error| engine_error(error.into()))?;
         let scheduler = Scheduler::start().map_err(|error| engine_error(error.into()))?;
-        let limits = RuntimeLimits {
+        let limits = RunResources {
             ticker: Arc::new(ticker),
             idle: Arc::new(IdleInstances::new(permits.clone())),
             permits,

@@ -5,10 +5,10 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::limits::MIB;
 use oprc_types::wire::PayloadForm;
 
+use super::component::LoadedComponent;
 use crate::error::invalid;
-use crate::exports::interface::{ComponentInterface, names};
-use crate::instance::store_data;
-use crate::runtime::component::LoadedComponent;
+use crate::exports::{ComponentInterface, names};
+use crate::instance::arguments_bytes_max;
 use crate::value::ArgumentMemory;
 
 /// Memory for all arguments in a manifest together. A deployment decodes them without a permit.
@@ -23,7 +23,7 @@ impl LoadedComponent {
         let ComponentInterface::Typed(methods) = &self.interface else {
             return Ok(());
         };
-        let bytes_max = store_data::arguments_bytes_max(&settings.limits);
+        let bytes_max = arguments_bytes_max(&settings.limits);
         let mut memory = ArgumentMemory::new(bytes_max.min(MANIFEST_ARGUMENTS_BYTES_MAX));
         let mut check = |setting: &str, method: &str, arguments: &str| -> Result<(), Problem> {
             let export = methods.get(method).ok_or_else(|| {

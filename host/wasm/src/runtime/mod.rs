@@ -1,8 +1,13 @@
 //! Loads components, keeps them in memory, and runs their calls.
 
-pub(crate) mod component;
-pub(crate) mod config;
-pub(crate) mod instance_reuse;
-pub(crate) mod loaded_components;
-pub(crate) mod loader;
-pub(crate) mod manifest_calls;
+mod component;
+mod config;
+mod instance_reuse;
+mod loaded_components;
+mod loader;
+mod manifest_calls;
+
+pub use component::LoadedComponent;
+pub(crate) use component::finish_call;
+pub use config::RuntimeConfig;
+pub use loader::{Runtime, RuntimeUsage};

@@ -6,7 +6,7 @@ use oprc_types::error::Code;
 use super::deploy::rejection;
 use super::hostile::unlimited;
 use super::{Fixture, call_error, call_json, run, runtime_in};
-use crate::tests::{compiler_in_this_process, upload};
+use super::{compiler_in_this_process, upload};
 use crate::{LoadPurpose, Runtime, RuntimeConfig};
 
 /// Its method `run` has this body and these canonical options. `$return` passes the text at 16 as its result.

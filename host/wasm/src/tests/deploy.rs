@@ -3,10 +3,10 @@
 use oprc_types::error::{Code, Execution};
 use oprc_types::manifest::Manifest;
 
+use super::upload;
 use super::{Fixture, call_error, class, guest, json};
 use crate::LoadPurpose;
 use crate::compiler::COMPILATIONS_MAX;
-use crate::tests::upload;
 
 pub(super) async fn rejection(component: &[u8]) -> (String, String) {
     let problem = Fixture::new()

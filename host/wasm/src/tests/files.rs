@@ -14,7 +14,7 @@ use oprc_types::wire::PutChunk;
 
 use super::{Fixture, call_json, class, guest, runtime_in, upload};
 use crate::LoadPurpose;
-use crate::compiler::component_store::UNUSED_RETENTION;
+use crate::compiler::UNUSED_RETENTION;
 
 fn chunk(whole: &[u8], offset: usize, length: usize) -> PutChunk {
     PutChunk {

@@ -10,7 +10,7 @@ use oprc_types::limits::MIB;
 
 use super::{CallContext, CallOutput, Fixture, call_error, json, run};
 use crate::LoadedComponent;
-use crate::instance::store_data::HANDLES_MAX;
+use crate::instance::HANDLES_MAX;
 
 /// A component with `instances` instances of a module with these `items`. Its method `run` returns at once, and `spin` never.
 fn component(items: &str, instances: usize) -> String {

@@ -9,8 +9,8 @@ use oprc_types::id::{ClassName, Digest};
 
 use super::logs::CollectedEvents;
 use super::{Fixture, call_error, guest, json};
-use crate::instance::idle::{IDLE_INSTANCES_MAX, IDLE_TIME_MAX};
-use crate::tests::{MapObject, compiler_in_this_process};
+use super::{MapObject, compiler_in_this_process};
+use crate::instance::{IDLE_INSTANCES_MAX, IDLE_TIME_MAX};
 use crate::{
     CallContext, ClassRevision, InstanceLease, InstanceReuse, LoadedComponent, Runtime,
     RuntimeConfig,

@@ -12,9 +12,8 @@ use oprc_types::indexes::ObjectQuery;
 use oprc_types::wire::{Emitted, Field, ObjectEntry, QueryPage};
 use tokio::time::Instant;
 
-use crate::call::context::CallContext;
-use crate::call::object_access::{
-    CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease, InstanceReuse,
+use crate::call::{
+    CallContext, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease, InstanceReuse,
     ObjectAccess, OutgoingContext, OutputGateCheck, RemoteObjects,
 };
 

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use proptest::prelude::*;
 
 use super::*;
-use crate::compiler::invalid_component::check_header;
+use crate::compiler::check_header;
 use crate::engine_config::new_compiler_engine;
 
 static ENGINE: LazyLock<Engine> =

@@ -4,7 +4,7 @@ use super::open_bucket::{Entry, Handle, Value};
 use super::{ImportResult, RejectedOperation, for_guest};
 use crate::imports::bindings::keyvalue_draft::Bucket;
 use crate::imports::bindings::keyvalue_draft::wasi::keyvalue::{atomics, batch, store};
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
 
 /// The result of an import, with the error type of this interface.
 type Reply<T> = ImportResult<T, store::Error>;

@@ -7,7 +7,7 @@ use super::open_bucket::{Entry, Handle, OpenBucket, Swap, Value};
 use super::{ImportResult, RejectedOperation, for_guest};
 use crate::imports::bindings::keyvalue::Cas;
 use crate::imports::bindings::keyvalue::wasi::keyvalue::{atomics, batch, store};
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
 
 /// The result of an import, with the error type of this interface.
 type Reply<T> = ImportResult<T, store::Error>;

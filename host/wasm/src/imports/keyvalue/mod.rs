@@ -12,7 +12,7 @@ use oprc_types::error::{Code, Problem};
 use wasmtime::component::{HasSelf, Linker};
 
 use super::bindings::{keyvalue, keyvalue_draft, spin_key_value};
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
 
 /// The result of an import. The outer one fails if the call ends the turn.
 type ImportResult<T, E> = wasmtime::Result<Result<T, E>>;

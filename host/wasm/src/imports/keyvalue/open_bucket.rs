@@ -9,12 +9,12 @@ use oprc_types::limits::{FIELD_KEY_BYTES_MAX, PAGE_ITEMS_MAX};
 use oprc_types::wire::{FieldWrite, Precondition};
 use wasmtime::component::Resource;
 
-use crate::call::object_access::{BucketRead, BucketWrite};
+use crate::call::{BucketRead, BucketWrite};
 use crate::error::misuse;
 use crate::imports::arguments::{check_range, check_values_bytes, field_key, field_keys};
 use crate::imports::bindings::keyvalue::Bucket;
 use crate::imports::fields;
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
 
 /// The bucket that the empty name stands for.
 const DEFAULT: &str = "default";

@@ -3,7 +3,7 @@
 use super::open_bucket::{Handle, Value};
 use super::{ImportResult, RejectedOperation, for_guest};
 use crate::imports::bindings::spin_key_value::fermyon::spin::key_value::{Error, Host, HostStore};
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
 
 /// The result of an import, with the error type of this interface.
 type Reply<T> = ImportResult<T, Error>;

@@ -23,15 +23,13 @@ use wasmtime_wasi_http::{DEFAULT_FORBIDDEN_HEADERS, WasiBody, WasiHttpView as _}
 
 use super::async_handler;
 use super::handler_streams::{ReceivedResponse, UploadBody};
-use super::outgoing_handler::headers_bytes;
 use crate::backtrace::truncated;
-use crate::call::context::CallContext;
-use crate::call::object_access::ObjectAccess;
-use crate::exports::interface::HttpHandler;
-use crate::instance::run::{InstanceRun, check_request, payload_bytes_max};
-use crate::instance::store_data::StoreData;
-use crate::limits::cpu_time;
-use crate::runtime::component::{LoadedComponent, subject, unbox};
+use crate::call::{CallContext, ObjectAccess};
+use crate::exports::HttpHandler;
+use crate::http::headers_bytes;
+use crate::instance::{InstanceRun, StoreData, check_request, payload_bytes_max};
+use crate::limits::run_metered;
+use crate::runtime::{LoadedComponent, finish_call};
 use crate::value::too_large;
 
 /// A request for the handler of a class.
@@ -125,42 +123,23 @@ impl LoadedComponent {
         access: A,
         request: HttpRequest,
     ) -> (Result<(), Problem>, A) {
-        let subject = subject(&call, &access);
-        let handler = check_request(&call, request.body_bytes)
-            .and_then(|()| self.http_handler.as_ref().ok_or_else(|| no_handler(&call)));
-        let (result, access) = match handler {
-            Ok(handler) => {
-                let (result, access) = self
-                    .run_handler(handler, Arc::new(call), Box::new(access), request)
-                    .await;
-                (result, unbox(access))
-            }
-            Err(problem) => (Err(problem.with_execution(Execution::NotRun)), access),
-        };
-        (
-            result.map_err(|problem| problem.on("serve", subject())),
-            access,
-        )
-    }
-
-    async fn run_handler(
-        &self,
-        handler: &HttpHandler,
-        call: Arc<CallContext>,
-        access: Box<dyn ObjectAccess>,
-        request: HttpRequest,
-    ) -> (Result<(), Problem>, Box<dyn ObjectAccess>) {
-        let permit = match self.limits.permit(&call, self.slots) {
-            Ok(permit) => permit,
-            Err(problem) => return (Err(problem), access),
+        let call = Arc::new(call);
+        let access: Box<dyn ObjectAccess> = Box::new(access);
+        let admitted = check_request(&call, request.body_bytes)
+            .and_then(|()| self.http_handler.as_ref().ok_or_else(|| no_handler(&call)))
+            .and_then(|handler| Ok((handler, self.limits.permit(&call, self.slots)?)))
+            .map_err(|problem| problem.with_execution(Execution::NotRun));
+        let (handler, permit) = match admitted {
+            Ok(admitted) => admitted,
+            Err(problem) => return finish_call("serve", &call, (Err(problem), access)),
         };
         let bytes_max = request.response_bytes_max(&call);
         let mut run = InstanceRun::begin(&self.limits, permit, &self.engine, None, &call, access);
         let response = {
             let work = pin!(self.handle(&mut run.store, handler, request, bytes_max));
-            cpu_time::run(work, &run.execution_time, run.deadline).await
+            run_metered(work, &run.execution_time, run.deadline).await
         };
-        run.end(response)
+        finish_call("serve", &call, run.end(response))
     }
 
     async fn handle(

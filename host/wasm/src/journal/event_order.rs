@@ -2,7 +2,7 @@
 //!
 //! A guest can wait for several timers and responses at once. If another one were first in a later run, the guest could take
 //! another branch. So an event that is ready waits until the guest has nothing else to do. Then the guest gets one event, and the
-//! journal records its number. [`crate::imports::poll`] does the same for WASI 0.2.
+//! journal records its number. `imports/poll.rs` does the same for WASI 0.2.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -13,7 +13,7 @@ use std::task::{Context, Poll, Waker};
 use oprc_types::error::Problem;
 use parking_lot::Mutex;
 
-use crate::journal::Journal;
+use super::Journal;
 
 /// The journal records an event as a poll of this many things. No poll of WASI 0.2 has as many.
 const ALL_EVENTS: u32 = u32::MAX;

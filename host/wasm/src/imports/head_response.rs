@@ -10,7 +10,7 @@ use wasmtime_wasi_http::p2::body::{HostOutgoingBody, StreamContext};
 use wasmtime_wasi_http::p2::types::HostOutgoingResponse;
 use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView as _};
 
-use crate::instance::store_data::StoreData;
+use crate::instance::StoreData;
 
 /// The interface in the version that `wasmtime_wasi_http` implements.
 const TYPES: &str = "wasi:http/types@0.2.12";

@@ -19,8 +19,7 @@ use wasmtime_wasi_http::p3::{Request, Response};
 use wasmtime_wasi_http::{Error, WasiBody, WasiHttpView as _};
 
 use crate::backtrace::truncated;
-use crate::instance::event_loop::EventLoop;
-use crate::instance::store_data::StoreData;
+use crate::instance::{EventLoop, StoreData};
 
 /// The result of the exported function `handle`.
 type HandlerResult = Result<Resource<Response>, ErrorCode>;

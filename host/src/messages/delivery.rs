@@ -177,10 +177,8 @@ async fn run_message(
         run_read_only(turns, &class, &object, &call).await?;
         return Ok(DeliveryOutcome::Ran);
     }
-    let _component = class.into_component();
-    turns
-        .execute(&TurnRequest::method(&name, &object, call))
-        .await?;
+    let request = TurnRequest::method(&name, &object, call);
+    turns.execute_resolved(&request, class).await?;
     Ok(DeliveryOutcome::Settled)
 }
 

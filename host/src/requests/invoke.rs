@@ -126,9 +126,10 @@ async fn run(
     if invoke.consistency() == Consistency::Stale {
         return Err(not_readonly(method));
     }
-    let _component = class.into_component();
     let request = TurnRequest::method(name, object, call);
-    Box::pin(turns.execute(&request)).await?.into_invoked()
+    Box::pin(turns.execute_resolved(&request, class))
+        .await?
+        .into_invoked()
 }
 
 fn not_readonly(method: &MethodName) -> Problem {

@@ -20,7 +20,7 @@ use super::test_host::{COMPONENT, TestHost, deploy, soon};
 use crate::requests::invoke::invoke;
 use crate::tests::guest;
 use crate::turn::atomic::two_phase::prepared_objects;
-use crate::turn::durable::registry::LockKey;
+use crate::turn::durable::registry::{LockKey, RecoveryState};
 use crate::turn::request::TurnRequest;
 
 /// Its method `other` returns the environment.
@@ -183,7 +183,8 @@ async fn prepared_change_is_found_without_reading_other_holds() {
     assert_eq!(found, std::slice::from_ref(&key));
 
     let unfinished = host.turns.durable.unfinished.finish(key);
-    let has_run = || unfinished.runs().is_running || unfinished.runs().failed > 0;
+    let has_run =
+        || unfinished.runs().state == RecoveryState::Running || unfinished.runs().failed > 0;
     eventually(|| has_run().then_some(())).await;
     host.odgm.shutdown().await;
 }

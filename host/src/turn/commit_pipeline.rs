@@ -16,8 +16,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_odgm::Head;
-use oprc_types::id::{FieldKey, IdError};
-use oprc_types::wire::FieldWrite;
+use oprc_types::id::FieldKey;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -45,8 +44,8 @@ struct Inner {
     commits: VecDeque<Arc<InFlightCommit>>,
     /// The commits that store a call's outcome, by invocation id.
     calls: HashMap<Arc<str>, Arc<InFlightCommit>>,
-    /// The last write in flight of each field.
-    fields: BTreeMap<FieldKey, InFlightWrite>,
+    /// The last write in flight of each field, with the number of its commit.
+    fields: BTreeMap<FieldKey, (Option<Bytes>, u64)>,
     bytes: usize,
     /// No turn may build on these commits.
     aborted: bool,
@@ -55,12 +54,6 @@ struct Inner {
     term: u64,
     /// The object after the last commit.
     head: Head,
-}
-
-struct InFlightWrite {
-    value: Option<Bytes>,
-    /// The commit's number.
-    commit: u64,
 }
 
 /// A commit that is proposed and not decided yet.
@@ -99,7 +92,7 @@ pub(super) struct SpeculativeState {
 impl SpeculativeState {
     /// Whether a commit that this state builds on is known to have failed.
     pub(super) fn is_aborted(&self) -> bool {
-        *self.last.result.borrow() == Some(false) || self.pipeline.is_aborted()
+        *self.last.result.borrow() == Some(false) || self.pipeline.inner.lock().aborted
     }
 }
 
@@ -164,16 +157,9 @@ impl CommitPipeline {
             bytes,
             result: watch::Sender::new(None),
         });
-        let writes = writes.into_iter().map(|(key, value)| {
-            (
-                key,
-                InFlightWrite {
-                    value,
-                    commit: number,
-                },
-            )
-        });
-        inner.fields.extend(writes);
+        for (key, value) in writes {
+            inner.fields.insert(key, (value, number));
+        }
         if !commit.invocation.is_empty() {
             inner
                 .calls
@@ -190,19 +176,12 @@ impl CommitPipeline {
         inner.bytes -= commit.bytes;
         inner.aborted |= !succeeded;
         for key in &commit.keys {
-            if inner
-                .fields
-                .get(key)
-                .is_some_and(|write| write.commit == commit.number)
-            {
+            if matches!(inner.fields.get(key), Some((_, number)) if *number == commit.number) {
                 inner.fields.remove(key);
             }
         }
-        if inner
-            .calls
-            .get(&commit.invocation)
-            .is_some_and(|other| other.number == commit.number)
-        {
+        let of_call = inner.calls.get(&commit.invocation);
+        if of_call.is_some_and(|other| other.number == commit.number) {
             inner.calls.remove(&commit.invocation);
         }
         if inner.commits.is_empty() {
@@ -211,10 +190,6 @@ impl CommitPipeline {
         drop(inner);
         commit.result.send_replace(Some(succeeded));
         self.decided.notify_one();
-    }
-
-    fn is_aborted(&self) -> bool {
-        self.inner.lock().aborted
     }
 
     /// Lets no further turn build on the commits in flight.
@@ -227,9 +202,12 @@ impl CommitPipeline {
     /// between is seen in one of the two.
     pub(super) fn field(&self, key: &FieldKey) -> Lookup {
         let inner = self.inner.lock();
-        inner.fields.get(key).map_or(Lookup::NotBuffered, |write| {
-            Lookup::Buffered(write.value.clone())
-        })
+        inner
+            .fields
+            .get(key)
+            .map_or(Lookup::NotBuffered, |(value, _)| {
+                Lookup::Buffered(value.clone())
+            })
     }
 
     /// All writes in flight. To be read before the committed state, like [`Self::field`].
@@ -238,20 +216,9 @@ impl CommitPipeline {
         let writes = inner
             .fields
             .iter()
-            .map(|(key, write)| (key.clone(), write.value.clone()));
+            .map(|(key, (value, _))| (key.clone(), value.clone()));
         WriteBuffer::of(writes.collect())
     }
-}
-
-/// The writes of a commit with parsed keys.
-///
-/// # Errors
-/// A key that is not valid.
-pub(super) fn parse_keys(writes: &[FieldWrite]) -> Result<Vec<(FieldKey, Option<Bytes>)>, IdError> {
-    writes
-        .iter()
-        .map(|write| Ok((FieldKey::parse(&write.key)?, write.value.clone())))
-        .collect()
 }
 
 #[cfg(test)]

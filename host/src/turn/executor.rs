@@ -1,60 +1,72 @@
-//! Runs turns: waits for the object's mailbox, runs the body on a snapshot, and commits what it wrote.
+//! Runs turns. [`TurnExecutor::run_attempts`] is the path of a call:
 //!
-//! An attempt that cannot take effect is repeated here and nowhere else: its commit was rejected, the term changed, the turn
-//! had to give way to another one, or an earlier commit of the same call had to be waited for.
+//! ```text
+//! resolve -> queue -> snapshot -> permit and run -> commit -> reply
+//!              ^         |              |             |
+//!              +---------+--------------+-------------+   retry
+//! ```
+//!
+//! An attempt that cannot take effect is retried there and nowhere else: an earlier commit of the same call was in flight, the
+//! turn had to abort for an older one, or its commit was rejected.
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::future::poll_immediate;
 use oprc_mesh::Mesh;
 use oprc_odgm::{Odgm, Rejection};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_telemetry::trace::Span;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::Class;
-use oprc_types::error::{BusyObject, Code, Execution, Problem};
+use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
-use oprc_types::wire::{Answer, AwaitObject, Invoked, Op, Tag, TurnAge, WriteObject};
+use oprc_types::wire::{AwaitObject, Invoked, Op, WriteObject};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::TaskTracker;
 
 use super::atomic::coordinator::AtomicCommit;
-use super::atomic::transaction_scope::{TransactionScope, Transactions};
+use super::atomic::transaction_scope::Transactions;
 use super::atomic::undecided_reads::StoredObject;
-use super::commit::{CommitResult, commit};
+use super::commit::{CommitResult, Participants, commit_together};
 use super::commit_pipeline::SpeculativeState;
-use super::completed_run::{CompletedRun, release_instance};
 use super::durable::registry::{DurableTurns, LockKey};
-use super::durable::state_machine::{DurableTurn, TurnDurability, TurnOrigin};
+use super::durable::state_machine::{DurableTurn, LazyTurn};
+use super::external_write::{write_set_of_expiry, write_set_of_write};
 use super::guest_run::{GuestRunner, call_context, reply};
-use super::idempotency::{DuplicateCheck, IdempotencyKey, TurnOutcome, TurnReply, check_duplicate};
+use super::idempotency::{DuplicateCheck, TurnOutcome, check_duplicate};
 use super::mailbox::{MailboxCounts, MailboxTicket, Mailboxes};
 use super::object_location::{ObjectLocation, ObjectLocator, check_class};
 use super::output_gate::is_current;
 use super::problems::{
-    already_settled, check_deadline, keeps_changing, purged, still_locked, too_many_transactions,
+    after_external_effects, already_settled, check_deadline, keeps_changing, not_run, purged,
+    still_locked, too_many_transactions,
 };
 use super::read_consistency::confirm_object_read;
 use super::request::{
     FieldExpiry, MethodCall, TurnBody, TurnRequest, TurnSource, readonly_changed,
 };
-use super::run_outcome::{after_external_effects, depends_on_reads, is_outcome};
+use super::run_outcome::{CompletedRun, RunOutcome};
 use super::snapshot::TurnSnapshot;
 use super::span_attributes::partition;
-use super::transaction::buffered_changes::BufferedChanges;
+use super::transaction::external_access::RunMode;
 use super::transaction::object_client::ObjectClient;
 use super::transaction::turn_transaction::TurnTransaction;
 use super::wait_die::name_busy_object;
-use super::write_set::WriteSet;
-use crate::components::class_registry::{ClassRegistry, LoadedClass};
+use super::write_set::{WriteSet, WriteSetBuilder};
+use crate::components::class_registry::{ClassRegistry, LoadedClass, find_class};
 use crate::metrics::Metrics;
 
 /// After this many attempts the caller has to retry.
-const ATTEMPTS_MAX: usize = 16;
+const ATTEMPTS_MAX: u32 = 16;
 /// The pause after a commit was rejected for its term, until this host notices that it leads in a later one.
 const TERM_PAUSE: Duration = Duration::from_millis(20);
+/// The longest pause before a turn is retried if no host can tell when the object is free.
+const PAUSE_MS_MAX: u64 = 64;
+/// How long a message waits for a locked object while it keeps a delivery slot. Its next delivery waits without one.
+const MESSAGE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Runs turns on the objects that this host leads.
 pub(crate) struct TurnExecutor {
@@ -63,37 +75,29 @@ pub(crate) struct TurnExecutor {
     pub(crate) guests: GuestRunner,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) mailboxes: Arc<Mailboxes>,
-    /// How turns hold their objects.
+    /// How turns lock their objects.
     pub(crate) durable: Arc<DurableTurns>,
     /// The transactions of atomic methods.
     pub(crate) transactions: Arc<Transactions>,
     /// Turns that committed since the start.
     committed: AtomicU64,
-    /// Follows commits whose callers may be gone.
-    tasks: TaskTracker,
 }
 
-/// A turn that has its object's mailbox to itself.
+/// A turn with a ticket for its object's mailbox.
 pub(crate) struct QueuedTurn {
     pub(super) ticket: MailboxTicket,
     pub(super) location: ObjectLocation,
+    /// The class that `location` was resolved with, until the turn waits or uses it.
+    class: Option<LoadedClass>,
+    /// An attempt has had effects outside the object.
+    has_effects: bool,
 }
 
-/// A body, ready for one attempt.
-enum LoadedBody<'a> {
-    Method {
-        class: LoadedClass,
-        call: MethodCall<'a>,
-    },
-    /// The reference is weak, so that a write keeps no replaced class in memory.
-    Write(Weak<Class>, &'a WriteObject),
+/// The body of a turn, with the class that an attempt runs it at.
+enum ResolvedBody<'a> {
+    Method(LoadedClass, MethodCall<'a>),
+    Write(Arc<Class>, &'a WriteObject),
     FieldExpiry(Arc<Class>, FieldExpiry<'a>),
-}
-
-/// What a turn's attempt runs, and where.
-struct LoadedTurn<'a> {
-    body: LoadedBody<'a>,
-    location: ObjectLocation,
 }
 
 impl TurnExecutor {
@@ -104,19 +108,11 @@ impl TurnExecutor {
         tasks: TaskTracker,
     ) -> Self {
         let metrics = Arc::<Metrics>::default();
-        let objects = ObjectClient::new(
-            odgm.clone(),
-            mesh.clone(),
-            metrics.clone(),
-            classes.runtime().clone(),
-        );
+        let runtime = classes.runtime().clone();
+        let objects = ObjectClient::new(odgm.clone(), mesh.clone(), metrics.clone(), runtime);
         let objects = Arc::new(objects);
         let mailboxes = Mailboxes::new();
-        let durable = Arc::new(DurableTurns::new(
-            mailboxes.clone(),
-            tasks.clone(),
-            metrics.clone(),
-        ));
+        let durable = Arc::new(DurableTurns::new(mailboxes.clone(), tasks, metrics.clone()));
         let transactions = Transactions::new(&odgm, objects.clone(), durable.clone());
         Self {
             classes,
@@ -127,7 +123,6 @@ impl TurnExecutor {
             durable,
             transactions,
             committed: AtomicU64::new(0),
-            tasks,
         }
     }
 
@@ -150,221 +145,243 @@ impl TurnExecutor {
         self.run(request, queued).await
     }
 
+    /// Like [`Self::execute`], for a method that writes, of a class that the caller has just resolved.
+    ///
+    /// # Errors
+    /// Those of [`Self::execute`].
+    pub(crate) async fn execute_resolved(
+        &self,
+        request: &TurnRequest<'_>,
+        class: LoadedClass,
+    ) -> Result<TurnOutcome, Problem> {
+        let _component = class.component.clone(); // stays loaded while the call waits
+        self.run(request, self.admit(request, Some(class))?).await
+    }
+
     /// Waits in the object's mailbox until this turn may begin.
     ///
     /// # Errors
     /// `not-found` for the class; `not-leader`; `overloaded`; `yield`.
     pub(crate) async fn queue(&self, request: &TurnRequest<'_>) -> Result<QueuedTurn, Problem> {
-        let location = self.locator.locate(request.class, request.object)?;
-        check_class(request.class_id(), location.class)?;
-        location.partition.leader_term()?; // otherwise the call would wait for nothing
-        let ticket = self
-            .mailboxes
-            .enter(location.class, request.object, request.queued_call())
-            .await;
-        let ticket =
-            ticket.map_err(|problem| name_busy_object(problem, request.class, request.object))?;
-        Ok(QueuedTurn { ticket, location })
+        let mut turn = self.admit(request, None)?;
+        let taken = turn.ticket.take_turn().await;
+        taken.map_err(|problem| name_busy_object(problem, request.class, request.object))?;
+        Ok(turn)
     }
 
-    /// Runs a turn that waited, and repeats it until it has an outcome.
+    /// Locates the object, and takes a ticket for its mailbox.
+    fn admit(
+        &self,
+        request: &TurnRequest<'_>,
+        class: Option<LoadedClass>,
+    ) -> Result<QueuedTurn, Problem> {
+        let (name, object) = (request.class, request.object);
+        let location = match &class {
+            Some(class) => self.locator.locate_for(&class.class, name, object)?,
+            None => self.locator.locate(name, object)?,
+        };
+        check_class(request.class_id, location.class)?;
+        location.partition.leader_term()?; // otherwise the call would wait for nothing
+        let call = request.queued_call();
+        Ok(QueuedTurn {
+            ticket: self.mailboxes.ticket(location.class, object, call)?,
+            location,
+            class,
+            has_effects: false,
+        })
+    }
+
+    /// Runs a queued turn, and retries it until it has an outcome.
     ///
     /// # Errors
     /// The failure of the method, or why the turn has no outcome.
     pub(crate) async fn run(
         &self,
         request: &TurnRequest<'_>,
-        queued: QueuedTurn,
+        mut turn: QueuedTurn,
     ) -> Result<TurnOutcome, Problem> {
-        let mut had_effects = false;
-        let outcome = self.repeat(request, queued, &mut had_effects).await;
-        outcome.map_err(|problem| {
-            let problem = if had_effects {
-                after_external_effects(problem)
-            } else {
-                problem
-            };
-            name_busy_object(problem, request.class, request.object)
-        })
+        let mut outcome = self.run_attempts(request, &mut turn).await;
+        if turn.has_effects {
+            outcome = outcome.map_err(after_external_effects);
+        }
+        outcome.map_err(|problem| name_busy_object(problem, request.class, request.object))
     }
 
-    /// The attempts of a turn. Sets `had_effects` if one of them had effects outside its object.
-    async fn repeat(
+    async fn run_attempts(
         &self,
         request: &TurnRequest<'_>,
-        queued: QueuedTurn,
-        had_effects: &mut bool,
+        turn: &mut QueuedTurn,
     ) -> Result<TurnOutcome, Problem> {
-        let QueuedTurn {
-            mut ticket,
-            location,
-        } = queued;
-        let mut attempts = 0;
-        let mut yields = 0;
-        while attempts < ATTEMPTS_MAX {
-            ticket.take_turn().await?;
-            let speculative = location.while_serving(ticket.pipeline().ready()).await?;
-            if speculative.is_none() && self.wait_for_lock(request, &mut ticket, &location).await? {
-                continue;
-            }
+        let (mut attempts, mut yields) = (0, 0);
+        while attempts - yields < ATTEMPTS_MAX {
             attempts += 1;
-            let loaded = self.load(request).await;
-            if (*had_effects || request.is_message()) && self.locator.is_purged(location.class) {
-                return Err(purged()); // a new class of this name would repeat the effects, or get the message
-            }
-            let LoadedTurn { body, location: at } = loaded?;
-            check_class(location.class, at.class)?;
-            check_deadline(request.deadline())?;
-            let snapshot = take_snapshot(request, at, speculative)?;
-            match check_duplicate(&snapshot, &mut ticket, request.key.as_ref()).await? {
-                DuplicateCheck::New if *had_effects => {} // it has begun, so it is finished
+
+            // Queue. A deployment can overtake a turn that waits, so only such a turn resolves its class again.
+            let speculative = {
+                let ready = pin!(self.wait_for_object(request, &mut turn.ticket, &turn.location));
+                clear_if_pending(&mut turn.class, ready).await?
+            };
+            let (body, location) = self.resolve(request, turn).await?;
+            check_deadline(request.deadline)?;
+
+            // Snapshot. A call that took effect before gets its stored outcome.
+            let ticket = &mut turn.ticket;
+            let snapshot =
+                TurnSnapshot::for_turn(request.class, request.object, location, speculative)?;
+            let term = snapshot.term;
+            match check_duplicate(&snapshot, ticket, request.key.as_ref()).await? {
+                DuplicateCheck::New if turn.has_effects => {} // it has begun, so it is finished
                 DuplicateCheck::New => request.check_allowed(&snapshot.location.catalog())?,
-                DuplicateCheck::Duplicate(stored) => return TurnOutcome::replay(*stored),
+                DuplicateCheck::Duplicate(outcome) => return Ok(outcome),
                 DuplicateCheck::Again => continue,
             }
             Span::current().set(|| [partition(snapshot.location.partition.group())]);
+
+            // Permit and run. The runtime takes the permit when it starts the guest. An operator can interrupt the run.
             let calling_turn = &ticket.pipeline().calling_turn;
-            let run = calling_turn
+            let outcome = calling_turn
                 .run(pin!(self.run_body(request, body, snapshot)))
                 .await;
-            let Some(run) = run else {
-                *had_effects = true;
+            if outcome.as_ref().is_none_or(RunOutcome::has_effects) {
+                turn.has_effects = true;
                 ticket.never_yield();
-                continue; // an operator has decided about the turn
-            };
-            let CompletedRun {
-                snapshot,
-                reply,
-                write_set,
-                hold,
-                ..
-            } = run;
-            *had_effects |= run.has_effects;
-            if hold.as_ref().is_some_and(|hold| hold.has_effects()) {
-                ticket.never_yield(); // the caller cannot begin anew any longer
             }
-            let finisher = self.finisher();
-            let end = match run.scope {
-                Some(scope) => {
-                    // boxed, so that the future of other turns stays small
-                    Box::pin(finisher.finish_atomic(
-                        request,
-                        &mut ticket,
-                        &snapshot,
-                        write_set,
-                        reply,
-                        &scope,
-                    ))
-                    .await?
+
+            // Commit and reply.
+            let rejection = match outcome {
+                Some(RunOutcome::Completed(run)) => {
+                    match self.commit(request, ticket, run).await? {
+                        Ok(outcome) => return Ok(outcome),
+                        Err(rejection) => rejection,
+                    }
                 }
-                None => {
-                    finisher
-                        .finish(request, &mut ticket, &snapshot, write_set, reply, hold)
-                        .await?
-                }
-            };
-            match end {
-                AttemptEnd::Done(outcome) => return Ok(release_instance(run.lease, outcome)),
-                AttemptEnd::Rejected(rejection) => {
-                    Span::current().event("run again", || []);
-                    self.wait_after(rejection, &snapshot, request.deadline())
-                        .await?;
-                }
-                // The callers keep objects too. They begin anew as well.
-                AttemptEnd::Yielded(problem) if ticket.yields().is_some() => return Err(*problem),
-                AttemptEnd::Yielded(problem) => {
-                    Span::current().event("give way", || []);
-                    attempts -= 1;
+                Some(RunOutcome::Retry { cause, .. }) => cause,
+                Some(RunOutcome::Yield(problem, durable)) => {
                     yields += 1;
-                    ticket.release_turn();
-                    self.metrics.yields.increment();
-                    let turn = YieldedTurn::new(request, yields);
-                    let wait = turn.wait(&self.guests.objects, &problem);
-                    // boxed, so that the future of other turns stays small
-                    Box::pin(wait).await?;
+                    // Rare steps are boxed, so that the future of a plain call stays small.
+                    Box::pin(self.abort(request, ticket, durable, problem, yields)).await?;
+                    continue;
                 }
-            }
+                Some(RunOutcome::Unfinished(problem, _)) => return Err(problem),
+                None => continue,
+            };
+            self.wait_after(rejection, &turn.location, term, request.deadline)
+                .await?;
         }
         Err(keeps_changing())
     }
 
-    /// If another turn holds the object, has it finished and waits for that. Returns whether it did.
-    pub(super) async fn wait_for_lock(
+    /// Waits until the ticket has the turn, the commit pipeline has capacity, and the object is not locked. Returns the commits in
+    /// flight that the turn builds on.
+    ///
+    /// # Errors
+    /// `yield`; this host no longer leads; the object stays locked.
+    pub(super) async fn wait_for_object(
         &self,
         request: &TurnRequest<'_>,
         ticket: &mut MailboxTicket,
         location: &ObjectLocation,
-    ) -> Result<bool, Problem> {
+    ) -> Result<Option<SpeculativeState>, Problem> {
         let partition = &location.partition;
-        let Some(invocation) = partition.held_invocation(location.class, request.object) else {
-            return Ok(false);
-        };
-        let unfinished = self.durable.unfinished.finish(LockKey {
-            group: partition.group(),
-            class: location.class,
-            name: request.class.clone(),
-            object: request.object.clone(),
-        });
+        loop {
+            ticket.take_turn().await?;
+            let speculative = location.while_serving(ticket.pipeline().ready()).await?;
+            if speculative.is_some() {
+                return Ok(speculative);
+            }
+            let Some(owner) = partition.held_invocation(location.class, request.object) else {
+                return Ok(None);
+            };
+            Box::pin(self.wait_for_lock(request, ticket, location, &owner)).await?;
+        }
+    }
+
+    /// Lets the recovery finish the turn that has locked the object, and waits for that. `owner` is its invocation id.
+    async fn wait_for_lock(
+        &self,
+        request: &TurnRequest<'_>,
+        ticket: &mut MailboxTicket,
+        location: &ObjectLocation,
+        owner: &str,
+    ) -> Result<(), Problem> {
+        let partition = &location.partition;
+        let key = LockKey::at(location, request.class, request.object);
+        let unfinished = self.durable.unfinished.finish(key);
         ticket.release_turn();
-        // An earlier attempt of this very call may hold the object. Then the call has begun, and cannot be given back.
-        let is_own = request.invocation() == Some(&invocation);
-        let pipeline = ticket.pipeline().clone();
-        let yields = ticket.yields().filter(|_| !is_own);
-        let done = pipeline.calling_turn.wait_behind(yields, unfinished.done());
+        // An earlier attempt of this very call may have the lock. Then the call has begun, and cannot abort.
+        let is_own =
+            matches!(request.body, TurnBody::Method(call) if call.invoke.invocation == owner);
+        let age = ticket.yields().filter(|_| !is_own);
+        let calling_turn = &ticket.pipeline().calling_turn;
         let finished = async {
-            done.await.flatten()?;
+            calling_turn.wait_behind(age, unfinished.done()).await??;
             // The recovery also ends without finishing the turn: if this host no longer leads, or stops.
             self.locator.partition(partition.group())?.leader_term()?;
             if partition.has_hold_on(location.class, request.object) {
-                tokio::time::sleep(TERM_PAUSE).await;
+                sleep(TERM_PAUSE).await;
             }
             Ok(())
         };
-        let until = request.held_turn_deadline(is_own);
-        let finished = timeout_at(until, location.while_serving(finished)).await;
-        let finished = finished.unwrap_or_else(|_| Err(still_locked())).flatten();
-        finished.map_err(|problem| {
-            if is_own {
-                problem.with_execution(Execution::Unknown)
-            } else {
-                problem
-            }
-        })?;
-        // The held turn may have been run for the same message.
-        if let Some(delivery) = request.source().and_then(TurnSource::delivery)
-            && !partition.is_message_ready(delivery.ready)?
-        {
-            return Err(already_settled());
+        let delivery = request.source.delivery();
+        let mut until = request.deadline;
+        if delivery.is_some() && !is_own {
+            until = until.min(Instant::now() + MESSAGE_WAIT_MAX);
         }
-        Ok(true)
+        let finished = timeout_at(until, location.while_serving(finished)).await;
+        match finished.unwrap_or_else(|_| Err(still_locked())).flatten() {
+            Err(problem) if is_own => return Err(problem.with_execution(Execution::Unknown)),
+            finished => finished?,
+        }
+        match delivery {
+            // The finished turn may have been run for the same message.
+            Some(message) if !partition.is_message_ready(message.ready)? => Err(already_settled()),
+            _ => Ok(()),
+        }
     }
 
-    /// Loads what an attempt runs, at the newest revision of the class.
-    async fn load<'a>(&self, request: &TurnRequest<'a>) -> Result<LoadedTurn<'a>, Problem> {
+    /// What an attempt runs and where: as the caller has resolved it, or else at the newest revision of the class.
+    async fn resolve<'a>(
+        &self,
+        request: &TurnRequest<'a>,
+        turn: &mut QueuedTurn,
+    ) -> Result<(ResolvedBody<'a>, ObjectLocation), Problem> {
+        let resolved = match (turn.class.take(), request.body) {
+            (Some(class), TurnBody::Method(call)) => {
+                Ok((ResolvedBody::Method(class, call), turn.location.clone()))
+            }
+            _ => self.resolve_newest(request).await,
+        };
+        if (turn.has_effects || request.is_message()) && self.locator.is_purged(turn.location.class)
+        {
+            return Err(purged()); // a new class of this name would repeat the effects, or get the message
+        }
+        let (body, location) = resolved?;
+        check_class(turn.location.class, location.class)?;
+        Ok((body, location))
+    }
+
+    async fn resolve_newest<'a>(
+        &self,
+        request: &TurnRequest<'a>,
+    ) -> Result<(ResolvedBody<'a>, ObjectLocation), Problem> {
+        let (name, object) = (request.class, request.object);
         match request.body {
             TurnBody::Method(call) => {
-                let class = self
-                    .classes
-                    .resolve(request.class, CallTarget::Object(request.object))
-                    .await?;
+                let target = CallTarget::Object(object);
+                let class = self.classes.resolve(name, target).await?;
                 if class.is_readonly(call.method) {
                     return Err(readonly_changed());
                 }
-                let location =
-                    self.locator
-                        .locate_for(&class.class, request.class, request.object)?;
-                let body = LoadedBody::Method { class, call };
-                Ok(LoadedTurn { body, location })
+                let location = self.locator.locate_for(&class.class, name, object)?;
+                Ok((ResolvedBody::Method(class, call), location))
             }
-            TurnBody::Write { write, .. } => {
-                let (class, location) = self.locator.find(request.class, request.object)?;
-                let body = LoadedBody::Write(Arc::downgrade(&class), write);
-                Ok(LoadedTurn { body, location })
+            TurnBody::Write(write) => {
+                let (class, location) = self.locator.find(name, object)?;
+                Ok((ResolvedBody::Write(class, write), location))
             }
             TurnBody::FieldExpiry(expiry) => {
-                let (class, location) = self.locator.find(request.class, request.object)?;
-                let body = LoadedBody::FieldExpiry(class, expiry);
-                Ok(LoadedTurn { body, location })
+                let (class, location) = self.locator.find(name, object)?;
+                Ok((ResolvedBody::FieldExpiry(class, expiry), location))
             }
         }
     }
@@ -373,82 +390,193 @@ impl TurnExecutor {
     async fn run_body(
         &self,
         request: &TurnRequest<'_>,
-        body: LoadedBody<'_>,
+        body: ResolvedBody<'_>,
         snapshot: TurnSnapshot,
-    ) -> CompletedRun {
-        match body {
-            LoadedBody::Method { class, call } => {
-                let client = self.guests.objects.clone();
-                let transaction = if class.class.settings.is_atomic(call.method.as_str()) {
-                    let scope = self.transactions.begin(&snapshot, request.age);
-                    let changes = BufferedChanges::default();
-                    TurnTransaction::in_transaction(client, snapshot, changes, scope, false)
+    ) -> RunOutcome {
+        let target = CallTarget::Object(request.object);
+        let builder = |class| WriteSetBuilder::new(class, &snapshot, TurnSource::Caller);
+        let planned = match &body {
+            ResolvedBody::Method(class, call) => {
+                let mode = if class.class.settings.is_atomic(call.method.as_str()) {
+                    RunMode::Atomic(self.transactions.begin(&snapshot, request.age))
                 } else {
-                    let durability = TurnDurability::new(self.origin(&class, &call, request.age));
-                    TurnTransaction::new(client, snapshot, durability)
+                    RunMode::Durable(LazyTurn::new(&self.durable, class, request))
                 };
-                self.run_method(&class, &call, request.key.as_ref(), transaction)
-                    .await
+                return self.run_method(class, request, call, snapshot, mode).await;
             }
-            LoadedBody::Write(class, write) => {
-                CompletedRun::of_write(&class, write, request, snapshot)
+            ResolvedBody::Write(class, write) => {
+                write_set_of_write(builder(class.serving(target)), write)
             }
-            LoadedBody::FieldExpiry(class, due) => {
-                CompletedRun::of_field_expiry(&class, due, snapshot)
+            ResolvedBody::FieldExpiry(class, expiry) => {
+                write_set_of_expiry(builder(class.serving(target)), *expiry).map(Some)
             }
-        }
+        };
+        RunOutcome::of_write(request, snapshot, planned)
     }
 
-    /// Runs a method once.
+    /// Runs a method that writes, once.
     pub(super) async fn run_method(
         &self,
         class: &LoadedClass,
+        request: &TurnRequest<'_>,
         call: &MethodCall<'_>,
-        key: Option<&IdempotencyKey<'_>>,
-        transaction: TurnTransaction,
-    ) -> CompletedRun {
-        let context = call_context(class, call).replay_if(transaction.is_replay());
-        let guests = &self.guests;
-        let run = guests.attempt(class, call, context, transaction, TurnTransaction::is_held);
-        let (result, transaction) = run.await;
-        let run = CompletedRun::of_method(class, call, key, transaction, result);
-        if call.source.delivery().is_some() {
+        snapshot: TurnSnapshot,
+        mode: RunMode,
+    ) -> RunOutcome {
+        let context = call_context(class, call).replay_if(mode.state().is_replay());
+        let run = TurnTransaction::new(self.guests.objects.clone(), snapshot, mode, false);
+        let is_locked = |run: &TurnTransaction| run.external.mode.state().lock().is_some();
+        let (result, run) = self
+            .guests
+            .attempt(class, call, context, run, is_locked)
+            .await;
+        let outcome = RunOutcome::of_method(class, request, call, run, result);
+        if request.is_message() {
             failpoint("before-commit");
         }
-        run
+        outcome
     }
 
-    /// What the hold of a turn needs to know of its call.
-    pub(super) fn origin(
+    /// Commits what a run wrote, or confirms that what it read is current. A failed run needs this too, because its failure may
+    /// depend on what it read. After a rejection, the turn must run again.
+    ///
+    /// # Errors
+    /// The method's failure, or why the turn has no outcome. If its object is still locked, the recovery finishes it.
+    pub(super) async fn commit(
         &self,
-        class: &LoadedClass,
-        call: &MethodCall<'_>,
-        age: TurnAge,
-    ) -> TurnOrigin {
-        TurnOrigin {
-            context: self.durable.clone(),
-            class: class.clone(),
-            source: call.source,
-            age,
+        request: &TurnRequest<'_>,
+        ticket: &mut MailboxTicket,
+        mut run: CompletedRun,
+    ) -> Result<Result<TurnOutcome, Rejection>, Problem> {
+        let mut committed = None;
+        if run.mode.scope().is_some_and(|scope| scope.has_branches()) {
+            committed = Box::pin(self.commit_atomic(request, ticket, &mut run)).await?;
         }
+        // The wait for the commit needs neither the class nor its component.
+        let durable = run.mode.turn().cloned();
+        drop(run.mode);
+        let snapshot = &run.snapshot;
+        if let Some(write_set) = run.write_set {
+            let (tasks, key) = (&self.durable.tasks, request.key.as_ref());
+            let alone = Participants::default();
+            committed =
+                Some(commit_together(tasks, ticket, snapshot, write_set, key, alone).await?);
+        }
+        let tag = match committed {
+            Some(CommitResult::Committed(tag)) => {
+                self.committed.fetch_add(1, Ordering::Relaxed);
+                if let Some(durable) = durable {
+                    durable.finish();
+                }
+                tag
+            }
+            Some(CommitResult::Duplicate(stored)) => return TurnOutcome::replay(*stored).map(Ok),
+            Some(CommitResult::Rejected(rejection)) => return Ok(Err(rejection)),
+            None if is_current(snapshot, ticket, request.consistency).await? => snapshot.tag(),
+            None => return Ok(Err(snapshot.outdated())),
+        };
+        let reply = run.reply?;
+        if let Some(lease) = run.lease {
+            lease.release();
+        }
+        Ok(Ok(TurnOutcome {
+            reply,
+            tag,
+            replayed: false,
+        }))
     }
 
-    /// Ends the attempts of turns.
-    pub(super) fn finisher(&self) -> AttemptFinisher<'_> {
-        AttemptFinisher {
-            transactions: &self.transactions,
-            committed: &self.committed,
-            tasks: &self.tasks,
+    /// Takes the write set of an atomic method, and commits it with everything that the method called. If that is too much,
+    /// returns `None` and makes `run` a failed one, like that of a method that writes too much to its own object.
+    async fn commit_atomic(
+        &self,
+        request: &TurnRequest<'_>,
+        ticket: &mut MailboxTicket,
+        run: &mut CompletedRun,
+    ) -> Result<Option<CommitResult>, Problem> {
+        let (Some(scope), TurnBody::Method(call)) = (run.mode.scope(), &request.body) else {
+            return Ok(None);
+        };
+        let snapshot = &run.snapshot;
+        let commit = AtomicCommit {
+            snapshot,
+            write_set: run.write_set.take().unwrap_or_else(WriteSet::unchanged),
+            key: request.key.as_ref(),
+            has_failed: run.reply.is_err(),
+            deadline: request.deadline,
+        };
+        let problem = match self.transactions.commit(scope, ticket, commit).await {
+            Err(problem) if problem.kind() == Code::WriteLimit => problem,
+            committed => return committed.map(Some),
+        };
+        scope.roll_back();
+        let catalog = snapshot.location.catalog();
+        let class = find_class(&catalog, request.class)?;
+        check_class(snapshot.location.class, class.id)?;
+        let class = class.serving(CallTarget::Object(request.object));
+        let builder = WriteSetBuilder::new(class, snapshot, call.source);
+        let write_set = run.write_set.insert(builder.of_failure(call, &problem));
+        write_set.store_outcome(request, snapshot, Err(&problem));
+        run.reply = Err(problem);
+        Ok(None)
+    }
+
+    /// Aborts a turn whose run has ended with the `yield` in `problem`, and waits until it may be retried. It has neither a lock
+    /// nor the mailbox meanwhile. The leader of the busy object decides when that is free: see [`super::durable::reservation`].
+    ///
+    /// # Errors
+    /// `problem` for a nested call, whose callers keep objects too and must abort as well. `overloaded` for a message if an
+    /// unfinished turn has locked the busy object: that can take half an hour, and the message keeps a delivery slot.
+    async fn abort(
+        &self,
+        request: &TurnRequest<'_>,
+        ticket: &mut MailboxTicket,
+        durable: Option<Arc<DurableTurn>>,
+        problem: Problem,
+        yields: u32,
+    ) -> Result<(), Problem> {
+        if let Some(durable) = durable {
+            durable.abort().await?;
         }
+        if ticket.yields().is_some() {
+            return Err(problem);
+        }
+        Span::current().event("give way", || []);
+        ticket.release_turn();
+        self.metrics.yields.increment();
+        if let Some(busy) = problem.busy {
+            let class = ClassName::parse(&busy.class)?;
+            let object = ObjectId::parse(&busy.object)?;
+            let op = Op::AwaitObject(AwaitObject {
+                class: busy.class,
+                object: busy.object,
+                age: request.age,
+                yields,
+                can_postpone: request.is_message(),
+            });
+            let (objects, until) = (&self.guests.objects, request.deadline);
+            match objects.send(&class, Some(&object), op, until).await {
+                Ok(_) => return Ok(()),
+                Err(locked) if request.is_message() && locked.kind() == Code::Conflict => {
+                    let problem = not_run(Code::Overloaded, locked.detail);
+                    return Err(problem.retry_after_ms(locked.retry_after_ms));
+                }
+                Err(_) => {}
+            }
+        }
+        sleep(pause(yields, request.age.number)).await;
+        Ok(())
     }
 
     /// Waits until this host knows why a commit was rejected, so that the next attempt can succeed.
     async fn wait_after(
         &self,
         rejection: Rejection,
-        snapshot: &TurnSnapshot,
+        location: &ObjectLocation,
+        term: u64,
         deadline: Instant,
     ) -> Result<(), Problem> {
+        Span::current().event("run again", || []);
         self.metrics.record_retry(&rejection);
         match rejection {
             Rejection::Revision { current } => {
@@ -457,198 +585,41 @@ impl TurnExecutor {
             // The partition is in a later term than this host knew. It leads in that one, or not at all.
             Rejection::Term { .. } => {
                 let pause = tokio::time::sleep_until(deadline.min(Instant::now() + TERM_PAUSE));
-                if snapshot.location.partition.leader_term()? == snapshot.term {
+                if location.partition.leader_term()? == term {
                     pause.await;
                 }
                 Ok(())
             }
-            // The next attempt waits for the turn that holds the object.
+            // The next attempt waits for the turn that has locked the object.
             Rejection::Base { .. } | Rejection::Held | Rejection::HoldEnded => Ok(()),
-            // Of the commits that end a turn, only the decision of a transaction begins a hold.
+            // Of the commits that end a turn, only the decision of a transaction begins a lock.
             Rejection::TooManyHolds => Err(too_many_transactions()),
             Rejection::Settled => Err(already_settled()),
         }
     }
 }
 
-pub(super) fn take_snapshot(
-    request: &TurnRequest<'_>,
-    location: ObjectLocation,
-    speculative: Option<SpeculativeState>,
-) -> Result<TurnSnapshot, Problem> {
-    // Before any state is read: then a commit carries the term in which its state was read, or an earlier one.
-    let term = location.partition.leader_term()?;
-    TurnSnapshot::for_turn(request.class, request.object, location, term, speculative)
-}
-
-/// How an attempt ended.
-pub(super) enum AttemptEnd {
-    /// The turn has an outcome.
-    Done(TurnOutcome),
-    /// Its commit had no effect: run it again.
-    Rejected(Rejection),
-    /// It has given way to another turn for this reason, and nothing that it did has taken effect: run it again after that.
-    Yielded(Box<Problem>),
-}
-
-/// The parts of the executor that end attempts.
-pub(super) struct AttemptFinisher<'a> {
-    /// The transactions of atomic methods.
-    pub(super) transactions: &'a Transactions,
-    /// Counts the turns that committed.
-    pub(super) committed: &'a AtomicU64,
-    /// Follows commits whose callers may be gone.
-    pub(super) tasks: &'a TaskTracker,
-}
-
-impl AttemptFinisher<'_> {
-    /// Ends an attempt: commits what it wrote, or confirms that what it read is current. A failed run needs this too,
-    /// because its failure may depend on what it read.
-    ///
-    /// # Errors
-    /// The method's failure, or why the turn has no outcome. If it still holds its object, it is finished later.
-    pub(super) async fn finish(
-        &self,
-        request: &TurnRequest<'_>,
-        ticket: &mut MailboxTicket,
-        snapshot: &TurnSnapshot,
-        write_set: Option<WriteSet>,
-        reply: Result<TurnReply, Problem>,
-        hold: Option<Arc<DurableTurn>>,
-    ) -> Result<AttemptEnd, Problem> {
-        if let Some(hold) = &hold {
-            if let Some(rejection) = hold.rejection() {
-                return Ok(AttemptEnd::Rejected(rejection));
-            }
-            if let Some(problem) = yielded(&reply) {
-                if hold.has_effects() {
-                    return Ok(AttemptEnd::Rejected(Rejection::Held)); // it can only be finished
-                }
-                hold.give_up()
-                    .await
-                    .map_err(|problem| problem.with_execution(Execution::Unknown))?;
-                return Ok(AttemptEnd::Yielded(problem));
-            }
-        }
-        let Some(write_set) = write_set else {
-            if hold.is_some_and(|hold| hold.id().is_some()) {
-                return reply.map(|reply| done(reply, snapshot.tag()));
-            }
-            if !is_current(snapshot, ticket, request.consistency()).await? {
-                return Ok(AttemptEnd::Rejected(Rejection::Base {
-                    current: snapshot.base(),
-                }));
-            }
-            return Ok(done(reply?, snapshot.tag()));
-        };
-        let committed = commit(
-            self.tasks,
-            ticket,
-            snapshot,
-            write_set,
-            request.key.as_ref(),
-        )
-        .await?;
-        if let (CommitResult::Committed(_), Some(hold)) = (&committed, &hold) {
-            hold.end();
-        }
-        self.end_of_commit(committed, reply)
+/// Awaits `future`, and drops `value` as soon as that has to wait.
+async fn clear_if_pending<T, F: Future>(
+    value: &mut Option<T>,
+    mut future: Pin<&mut F>,
+) -> F::Output {
+    if let Some(output) = poll_immediate(future.as_mut()).await {
+        return output;
     }
-
-    /// Ends an attempt of an atomic method: commits it with everything that it called, or rolls that back.
-    ///
-    /// # Errors
-    /// The method's failure, or why the turn has no outcome. Nothing that it called is changed then.
-    pub(super) async fn finish_atomic(
-        &self,
-        request: &TurnRequest<'_>,
-        ticket: &mut MailboxTicket,
-        snapshot: &TurnSnapshot,
-        write_set: Option<WriteSet>,
-        reply: Result<TurnReply, Problem>,
-        scope: &TransactionScope,
-    ) -> Result<AttemptEnd, Problem> {
-        let failure = reply.as_ref().err();
-        let is_lost = failure.is_none_or(|problem| problem.kind() == Code::Unavailable);
-        if scope.must_roll_back() && is_lost {
-            scope.roll_back();
-            return Ok(AttemptEnd::Rejected(Rejection::Base {
-                current: snapshot.base(),
-            }));
-        }
-        if let Some(problem) = yielded(&reply) {
-            scope.roll_back();
-            return Ok(AttemptEnd::Yielded(problem));
-        }
-        if failure.is_some_and(|problem| !depends_on_reads(problem)) {
-            scope.roll_back();
-        }
-        if !scope.has_branches() {
-            let nothing_ran = |problem: Problem| {
-                if is_outcome(&problem) {
-                    problem
-                } else {
-                    problem.with_execution(Execution::NotRun)
-                }
-            };
-            let reply = reply.map_err(nothing_ran);
-            return self
-                .finish(request, ticket, snapshot, write_set, reply, None)
-                .await;
-        }
-        let commit = AtomicCommit {
-            snapshot,
-            write_set: write_set.unwrap_or_else(WriteSet::unchanged),
-            key: request.key.as_ref(),
-            has_failed: reply.is_err(),
-            deadline: request.deadline(),
-        };
-        match self.transactions.commit(scope, ticket, commit).await {
-            // The method has failed, like one that writes too much to its own object.
-            Err(problem) if problem.kind() == Code::WriteLimit => {
-                scope.roll_back();
-                let write_set = WriteSet::of_failure(request, snapshot, &problem)?;
-                self.finish(request, ticket, snapshot, write_set, Err(problem), None)
-                    .await
-            }
-            committed => self.end_of_commit(committed?, reply),
-        }
-    }
-
-    fn end_of_commit(
-        &self,
-        committed: CommitResult,
-        reply: Result<TurnReply, Problem>,
-    ) -> Result<AttemptEnd, Problem> {
-        match committed {
-            CommitResult::Committed(tag) => {
-                self.committed.fetch_add(1, Ordering::Relaxed);
-                Ok(done(reply?, tag))
-            }
-            CommitResult::Duplicate(stored) => TurnOutcome::replay(*stored).map(AttemptEnd::Done),
-            CommitResult::Rejected(rejection) => Ok(AttemptEnd::Rejected(rejection)),
-        }
-    }
+    *value = None;
+    future.await
 }
 
-fn done(reply: TurnReply, tag: Option<Tag>) -> AttemptEnd {
-    AttemptEnd::Done(TurnOutcome {
-        reply,
-        tag,
-        replayed: false,
-    })
+/// The pause of a turn that aborted for the `nth` time. `seed` makes two turns wait differently.
+fn pause(nth: u32, seed: u64) -> Duration {
+    let longest = 1u64
+        .checked_shl(nth)
+        .map_or(PAUSE_MS_MAX, |ms| ms.min(PAUSE_MS_MAX));
+    Duration::from_millis(1 + seed.rotate_right(nth) % longest)
 }
 
-/// Why the turn has to give way, if so.
-fn yielded(reply: &Result<TurnReply, Problem>) -> Option<Box<Problem>> {
-    let failure = reply
-        .as_ref()
-        .err()
-        .filter(|problem| problem.kind() == Code::Yield);
-    failure.map(|problem| Box::new(problem.clone()))
-}
-
-/// Runs a method that the manifest lists as read-only.
+/// Runs a method that the manifest lists as read-only: beside the mailbox, on the committed state of one moment.
 ///
 /// # Errors
 /// `suspended`, `not-leader`, `no-quorum`, `unavailable`, and what the method fails with.
@@ -668,100 +639,20 @@ pub(crate) async fn run_read_only(
         id: object,
     };
     let permission = confirm_object_read(stored, call.invoke.consistency(), call.deadline).await?;
-    let snapshot = TurnSnapshot::committed(&class.name, object, location, permission.term)?;
+    let reader = location.partition.object_snapshot(location.class, object)?;
+    let snapshot = TurnSnapshot::new(&class.name, object, location, permission.term, reader, None)?;
     let version = Some(snapshot.base().version);
-    let transaction = TurnTransaction::read_only(turns.guests.objects.clone(), snapshot);
+    let guests = &turns.guests;
+    let run = TurnTransaction::new(guests.objects.clone(), snapshot, RunMode::Plain, true);
     // also for a message: nested calls only read, so they need no ids that differ between attempts
-    let context = call_context(
-        class,
-        &MethodCall {
-            source: TurnSource::Caller,
-            ..*call
-        },
-    );
-    let (result, _) = turns
-        .guests
-        .attempt(class, call, context, transaction, TurnTransaction::is_held)
-        .await;
+    let source = TurnSource::Caller;
+    let context = call_context(class, &MethodCall { source, ..*call });
+    let (result, _) = guests.attempt(class, call, context, run, |_| false).await;
     Ok(Invoked {
         version,
         stale_ms: permission.stale_ms,
         ..reply(class, result?)
     })
-}
-
-/// The longest pause before a turn begins anew if no host can tell when the object is free.
-const PAUSE_MS_MAX: u64 = 64;
-
-/// A turn that has given way, and holds nothing.
-pub(in crate::turn) struct YieldedTurn {
-    /// That of its outermost caller.
-    age: TurnAge,
-    /// How often it has given way.
-    yields: u32,
-    deadline: Instant,
-    /// It runs a message, which keeps a delivery slot while it waits.
-    is_message: bool,
-}
-
-impl YieldedTurn {
-    pub(in crate::turn) fn new(request: &TurnRequest<'_>, yields: u32) -> Self {
-        Self {
-            age: request.age,
-            yields,
-            deadline: request.deadline(),
-            is_message: request.is_message(),
-        }
-    }
-
-    /// Waits until the turn may be retried. `problem` is the `yield` that ended its run.
-    ///
-    /// # Errors
-    /// `overloaded` for a message if an unfinished turn holds the object: that can take half an hour.
-    pub(in crate::turn) async fn wait(
-        &self,
-        objects: &ObjectClient,
-        problem: &Problem,
-    ) -> Result<(), Problem> {
-        let is_free = match problem.busy.as_deref() {
-            Some(busy) => match self.wait_for(objects, busy).await {
-                Err(held) if self.is_message && held.kind() == Code::Conflict => {
-                    let problem = Problem::new(Code::Overloaded, held.detail)
-                        .with_execution(Execution::NotRun);
-                    return Err(problem.retry_after_ms(held.retry_after_ms));
-                }
-                answer => answer.is_ok(),
-            },
-            None => false,
-        };
-        if !is_free {
-            sleep(pause(self.yields, self.age.number)).await;
-        }
-        Ok(())
-    }
-
-    async fn wait_for(&self, objects: &ObjectClient, busy: &BusyObject) -> Result<Answer, Problem> {
-        let class = ClassName::parse(&busy.class)?;
-        let object = ObjectId::parse(&busy.object)?;
-        let op = Op::AwaitObject(AwaitObject {
-            class: busy.class.clone(),
-            object: busy.object.clone(),
-            age: self.age,
-            yields: self.yields,
-            can_postpone: self.is_message,
-        });
-        objects
-            .send_to_leader(&class, &object, op, self.deadline)
-            .await
-    }
-}
-
-/// The pause of a turn that gave way for the `nth` time. `seed` makes two turns wait differently.
-fn pause(nth: u32, seed: u64) -> Duration {
-    let longest = 1u64
-        .checked_shl(nth)
-        .map_or(PAUSE_MS_MAX, |ms| ms.min(PAUSE_MS_MAX));
-    Duration::from_millis(1 + seed.rotate_right(nth) % longest)
 }
 
 #[cfg(test)]

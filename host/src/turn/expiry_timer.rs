@@ -9,7 +9,7 @@ use oprc_types::wire::FieldWrite;
 
 use super::snapshot::TurnSnapshot;
 use super::transaction::buffered_changes::FieldExpirations;
-use super::transaction::write_buffer::ObjectChange;
+use super::transaction::write_buffer::{ObjectChange, writes_bytes};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -132,7 +132,8 @@ fn check_size(
     if timers.is_empty() {
         return Ok(());
     }
-    let bytes = change.bytes() + timers.iter().map(OutgoingMessage::bytes).sum::<usize>();
+    let bytes =
+        writes_bytes(&change.writes) + timers.iter().map(OutgoingMessage::bytes).sum::<usize>();
     if bytes as u64 <= write_kib * 1024 {
         return Ok(());
     }

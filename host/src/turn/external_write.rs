@@ -1,17 +1,19 @@
 //! The body of a turn that writes fields from outside: a pure function of the request and the object.
 
 use bytes::Bytes;
-use oprc_odgm::Change;
+use oprc_odgm::{Change, field_timer};
 use oprc_types::catalog::{Class, ClassLimits, STATE_VERSION_FIELD, stored_state_version};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
-use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, KIB};
+use oprc_types::limits::KIB;
 use oprc_types::wire::{FieldWrite, Precondition, Tag, WriteMode, WriteObject};
 use prost::Message as _;
 
+use super::request::FieldExpiry;
 use super::snapshot::TurnSnapshot;
 use super::transaction::buffered_changes::FieldExpirations;
-use super::transaction::write_buffer::ObjectChange;
+use super::transaction::write_buffer::{ObjectChange, check_value, writes_bytes};
+use super::write_set::{WriteSet, WriteSetBuilder, consume};
 
 /// Size of a request that its values may keep in memory, in addition to twice their own size.
 const REQUEST_OVERHEAD_BYTES_MAX: usize = KIB;
@@ -20,10 +22,7 @@ const REQUEST_OVERHEAD_BYTES_MAX: usize = KIB;
 ///
 /// # Errors
 /// `version-mismatch` if the precondition fails; `not-found` if there is nothing to delete or to merge into; `write-limit`.
-pub(super) fn plan(
-    write: &WriteObject,
-    snapshot: &TurnSnapshot,
-) -> Result<Option<ObjectChange>, Problem> {
+fn plan(write: &WriteObject, snapshot: &TurnSnapshot) -> Result<Option<ObjectChange>, Problem> {
     check_precondition(write.precondition.as_ref(), snapshot.tag())?;
     // before the reads, whose number it limits
     check_size(&write.fields, &snapshot.location.limits)?;
@@ -38,7 +37,7 @@ pub(super) fn plan(
 ///
 /// # Errors
 /// `invalid` for a key, `write-limit`.
-pub(super) fn expirations(
+fn expirations(
     write: &WriteObject,
     snapshot: &TurnSnapshot,
     change: &mut ObjectChange,
@@ -50,11 +49,8 @@ pub(super) fn expirations(
         };
         let at_ms = Some(at_ms).filter(|at_ms| *at_ms > snapshot.start_ms);
         field.value = field.value.take().filter(|_| at_ms.is_some());
-        expirations.set(
-            FieldKey::parse(&field.key)?,
-            at_ms,
-            &snapshot.location.limits,
-        )?;
+        let key = FieldKey::parse(&field.key)?;
+        expirations.set(key, at_ms, &snapshot.location.limits)?;
     }
     if change.change == Change::Replace {
         change.writes.retain(|field| field.value.is_some());
@@ -67,7 +63,7 @@ pub(super) fn expirations(
 ///
 /// # Errors
 /// `conflict` if the write must name a version and does not, or names one that the class or the other fields do not have.
-pub(super) fn check_state_version(
+fn check_state_version(
     class: &Class,
     snapshot: &TurnSnapshot,
     change: &ObjectChange,
@@ -114,7 +110,7 @@ pub(super) fn check_state_version(
 }
 
 /// Frees what a commit would keep of its request, which can consist of deletions of absent fields. The cache of the log counts
-/// only the size of the commit. The list has room for all fields of the request, and a slice would keep the whole request.
+/// only the size of the commit. The list has capacity for all fields of the request, and a slice would keep the whole request.
 fn detach(writes: &mut Vec<FieldWrite>, request_bytes: usize) {
     writes.shrink_to_fit();
     let values = writes.iter().filter_map(|write| write.value.as_ref());
@@ -133,14 +129,7 @@ fn detach(writes: &mut Vec<FieldWrite>, request_bytes: usize) {
 pub(crate) fn check_fields(fields: &[FieldWrite]) -> Result<(), Problem> {
     for field in fields {
         FieldKey::parse(&field.key)?;
-        let bytes = field.value.as_ref().map_or(0, Bytes::len);
-        if bytes > FIELD_VALUE_BYTES_MAX {
-            let key = &field.key;
-            let detail = format!(
-                "{key}: a value of {bytes} bytes; a field may have {FIELD_VALUE_BYTES_MAX}"
-            );
-            return Err(Problem::new(Code::PayloadTooLarge, detail));
-        }
+        check_value(&field.key, field.value.as_deref().unwrap_or_default())?;
     }
     Ok(())
 }
@@ -164,10 +153,7 @@ pub(crate) fn check_before_queue(write: &WriteObject, class: &Class) -> Result<(
 /// # Errors
 /// `write-limit`
 pub(super) fn check_size(writes: &[FieldWrite], limits: &ClassLimits) -> Result<(), Problem> {
-    let bytes: usize = writes
-        .iter()
-        .map(|write| write.key.len() + write.value.as_ref().map_or(0, Bytes::len))
-        .sum();
+    let bytes = writes_bytes(writes);
     if writes.len() as u64 > limits.write_keys || bytes as u64 > limits.write_kib * 1024 {
         let detail = format!(
             "the write has {} fields and {bytes} bytes; the class allows {} fields and {} KiB at once",
@@ -211,23 +197,12 @@ fn check_precondition(
 fn change(write: &WriteObject, snapshot: &TurnSnapshot) -> Result<Option<ObjectChange>, Problem> {
     let absent = || Problem::new(Code::NotFound, "no such object");
     let exists = snapshot.head.is_some();
-    match write.mode() {
-        WriteMode::Delete if exists => Ok(Some(ObjectChange {
-            change: Change::Delete,
-            writes: Vec::new(),
-        })),
-        WriteMode::Delete => Err(absent()),
+    let (change, writes) = match write.mode() {
+        WriteMode::Delete if exists => (Change::Delete, Vec::new()),
+        WriteMode::Delete => return Err(absent()),
         WriteMode::Replace => {
-            let writes = write
-                .fields
-                .iter()
-                .filter(|field| field.value.is_some())
-                .cloned()
-                .collect();
-            Ok(Some(ObjectChange {
-                change: Change::Replace,
-                writes,
-            }))
+            let values = write.fields.iter().filter(|field| field.value.is_some());
+            (Change::Replace, values.cloned().collect())
         }
         mode @ (WriteMode::Merge | WriteMode::DeleteField) => {
             let mut writes = Vec::with_capacity(write.fields.len());
@@ -244,16 +219,52 @@ fn change(write: &WriteObject, snapshot: &TurnSnapshot) -> Result<Option<ObjectC
                     return Err(Problem::new(Code::NotFound, detail));
                 }
             }
-            match (writes.is_empty(), exists) {
-                (true, false) => Err(absent()),
-                (true, true) => Ok(None),
-                (false, _) => Ok(Some(ObjectChange {
-                    change: Change::Merge,
-                    writes,
-                })),
+            if writes.is_empty() {
+                return if exists { Ok(None) } else { Err(absent()) };
             }
+            (Change::Merge, writes)
         }
+    };
+    Ok(Some(ObjectChange { change, writes }))
+}
+
+/// The write set of a write from outside. `None` if the object is already as the write wants it.
+///
+/// # Errors
+/// Those of [`plan`], [`check_state_version`] and [`WriteSetBuilder::of_write`].
+pub(super) fn write_set_of_write(
+    builder: WriteSetBuilder<'_>,
+    write: &WriteObject,
+) -> Result<Option<WriteSet>, Problem> {
+    let Some(mut change) = plan(write, builder.snapshot)? else {
+        return Ok(None);
+    };
+    check_state_version(builder.class, builder.snapshot, &change)?;
+    let expirations = expirations(write, builder.snapshot, &mut change)?;
+    builder.of_write(change, expirations).map(Some)
+}
+
+/// The write set that settles the message of a field's timer. It deletes the field, unless that has another time or none by now.
+///
+/// # Errors
+/// Those of [`WriteSetBuilder::of_write`].
+pub(super) fn write_set_of_expiry(
+    builder: WriteSetBuilder<'_>,
+    expiry: FieldExpiry<'_>,
+) -> Result<WriteSet, Problem> {
+    let snapshot = builder.snapshot;
+    let key = expiry.key.as_str().to_owned();
+    let mut change = ObjectChange::none();
+    let mut expirations = FieldExpirations::default();
+    // The message shows that a time is over, whatever the clock of this host says. A newer time would have a timer.
+    if snapshot.field_time(&key)?.is_some() && !snapshot.has_timer(&field_timer(&key))? {
+        expirations.set(expiry.key.clone(), None, &snapshot.location.limits)?;
+        change.change = Change::Merge;
+        change.writes.push(FieldWrite { key, value: None });
     }
+    let mut write_set = builder.of_write(change, expirations)?;
+    write_set.messages.settle = consume(expiry.source);
+    Ok(write_set)
 }
 
 #[cfg(test)]

@@ -1,12 +1,15 @@
-//! Runs a class's code with the context of its call, and attaches the run's logs and trace.
+//! Runs a class's code with the context of its call: methods, and functions and HTTP handlers, which have no object.
+//!
+//! A function has no journal, so another run can choose other calls. If both runs used the same ids, the second one could skip a
+//! debit and make a new deposit. So each run for a client or another team makes all its calls, unless the manifest lists the
+//! function in `deterministic`. A method must take effect once, so it cannot wait for such a run.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
 use oprc_types::catalog::Class;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::{Header, Invoke, Invoked};
 use oprc_wasm::logs::{GuestLogContext, GuestLogs};
@@ -14,8 +17,8 @@ use oprc_wasm::{CallContext, CallOutput, HttpRequest, ObjectAccess, ScheduledCal
 use uuid::Uuid;
 
 use super::atomic::transaction_scope::TransactionScope;
+use super::problems::{checked, final_failure, is_unfinished, not_run};
 use super::request::{MethodCall, TurnSource};
-use super::run_outcome::{checked, failed_attempt, final_failure, is_unfinished};
 use super::transaction::function_access::FunctionAccess;
 use super::transaction::object_client::ObjectClient;
 use crate::components::class_registry::LoadedClass;
@@ -43,16 +46,12 @@ impl GuestRunner {
     pub(super) async fn call<A: ObjectAccess>(
         &self,
         class: &LoadedClass,
-        mut context: CallContext,
+        context: CallContext,
         access: A,
     ) -> (Result<CallOutput, Problem>, A) {
-        let span = self.attach(class, &mut context);
-        let call = ScheduledCall::new(&context);
         let component = Arc::clone(&class.component);
-        let run = Box::pin(async move { component.call(context, access).await });
-        let (result, access) = self.schedule(call, &span, run).await;
-        end_span(&span, &result);
-        (result, access)
+        let run = |context| async move { component.call(context, access).await };
+        self.schedule(class, context, run).await
     }
 
     /// Like [`Self::call`], for a call that can be that of a message.
@@ -81,55 +80,36 @@ impl GuestRunner {
         (result, access)
     }
 
-    /// Runs the class's HTTP handler in the same way.
-    pub(super) async fn serve_http<A: ObjectAccess>(
+    /// Drives a run to its end, with its span and the host's logs.
+    async fn schedule<T: Send + 'static, A: ObjectAccess, F>(
         &self,
         class: &LoadedClass,
         mut context: CallContext,
-        access: A,
-        request: HttpRequest,
-    ) -> (Result<(), Problem>, A) {
-        let span = self.attach(class, &mut context);
-        let call = ScheduledCall::new(&context);
-        let component = Arc::clone(&class.component);
-        let run = Box::pin(async move { component.serve(context, access, request).await });
-        let (result, access) = self.schedule(call, &span, run).await;
-        end_span(&span, &result);
-        (result, access)
-    }
-
-    /// Drives a run to its end. The span is part of the run, because that can move to another task.
-    async fn schedule<F>(&self, call: ScheduledCall, span: &Span, run: Pin<Box<F>>) -> F::Output
+        run: impl FnOnce(CallContext) -> F,
+    ) -> F::Output
     where
-        F: Future<Output: Send> + Send + 'static,
+        F: Future<Output = (Result<T, Problem>, A)> + Send + 'static,
     {
-        let scheduler = self.objects.runtime.scheduler();
-        if span.is_none() {
-            return scheduler.run(call, run).await;
-        }
-        let span = span.clone();
-        let run = Box::pin(async move { span.within(run).await });
-        scheduler.run(call, run).await
-    }
-
-    /// Begins the run's span, and attaches it and the host's logs to the context.
-    fn attach(&self, class: &LoadedClass, context: &mut CallContext) -> Span {
         context.log.class_id = class.class.id;
         context.log.logs = Some(self.logs.clone());
+        let scheduler = self.objects.runtime.scheduler();
+        let call = ScheduledCall::new(&context);
         let span = Span::current().child(SpanKind::Internal, || "guest".into());
-        if !span.is_none() {
-            replace_trace_headers(&mut context.headers, &span);
-            context.log.span = span.clone();
+        if span.is_none() {
+            return scheduler.run(call, Box::pin(run(context))).await;
         }
-        span
+        replace_trace_headers(&mut context.headers, &span);
+        context.log.span = span.clone();
+        // The span is part of the run, because that can move to another task.
+        let (inner, run) = (span.clone(), Box::pin(run(context)));
+        let run = Box::pin(async move { inner.within(run).await });
+        let (result, access) = scheduler.run(call, run).await;
+        if let Err(problem) = &result {
+            span.fail(problem);
+        }
+        span.end();
+        (result, access)
     }
-}
-
-fn end_span<T>(span: &Span, result: &Result<T, Problem>) {
-    if let Err(problem) = result {
-        span.fail(problem);
-    }
-    span.end();
 }
 
 /// The guest sees the span of its own run: what it calls elsewhere belongs below that.
@@ -139,30 +119,22 @@ fn replace_trace_headers(headers: &mut Vec<Header>, span: &Span) {
         (TRACEPARENT, span.traceparent()),
         (TRACESTATE, span.tracestate()),
     ];
-    let values = values
-        .into_iter()
-        .filter_map(|(name, value)| Some((name, value?)));
-    headers.extend(values.map(|(name, value)| Header {
-        name: name.to_owned(),
-        value,
-    }));
+    for (name, value) in values {
+        let name = name.to_owned();
+        headers.extend(value.map(|value| Header { name, value }));
+    }
 }
 
 /// What the guest of a call is given.
 pub(super) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallContext {
-    let MethodCall {
-        method,
-        invoke,
-        source,
-        deadline,
-    } = *call;
-    let attempt = source.attempt_number();
+    let invoke = call.invoke;
+    let attempt = call.source.attempt_number();
     CallContext {
         class: class.name.clone(),
         class_id: class.class.id,
         team: class.team,
         state_version: class.class.state_version(),
-        method: method.clone(),
+        method: call.method.clone(),
         payload: invoke.payload.clone(),
         form: invoke.form(),
         accept: invoke.result_form(),
@@ -171,7 +143,7 @@ pub(super) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         caller: invoke.caller.clone(),
         headers: invoke.headers.clone(),
         limits: class.class.settings.limits,
-        deadline,
+        deadline: call.deadline,
         keyed: invoke.keyed || attempt.is_some(),
         attempts: attempt.unwrap_or_default(),
         is_replay: false,
@@ -189,24 +161,18 @@ pub(super) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
 /// The class whose code made the call or sent the message. `None` if a client did.
 fn calling_class(invoke: &Invoke) -> Option<String> {
     let sender = Some(&invoke.sending_class).filter(|class| !class.is_empty());
-    invoke
-        .chain
-        .last()
-        .map(|caller| &caller.class)
-        .or(sender)
-        .cloned()
+    let caller = invoke.chain.last().map(|caller| &caller.class);
+    caller.or(sender).cloned()
 }
 
 /// The reply of a run. Its version is not set.
 pub(super) fn reply(class: &LoadedClass, output: CallOutput) -> Invoked {
-    let class_version = Some(class.class.version);
-    let mut invoked = Invoked {
+    Invoked {
         payload: output.payload,
-        class_version,
+        form: output.form as i32,
+        class_version: Some(class.class.version),
         ..Invoked::default()
-    };
-    invoked.set_form(output.form);
-    invoked
+    }
 }
 
 /// Replaces the usual advice to retry.
@@ -225,7 +191,7 @@ pub(crate) async fn run_function(
     if class.class.settings.is_atomic(call.method.as_str()) {
         let detail =
             "the method is atomic, so it needs an object, whose partition decides about the commit";
-        return Err(Problem::new(Code::Invalid, detail).with_execution(Execution::NotRun));
+        return Err(not_run(Code::Invalid, detail));
     }
     call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
     let access = FunctionAccess::new(guests.objects.clone(), class.is_readonly(call.method));
@@ -247,7 +213,11 @@ pub(crate) async fn run_function(
         let is_retry_unsafe = repeats_effects && effects.any() && is_unfinished(&problem);
         match (call.source.delivery(), is_retry_unsafe) {
             (Some(_), false) => problem, // the host runs it again
-            (Some(_), true) => failed_attempt(problem),
+            // Each further run repeats the effects, so this one uses an attempt.
+            (Some(_), true) => Problem {
+                counts_as_attempt: true,
+                ..Problem::new(Code::CallTimeout, problem.detail)
+            },
             (None, false) => final_failure(effects, problem),
             (None, true) => final_failure(effects, problem).hint(REPEATED_CALLS_HINT),
         }
@@ -255,7 +225,7 @@ pub(crate) async fn run_function(
     Ok(reply(class, output))
 }
 
-/// Returns whether the class `sender` has the team of `class`, or none. Another team could cause replays on purpose.
+/// Returns whether the class `sender` has the team of `class`, or none. Only then do all runs of its message share their call ids.
 ///
 /// The sender of a schedule is the class itself. A purged sender is not trusted, because its team is unknown.
 fn is_trusted_sender(objects: &ObjectClient, class: &LoadedClass, sender: &str) -> bool {
@@ -293,9 +263,7 @@ fn repeats_effects(
     }
     let detail = "a method of another team waits for the function, and a replay of the method would repeat the function's calls";
     let hint = "call a method instead, or have the function's owner list it in `readonly` or `deterministic`";
-    Err(Problem::new(Code::Denied, detail)
-        .with_execution(Execution::NotRun)
-        .hint(hint))
+    Err(not_run(Code::Denied, detail).hint(hint))
 }
 
 /// Runs a function that an atomic method has called. What it calls is part of the transaction.
@@ -329,6 +297,8 @@ pub(crate) async fn run_http_handler(
         .catalog()
         .check_method(&class.name, &context.method)?;
     let access = FunctionAccess::new(guests.objects.clone(), false);
-    let (result, access) = guests.serve_http(class, context, access, request).await;
+    let component = Arc::clone(&class.component);
+    let run = |context| async move { component.serve(context, access, request).await };
+    let (result, access) = guests.schedule(class, context, run).await;
     result.map_err(|problem| final_failure(access.effects(), problem))
 }

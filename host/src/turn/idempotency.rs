@@ -5,7 +5,7 @@
 //! if the call took effect.
 
 use bytes::Bytes;
-use oprc_odgm::{CommitOutcome, DeadLetterRecord, PlannedOutcome, StoredOutcome, StoredResult};
+use oprc_odgm::{CommitOutcome, PlannedOutcome, StoredOutcome, StoredResult};
 use oprc_types::catalog::ClassLimits;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::invocation_id::split_invocation_id;
@@ -19,6 +19,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
 use super::mailbox::MailboxTicket;
+use super::problems::not_run;
 use super::snapshot::TurnSnapshot;
 
 /// Identifies a call that takes effect once.
@@ -43,90 +44,50 @@ enum KeyOrigin {
     Gateway,
 }
 
-impl KeyOrigin {
-    fn of(keyed: bool, nested: bool) -> Self {
-        match (keyed, nested) {
-            (true, _) => Self::Client,
-            (false, true) => Self::Turn,
-            (false, false) => Self::Gateway,
-        }
-    }
-}
-
 impl<'a> IdempotencyKey<'a> {
     /// The key of a call. `None` if it has no invocation id.
     pub(crate) fn of_call(invoke: &'a Invoke, deadline: Instant) -> Option<Self> {
-        let Invoke {
-            invocation,
-            keyed,
-            method,
-            payload,
-            form,
-            result_form: accept,
-            chain,
-            caller,
-            ..
-        } = invoke;
-        let is_nested = !chain.is_empty();
-        let key = Self::new(
-            invocation,
-            KeyOrigin::of(*keyed, is_nested),
-            deadline,
-            || {
-                let form = form.to_le_bytes();
-                let accept = accept.to_le_bytes();
-                let parts = [
-                    method.as_bytes(),
-                    payload,
-                    &form,
-                    &accept,
-                    caller.as_bytes(),
-                ];
-                fingerprint(&parts)
-            },
-        )?;
-        Some(Self { is_nested, ..key })
+        let is_nested = !invoke.chain.is_empty();
+        let mut key = Self::new(&invoke.invocation, invoke.keyed, is_nested, deadline)?;
+        if key.origin != KeyOrigin::Gateway {
+            key.fingerprint = fingerprint(&[
+                invoke.method.as_bytes(),
+                &invoke.payload,
+                &invoke.form.to_le_bytes(),
+                &invoke.result_form.to_le_bytes(),
+                invoke.caller.as_bytes(),
+            ]);
+        }
+        Some(key)
     }
 
     /// The key of a write from outside. `None` if it has no invocation id.
     pub(crate) fn of_write(write: &'a WriteObject, deadline: Instant) -> Option<Self> {
-        Self::new(
-            &write.invocation,
-            KeyOrigin::of(write.keyed, false),
-            deadline,
-            || {
-                let invocation = String::new();
-                let own = WriteObject {
-                    revision: 0,
-                    invocation,
-                    consistency: 0,
-                    class_id: 0,
-                    ..write.clone()
-                };
-                fingerprint(&[b"", &own.encode_to_vec()])
-            },
-        )
+        let mut key = Self::new(&write.invocation, write.keyed, false, deadline)?;
+        if key.origin != KeyOrigin::Gateway {
+            let own = WriteObject {
+                revision: 0,
+                invocation: String::new(),
+                consistency: 0,
+                class_id: 0,
+                ..write.clone()
+            };
+            key.fingerprint = fingerprint(&[b"", &own.encode_to_vec()]);
+        }
+        Some(key)
     }
 
-    fn new(
-        invocation: &'a str,
-        origin: KeyOrigin,
-        deadline: Instant,
-        fingerprint: impl FnOnce() -> Bytes,
-    ) -> Option<Self> {
-        if invocation.is_empty() {
-            return None;
-        }
-        let fingerprint = if origin == KeyOrigin::Gateway {
-            Bytes::new()
-        } else {
-            fingerprint()
+    fn new(invocation: &'a str, keyed: bool, is_nested: bool, deadline: Instant) -> Option<Self> {
+        let origin = match (keyed, is_nested) {
+            (true, _) => KeyOrigin::Client,
+            (false, true) => KeyOrigin::Turn,
+            (false, false) => KeyOrigin::Gateway,
         };
-        Some(Self {
+        (!invocation.is_empty()).then_some(Self {
             invocation,
             origin,
-            fingerprint,
-            is_nested: false,
+            fingerprint: Bytes::new(),
+            is_nested,
             deadline,
         })
     }
@@ -139,11 +100,6 @@ impl<'a> IdempotencyKey<'a> {
     /// Distinguishes the call from another one under the same key.
     pub(crate) fn fingerprint(&self) -> &Bytes {
         &self.fingerprint
-    }
-
-    /// Whether a client chose the key.
-    pub(super) fn is_of_client(&self) -> bool {
-        self.origin == KeyOrigin::Client
     }
 
     /// Whether the outcome is stored also if the call wrote nothing or failed.
@@ -213,8 +169,7 @@ pub(crate) fn key_mismatch(invocation: &str) -> Problem {
     let (key, _) = split_invocation_id(invocation);
     let detail =
         format!("another call, or the same with another payload, was made under the key {key:?}");
-    Problem::new(Code::IdempotencyMismatch, detail)
-        .with_execution(Execution::NotRun)
+    not_run(Code::IdempotencyMismatch, detail)
         .hint("take a new key for each call, and repeat a key only to retry the same call")
 }
 
@@ -257,7 +212,7 @@ pub(super) enum DuplicateCheck {
     /// Nothing: the attempt may begin.
     New,
     /// The call took effect.
-    Duplicate(Box<StoredOutcome>),
+    Duplicate(TurnOutcome),
     /// Check again from a new snapshot: an earlier commit of the same call was in flight and is decided now, or the
     /// snapshot cannot be built on.
     Again,
@@ -266,7 +221,7 @@ pub(super) enum DuplicateCheck {
 /// Looks whether the call of `key` took effect, and waits for its commit if one is in flight.
 ///
 /// # Errors
-/// `idempotency-mismatch`; `overloaded` if there is no room for the outcome of the call; what ends the wait for a commit in
+/// `idempotency-mismatch`; the stored failure of the call; what ends the wait for a commit in
 /// flight.
 pub(super) async fn check_duplicate(
     snapshot: &TurnSnapshot,
@@ -286,59 +241,39 @@ pub(super) async fn check_duplicate(
         decided.map_err(|problem| problem.with_execution(Execution::Unknown))?; // the earlier commit may take effect
         return Ok(DuplicateCheck::Again);
     }
-    if let Some(stored) = stored_outcome(snapshot, key)? {
-        return Ok(DuplicateCheck::Duplicate(Box::new(stored)));
-    }
-    Ok(DuplicateCheck::New)
+    Ok(stored_outcome(snapshot, key)?.map_or(DuplicateCheck::New, DuplicateCheck::Duplicate))
 }
 
+/// The outcome of the call of `key`, if it has taken effect. A stored failure is the error.
 fn stored_outcome(
     snapshot: &TurnSnapshot,
     key: &IdempotencyKey<'_>,
-) -> Result<Option<StoredOutcome>, Problem> {
-    let location = &snapshot.location;
-    let reader = location.partition.reader();
-    if let Some(stored) =
-        reader.stored_outcome(location.class, &snapshot.object, key.invocation())?
-    {
+) -> Result<Option<TurnOutcome>, Problem> {
+    let partition = &snapshot.location.partition;
+    let (class, object, id) = (snapshot.location.class, &snapshot.object, key.invocation);
+    if let Some(stored) = partition.reader().stored_outcome(class, object, id)? {
         key.check(&stored)?;
-        return Ok(Some(stored));
+        return TurnOutcome::replay(stored).map(Some);
     }
-    if key.is_of_client() {
-        dead_invocation(snapshot, key)
-    } else {
-        Ok(None)
+    // An asynchronous invocation with the same key is the same call. If it is a dead letter, its last failure is the outcome.
+    // If it still waits, either of the two may run it.
+    if key.origin == KeyOrigin::Client
+        && let Some(pending) = partition.pending_invocation(class, object.as_str(), id)?
+    {
+        if pending.fingerprint != key.fingerprint {
+            return Err(key_mismatch(id));
+        }
+        if let Some(dead) = pending.dead {
+            return Err(as_replayed(dead.problem));
+        }
     }
+    Ok(None)
 }
 
-/// The outcome of an asynchronous invocation with the same key that became a dead letter: its last failure. One that still
-/// waits is the same call, and either of the two may run it.
-fn dead_invocation(
-    snapshot: &TurnSnapshot,
-    key: &IdempotencyKey<'_>,
-) -> Result<Option<StoredOutcome>, Problem> {
-    let location = &snapshot.location;
-    let invocation = location.partition.pending_invocation(
-        location.class,
-        snapshot.object.as_str(),
-        key.invocation(),
-    )?;
-    let Some(invocation) = invocation else {
-        return Ok(None);
-    };
-    if invocation.fingerprint != *key.fingerprint() {
-        return Err(key_mismatch(key.invocation()));
-    }
-    let outcome = |dead: DeadLetterRecord| CommitOutcome {
-        fingerprint: invocation.fingerprint,
-        retention_ms: 0,
-        result: Some(StoredResult::Failed(dead.problem)),
-        is_nested: false,
-    };
-    Ok(invocation.dead.map(|dead| StoredOutcome {
-        outcome: outcome(dead),
-        tag: None,
-    }))
+/// Marks a failure as that of an earlier run.
+fn as_replayed(mut problem: Problem) -> Problem {
+    problem.replayed = true;
+    problem
 }
 
 /// The result of a turn that is committed, or that wrote nothing and saw only committed state.
@@ -380,12 +315,7 @@ impl TurnOutcome {
         let reply = match stored.outcome.result {
             Some(StoredResult::Invoked(invoked)) => TurnReply::Invoked(invoked),
             Some(StoredResult::Written(written)) => TurnReply::Written(written),
-            Some(StoredResult::Failed(problem)) => {
-                return Err(Problem {
-                    replayed: true,
-                    ..problem
-                });
-            }
+            Some(StoredResult::Failed(problem)) => return Err(as_replayed(problem)),
             Some(StoredResult::TooLarge(bytes)) => {
                 return Err(no_result(bytes, "was too large to be stored"));
             }
@@ -445,10 +375,7 @@ fn no_result(bytes: u64, reason: &str) -> Problem {
     let problem = Problem::new(Code::PayloadTooLarge, detail).hint(
         "read the object to see the call's effect; a retry under another key would repeat it",
     );
-    Problem {
-        replayed: true,
-        ..problem
-    }
+    as_replayed(problem)
 }
 
 /// The calling turn has seen the result in an earlier run, and must not go on with another one.

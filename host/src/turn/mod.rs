@@ -1,21 +1,21 @@
 //! Turns: a method, or a write of fields, that runs on one object and is committed as a whole or not at all.
 //!
-//! The executor drives a turn through one value after the other, each in a file of its name:
+//! Start with [`executor`]. It takes a turn through these steps, each in a module of its name:
 //!
 //! ```text
-//! request -> snapshot -> transaction -> write_set -> commit -> outcome
+//! request -> mailbox -> snapshot -> transaction -> run_outcome, write_set -> commit
 //! ```
 //!
-//! Read-only methods and functions run guests in the same way, without mailbox and commit.
+//! Read-only methods and functions run guests in the same way ([`guest_run`]), without mailbox and commit.
 //!
 //! A turn touches the outside in [`transaction::external_access`]: nested calls, HTTP requests and reads of other objects.
-//! Before the first effect that could not be undone, the turn holds its object ([`hold`]), and is then finished whatever
-//! happens. An [`atomic`] method commits together with what it calls instead. [`output_gate`] says what must be certain before a read, or a reply without a commit, leaves.
+//! Before the first effect that could not be undone, the turn locks its object and becomes [`durable`]. An [`atomic`] method
+//! commits together with what it calls instead. [`output_gate`] says what must be certain before anything leaves a turn that
+//! is not committed.
 
 pub(crate) mod atomic;
 pub(crate) mod commit;
 mod commit_pipeline;
-mod completed_run;
 pub(crate) mod durable;
 pub(crate) mod executor;
 mod expiry_timer;

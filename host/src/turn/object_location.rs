@@ -12,12 +12,13 @@ use oprc_types::id::{ClassName, NodeId, ObjectId};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::components::class_registry::{find_class, not_found};
+use crate::components::class_registry::not_found;
 
 /// While something waits for a commit, this often the host checks that it can still decide one.
 const SERVING_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// An object's partition, and the revision of its class that a commit is fenced by.
+#[derive(Clone)]
 pub(crate) struct ObjectLocation {
     /// The class's number.
     pub(crate) class: u64,
@@ -88,9 +89,7 @@ impl ObjectLocator {
         name: &ClassName,
         object: &ObjectId,
     ) -> Result<ObjectLocation, Problem> {
-        let catalog = self.catalog();
-        let class = find_class(&catalog, name)?.serving(CallTarget::Object(object));
-        self.locate_in(&catalog, class, name, object)
+        Ok(self.find(name, object)?.1)
     }
 
     /// Like [`Self::locate`], and also returns the class at the revision of the location.
@@ -121,13 +120,8 @@ impl ObjectLocator {
     ) -> Result<ObjectLocation, Problem> {
         match self.locate(name, object) {
             Err(problem) if problem.kind() == Code::NotFound => {
-                let class = self
-                    .odgm
-                    .catalog()
-                    .stored_versions(name)
-                    .pop()
-                    .ok_or(problem)?;
-                self.locate_in(&self.catalog(), &class, name, object)
+                let class = self.odgm.catalog().stored_versions(name).pop();
+                self.locate_for(&*class.ok_or(problem)?, name, object)
             }
             located => located,
         }

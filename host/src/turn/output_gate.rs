@@ -8,12 +8,13 @@
 use std::sync::Arc;
 
 use oprc_odgm::Partition;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::wire::Consistency;
 use tokio::time::{Instant, timeout_at};
 
 use super::commit_pipeline::SpeculativeState;
 use super::mailbox::MailboxTicket;
+use super::problems::not_committed;
 use super::snapshot::TurnSnapshot;
 
 /// What a running turn must pass before a call or request of it leaves, and before it reads its own object from outside.
@@ -54,11 +55,8 @@ impl OutputGate {
             {
                 return Err(not_committed());
             }
-            match self
-                .partition
-                .confirm_leadership(Consistency::Lease)
-                .await?
-            {
+            let confirmed = self.partition.confirm_leadership(Consistency::Lease);
+            match confirmed.await? {
                 term if term == self.term => Ok(()),
                 _ => Err(not_committed()),
             }
@@ -68,14 +66,6 @@ impl OutputGate {
             Err(Problem::new(Code::CallTimeout, detail))
         })
     }
-}
-
-fn not_committed() -> Problem {
-    Problem::new(
-        Code::Unavailable,
-        "the state that the turn started from was not committed",
-    )
-    .with_execution(Execution::NotRun)
 }
 
 /// Whether the reply of a turn that commits nothing may leave. To be called after the run.

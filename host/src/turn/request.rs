@@ -4,18 +4,19 @@
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
-use std::time::Duration;
 
 use oprc_odgm::{Message, ReadyKey, ReadyMessage};
 use oprc_types::catalog::CatalogView;
 use oprc_types::clock::now_ms;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
-use oprc_types::wire::{Consistency, Invoke, TurnAge, WriteObject};
+use oprc_types::wire::{Consistency, Invoke, PayloadForm, TurnAge, WriteObject};
+use oprc_wasm::value::is_json;
 use tokio::time::Instant;
 
 use super::idempotency::IdempotencyKey;
 use super::mailbox::{MailboxCall, QueuedCall};
+use super::problems::not_run;
 use super::turn_queue::QueuePosition;
 
 /// A turn to be run on an object.
@@ -25,8 +26,15 @@ pub(crate) struct TurnRequest<'a> {
     pub(super) body: TurnBody<'a>,
     /// `None` if the turn needs no stored outcome to take effect once.
     pub(super) key: Option<IdempotencyKey<'a>>,
-    /// That of the outermost turn that waits for this one. A run that begins anew keeps it.
+    /// That of the outermost turn that waits for this one. A run that is retried keeps it.
     pub(super) age: TurnAge,
+    pub(super) source: TurnSource,
+    /// See [`Invoke::class_id`].
+    pub(super) class_id: u64,
+    /// How the result is confirmed if the turn commits nothing.
+    pub(super) consistency: Consistency,
+    /// When the caller stops waiting.
+    pub(super) deadline: Instant,
 }
 
 /// What runs in a turn.
@@ -35,10 +43,7 @@ pub(crate) enum TurnBody<'a> {
     /// A guest's method.
     Method(MethodCall<'a>),
     /// A write of fields from outside. It needs no guest: see [`super::external_write`].
-    Write {
-        write: &'a WriteObject,
-        deadline: Instant,
-    },
+    Write(&'a WriteObject),
     /// The deletion of a field whose time is over. It needs no guest either.
     FieldExpiry(FieldExpiry<'a>),
 }
@@ -119,27 +124,14 @@ impl MethodCall<'_> {
 }
 
 impl<'a> TurnRequest<'a> {
-    /// Whether a method runs for a message or an asynchronous call.
-    pub(super) fn is_message(&self) -> bool {
-        matches!(self.body, TurnBody::Method(call) if call.source.delivery().is_some())
-    }
-
     /// A turn that runs a method.
     pub(crate) fn method(class: &'a ClassName, object: &'a ObjectId, call: MethodCall<'a>) -> Self {
-        let key = match call.source {
-            // it takes effect once because the turn's commit settles it
-            TurnSource::Message { .. } => None,
-            TurnSource::Caller | TurnSource::AsyncInvocation { .. } => {
-                IdempotencyKey::of_call(call.invoke, call.deadline)
-            }
-        };
-        Self {
-            class,
-            object,
-            body: TurnBody::Method(call),
-            key,
-            age: age_of(call.invoke),
+        let mut request = Self::in_transaction(class, object, call);
+        // A message needs no key: it takes effect once because the turn's commit settles it.
+        if !matches!(call.source, TurnSource::Message { .. }) {
+            request.key = IdempotencyKey::of_call(call.invoke, call.deadline);
         }
+        request
     }
 
     /// A call within the transaction of an atomic method, whose commit makes it take effect once.
@@ -148,12 +140,17 @@ impl<'a> TurnRequest<'a> {
         object: &'a ObjectId,
         call: MethodCall<'a>,
     ) -> Self {
+        let invoke = call.invoke;
         Self {
             class,
             object,
             body: TurnBody::Method(call),
             key: None,
-            age: age_of(call.invoke),
+            age: invoke.age.unwrap_or_else(|| new_age(&invoke.invocation)),
+            source: call.source,
+            class_id: invoke.class_id,
+            consistency: invoke.consistency(),
+            deadline: call.deadline,
         }
     }
 
@@ -164,17 +161,16 @@ impl<'a> TurnRequest<'a> {
         write: &'a WriteObject,
         deadline: Instant,
     ) -> Self {
-        let key = IdempotencyKey::of_write(write, deadline);
-        let age = TurnAge {
-            begun_ms: now_ms(),
-            number: 0,
-        };
         Self {
             class,
             object,
-            body: TurnBody::Write { write, deadline },
-            key,
-            age,
+            body: TurnBody::Write(write),
+            key: IdempotencyKey::of_write(write, deadline),
+            age: new_age(""),
+            source: TurnSource::Caller,
+            class_id: write.class_id,
+            consistency: write.consistency(),
+            deadline,
         }
     }
 
@@ -184,17 +180,22 @@ impl<'a> TurnRequest<'a> {
         object: &'a ObjectId,
         expiry: FieldExpiry<'a>,
     ) -> Self {
-        let age = TurnAge {
-            begun_ms: now_ms(),
-            number: 0,
-        };
         Self {
             class,
             object,
             body: TurnBody::FieldExpiry(expiry),
             key: None,
-            age,
+            age: new_age(""),
+            source: expiry.source,
+            class_id: expiry.class_id,
+            consistency: Consistency::Lease,
+            deadline: expiry.deadline,
         }
+    }
+
+    /// Whether a method runs for a message or an asynchronous call.
+    pub(super) fn is_message(&self) -> bool {
+        matches!(self.body, TurnBody::Method(call) if call.source.delivery().is_some())
     }
 
     /// Checks that the turn may begin: see [`MethodCall::check_allowed`]. The class must not be read-only either.
@@ -208,81 +209,26 @@ impl<'a> TurnRequest<'a> {
         catalog.check_writable(self.class)
     }
 
-    /// See [`Invoke::class_id`].
-    pub(super) fn class_id(&self) -> u64 {
-        match self.body {
-            TurnBody::Method(call) => call.invoke.class_id,
-            TurnBody::Write { write, .. } => write.class_id,
-            TurnBody::FieldExpiry(expiry) => expiry.class_id,
-        }
-    }
-
-    /// When the caller stops waiting.
-    pub(super) fn deadline(&self) -> Instant {
-        match self.body {
-            TurnBody::Method(MethodCall { deadline, .. })
-            | TurnBody::Write { deadline, .. }
-            | TurnBody::FieldExpiry(FieldExpiry { deadline, .. }) => deadline,
-        }
-    }
-
-    /// Why the turn runs. `None` for a write.
-    pub(super) fn source(&self) -> Option<TurnSource> {
-        match self.body {
-            TurnBody::Method(call) => Some(call.source),
-            TurnBody::FieldExpiry(expiry) => Some(expiry.source),
-            TurnBody::Write { .. } => None,
-        }
-    }
-
-    /// The end of a wait for the turn that holds the object. `is_own` says whether that is an earlier attempt of this request.
-    pub(super) fn held_turn_deadline(&self, is_own: bool) -> Instant {
-        /// A message keeps a delivery slot during this wait. Its next delivery waits without one.
-        const MESSAGE_WAIT_MAX: Duration = Duration::from_secs(1);
-        if is_own || self.source().and_then(TurnSource::delivery).is_none() {
-            return self.deadline();
-        }
-        self.deadline().min(Instant::now() + MESSAGE_WAIT_MAX)
-    }
-
-    /// The invocation id. `None` if the turn runs no method.
-    pub(super) fn invocation(&self) -> Option<&String> {
-        match self.body {
-            TurnBody::Method(call) => Some(&call.invoke.invocation),
-            TurnBody::Write { .. } | TurnBody::FieldExpiry(_) => None,
-        }
-    }
-
     /// How the turn queues up in the mailbox of its object.
     pub(super) fn queued_call(&self) -> QueuedCall {
-        let (description, invoke) = match self.body {
-            TurnBody::Method(call) => (
-                MailboxCall::of_method(call.method, call.invoke),
-                Some(call.invoke),
-            ),
-            TurnBody::Write { write, .. } => (MailboxCall::of_write(&write.invocation), None),
-            TurnBody::FieldExpiry(_) => (MailboxCall::of_write(""), None),
-        };
-        let nested = invoke.filter(|invoke| invoke.age.is_some());
-        QueuedCall {
+        let mut queued = QueuedCall {
             age: self.age,
-            place: if nested.is_some() {
-                QueuePosition::ByAge
-            } else {
-                QueuePosition::Last
-            },
-            may_yield: nested.is_some_and(|nested| nested.may_yield),
-            description: Some(Arc::new(description)),
-        }
-    }
-
-    /// How the turn's result is confirmed if the turn commits nothing.
-    pub(super) fn consistency(&self) -> Consistency {
-        match self.body {
-            TurnBody::Method(call) => call.invoke.consistency(),
-            TurnBody::Write { write, .. } => write.consistency(),
-            TurnBody::FieldExpiry(_) => Consistency::Lease,
-        }
+            ..QueuedCall::default()
+        };
+        let description = match self.body {
+            TurnBody::Method(call) => {
+                // Only a nested call brings an age with it.
+                if call.invoke.age.is_some() {
+                    queued.position = QueuePosition::ByAge;
+                    queued.may_yield = call.invoke.may_yield;
+                }
+                MailboxCall::of_method(call.method, call.invoke)
+            }
+            TurnBody::Write(write) => MailboxCall::of_write(&write.invocation),
+            TurnBody::FieldExpiry(_) => MailboxCall::of_write(""),
+        };
+        queued.description = Some(Arc::new(description));
+        queued
     }
 }
 
@@ -340,16 +286,23 @@ impl TurnSource {
     }
 }
 
-/// The age of the turn that runs a call.
-fn age_of(invoke: &Invoke) -> TurnAge {
-    invoke.age.unwrap_or_else(|| {
-        let mut hasher = DefaultHasher::new();
-        invoke.invocation.hash(&mut hasher);
-        TurnAge {
-            begun_ms: now_ms(),
-            number: hasher.finish(),
-        }
-    })
+/// The age of a turn that begins now. Its invocation id orders it among those of the same millisecond.
+fn new_age(invocation: &str) -> TurnAge {
+    let mut hasher = DefaultHasher::new();
+    invocation.hash(&mut hasher);
+    TurnAge {
+        begun_ms: now_ms(),
+        number: hasher.finish(),
+    }
+}
+
+/// The form of the arguments that a guest passes to a call or message.
+pub(super) fn payload_form(payload: &[u8]) -> PayloadForm {
+    if payload.is_empty() || std::str::from_utf8(payload).is_ok_and(is_json) {
+        PayloadForm::Json
+    } else {
+        PayloadForm::Raw
+    }
 }
 
 /// The object that a message is for. `None` for a function.
@@ -363,11 +316,10 @@ pub(crate) fn receiver(message: &Message) -> Result<Option<ObjectId>, Problem> {
 
 /// The error for a caller that expects the method to write although it only reads, or the reverse.
 pub(crate) fn readonly_changed() -> Problem {
-    Problem::new(
+    not_run(
         Code::StaleClass,
         "a deployment changed whether the method only reads",
     )
-    .with_execution(Execution::NotRun)
 }
 
 /// The number of triggers that led to a message. The retry of a dead letter begins a new chain.
@@ -391,7 +343,6 @@ pub(crate) fn check_trigger_depth(message: &Message, call_depth: u64) -> Result<
     let detail = format!(
         "a chain of {triggers} triggers led to this message; the class allows call_depth = {call_depth}"
     );
-    Err(Problem::new(Code::Invalid, detail)
-        .with_execution(Execution::NotRun)
+    Err(not_run(Code::Invalid, detail)
         .hint("make sure that the changes of a triggered method do not fire its own trigger"))
 }

@@ -17,6 +17,7 @@ use oprc_types::limits::{MESSAGE_ATTEMPTS_DEFAULT, NESTED_CALL_RETENTION_MS};
 use oprc_types::wire::TurnEffects;
 use tokio::time::Instant;
 
+use super::problems::is_transient;
 use super::request::{Delivery, TurnSource};
 
 /// An attempt to run a message may wait this long, such as in the mailbox. The run itself has the class's `wall_ms`.
@@ -35,6 +36,8 @@ const SUSPENDED_PAUSE_MS: u64 = 10_000;
 const CALL_TIMEOUT_PAUSE_MS: u64 = 1_000;
 /// Replays of a turn that may each exceed `wall_ms`. Its object is locked meanwhile, so it gets fewer attempts than a message.
 const REPLAY_ATTEMPTS: u32 = 3;
+/// A durable turn whose host was lost during this many replays in a row is stuck.
+pub(super) const LOST_REPLAYS_MAX: u32 = 5;
 /// Stored outcomes answer the nested calls of a repeated run, so it must end before they expire. The margin covers a run of
 /// 80 s, and twice that for the difference between the clocks of partitions.
 const DEADLINE_MS: u64 = NESTED_CALL_RETENTION_MS - 4 * 60_000;
@@ -87,6 +90,20 @@ pub(crate) fn backoff(earlier: u32) -> Duration {
 /// Like [`backoff`], between the replays of a turn.
 pub(super) fn replay_backoff(earlier: u32) -> Duration {
     backoff(earlier).min(REPLAY_BACKOFF_MAX)
+}
+
+/// How long a new leader waits before it replays a turn with `lost` lost replays: from the second one on 1 s, 3 s and 9 s, and
+/// up to twice that, by the random number `seed`.
+///
+/// A crash during this pause does not count for the turn. So a host that keeps dying for another reason uses up no replays, and
+/// the turns that were lost together with a fatal one run at other times than it. A mutex would also keep them apart, but
+/// replays can wait for each other.
+pub(super) fn crash_backoff(lost: u32, seed: u64) -> Duration {
+    let Some(step) = lost.min(LOST_REPLAYS_MAX).checked_sub(2) else {
+        return Duration::ZERO;
+    };
+    let least_ms = 1_000 * 3_u64.pow(step);
+    Duration::from_millis(least_ms + seed.rotate_right(16 * step) % least_ms)
 }
 
 /// The end of an attempt that begins now.
@@ -172,17 +189,8 @@ pub(crate) fn is_final(problem: &Problem, source: TurnSource) -> bool {
         | Code::ReentrantCall
         | Code::Denied => true,
         // The call is not at fault, or its outcome is unknown.
-        Code::NotLeader
-        | Code::NoQuorum
-        | Code::Unavailable
-        | Code::StaleClass
-        | Code::Deadline
-        | Code::Overloaded
-        | Code::DiskFull
-        | Code::Suspended
-        | Code::Yield
-        | Code::Internal
-        | Code::NondeterministicRerun => false,
+        _ if is_transient(problem) => false,
+        Code::Suspended | Code::Yield | Code::Internal | Code::NondeterministicRerun => false,
         Code::CallTimeout => is_from_outside && problem.counts_as_attempt,
         _ => is_from_outside,
     }
@@ -337,6 +345,13 @@ mod tests {
         assert!(dead.action() == SettleAction::Dead && dead.effects.is_some());
         let paused = decide(Some(7), 8 + DEADLINE_MS, StuckTurnPolicy::Hold);
         assert_eq!(paused.action(), SettleAction::Postpone);
+    }
+
+    #[test]
+    fn only_repeated_crashes_delay_a_replay() {
+        let seconds = |lost| crash_backoff(lost, 0).as_secs();
+        assert_eq!([0, 1, 2, 3, 4].map(seconds), [0, 0, 1, 3, 9]);
+        assert_eq!(crash_backoff(2, 1_999).as_millis(), 1_999);
     }
 
     #[test]

@@ -1,287 +1,213 @@
-//! What the result of a guest's run means for its call. Pure.
-//!
-//! A run may end without an outcome: it called others, and its time was over while it waited for them. What it called stays
-//! done, and nothing of the run itself is committed. The call has to run again, under the same id: then the calls that were
-//! answered are answered from their stored outcomes, and the run gets further.
+//! What follows from one run of a turn. This file only decides; [`super::executor`] and the recovery act on the decision.
 
-use bytes::Bytes;
+use std::sync::Arc;
+
+use oprc_odgm::Rejection;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::limits::NESTED_RESULT_BYTES_MAX;
-use oprc_types::wire::Invoke;
-use oprc_wasm::{CallOutput, is_queue_timeout};
+use oprc_types::wire::Written;
+use oprc_wasm::{CallOutput, InstanceLease};
 
-/// Whether a run that failed with `problem` has no outcome.
-pub(super) fn is_undecided(problem: &Problem) -> bool {
-    problem.kind() == Code::CallTimeout
+use super::durable::registry::ReplayCause;
+use super::durable::state_machine::{DurableTurn, TurnState};
+use super::guest_run::reply;
+use super::idempotency::TurnReply;
+use super::problems::{checked, is_outcome, is_undecided, is_unfinished};
+use super::request::{MethodCall, TurnRequest};
+use super::retry_policy::RetryPolicy;
+use super::snapshot::TurnSnapshot;
+use super::transaction::external_access::RunMode;
+use super::transaction::turn_transaction::TurnTransaction;
+use super::write_set::{WriteSet, WriteSetBuilder};
+use crate::components::class_registry::LoadedClass;
+
+/// How a run of a turn has ended. Nothing of it is committed yet.
+#[allow(clippy::large_enum_variant, reason = "almost every run completes")]
+pub(super) enum RunOutcome {
+    /// The run has a result or a failure for its caller.
+    Completed(CompletedRun),
+    /// The run started from a state that is out of date. The turn runs again from a new snapshot.
+    Retry { cause: Rejection, has_effects: bool },
+    /// The run must not wait for an object that it has called: see [`super::wait_die`]. Nothing that it did has taken effect.
+    /// The turn gives up its lock, if it has one, and is retried when that object is free.
+    Yield(Problem, Option<Arc<DurableTurn>>),
+    /// The object stays locked, and the recovery replays the turn.
+    Unfinished(Problem, ReplayCause),
 }
 
-/// Whether a run that holds its object, and failed with `problem`, is to be repeated with the same inputs. The failure has
-/// nothing to do with the turn itself.
-pub(super) fn is_unfinished(problem: &Problem) -> bool {
-    matches!(
-        problem.kind(),
-        Code::CallTimeout
-            | Code::NotLeader
-            | Code::NoQuorum
-            | Code::Unavailable
-            | Code::StaleClass
-            | Code::Overloaded
-            | Code::DiskFull
-            | Code::Deadline
-            | Code::Yield
-    )
+/// A run that only needs its commit.
+pub(super) struct CompletedRun {
+    /// The object as the run found it.
+    pub(super) snapshot: TurnSnapshot,
+    /// What the caller gets once the turn is committed, or its snapshot is known to be current.
+    pub(super) reply: Result<TurnReply, Problem>,
+    /// `None` if there is nothing to commit.
+    pub(super) write_set: Option<WriteSet>,
+    pub(super) mode: RunMode,
+    /// The lease of the instance, to be released if the turn takes effect.
+    pub(super) lease: Option<InstanceLease>,
 }
 
-/// Whether a run has exceeded `wall_ms` outside a nested call.
-pub(super) fn took_too_long(problem: &Problem) -> bool {
-    problem.kind() == Code::WallLimit
-}
-
-/// Whether a failure is the outcome of its call: the guest ran, or was about to, and another run would fail alike.
-pub(super) fn is_outcome(problem: &Problem) -> bool {
-    matches!(
-        problem.kind(),
-        Code::FunctionError
-            | Code::Trap
-            | Code::CpuLimit
-            | Code::MemoryLimit
-            | Code::WriteLimit
-            | Code::WallLimit
-            | Code::PayloadTooLarge
-            // an atomic method that was rolled back
-            | Code::Conflict
-    )
-}
-
-/// Whether a failure may come from what the run has read, so that this must be current.
-pub(super) fn depends_on_reads(problem: &Problem) -> bool {
-    matches!(
-        problem.kind(),
-        Code::FunctionError | Code::Trap | Code::Conflict
-    )
-}
-
-/// The result of a run with these external effects.
-///
-/// # Errors
-/// The run's failure; `payload-too-large` for a result that a calling turn waits for and that is too large to be stored.
-/// That turn must get the same result if it is run again.
-pub(super) fn checked(
-    invoke: &Invoke,
-    effects: ExternalEffects,
-    result: Result<CallOutput, Problem>,
-) -> Result<CallOutput, Problem> {
-    let result = result.map_err(|problem| undecided_if_late(effects, problem));
-    let bytes = match &result {
-        Ok(output) => result_bytes(output),
-        Err(problem) => problem.error.len(),
-    };
-    check_size(invoke, bytes).and(result)
-}
-
-fn result_bytes(output: &CallOutput) -> usize {
-    output.payload.as_ref().map_or(0, Bytes::len)
-}
-
-fn check_size(invoke: &Invoke, bytes: usize) -> Result<(), Problem> {
-    if invoke.chain.is_empty() || bytes <= NESTED_RESULT_BYTES_MAX {
-        return Ok(());
-    }
-    let detail = format!(
-        "the result has {bytes} bytes; a method that writes may return {NESTED_RESULT_BYTES_MAX} to a calling method"
-    );
-    Err(Problem::new(Code::PayloadTooLarge, detail))
-}
-
-/// A run that was late may have spent its time waiting for others, and then it has no outcome.
-fn undecided_if_late(effects: ExternalEffects, problem: Problem) -> Problem {
-    match problem.kind() {
-        _ if effects.any() && is_queue_timeout(&problem) => {
-            Problem::new(Code::CallTimeout, problem.detail)
+impl RunOutcome {
+    /// Whether something that the turn did outside its object may stand, or a replay will do so. Its caller must then not get
+    /// a problem that says that the call has not run.
+    pub(super) fn has_effects(&self) -> bool {
+        match self {
+            Self::Completed(run) => run
+                .mode
+                .turn()
+                .is_some_and(|turn| turn.state().has_effects()),
+            Self::Retry { has_effects, .. } => *has_effects,
+            Self::Yield(..) => false,
+            Self::Unfinished(..) => true,
         }
-        Code::WallLimit | Code::Deadline if effects.any() => {
-            let detail = format!("{}; it had called others, or sent requests", problem.detail);
-            Problem {
-                counts_as_attempt: problem.counts_as_attempt || effects.calls == 0,
-                ..Problem::new(Code::CallTimeout, detail)
+    }
+
+    /// The outcome of a method whose guest has ended with `result`.
+    pub(super) fn of_method(
+        class: &LoadedClass,
+        request: &TurnRequest<'_>,
+        call: &MethodCall<'_>,
+        run: TurnTransaction,
+        mut result: Result<CallOutput, Problem>,
+    ) -> Self {
+        let effects = run.external.effects();
+        let mode = run.external.mode;
+        let turn = mode.turn();
+        let state = turn.map_or(TurnState::Unlocked, |turn| turn.end_run(&mut result));
+        let has_effects = state.has_effects();
+        if let TurnState::Rejected { cause, .. } = state {
+            return Self::Retry { cause, has_effects };
+        }
+
+        // Does the failure of a guest leave its turn unfinished?
+        let cause = result
+            .as_ref()
+            .err()
+            .map(|problem| state.replay_cause(problem));
+        let is_stuck = cause == Some(ReplayCause::Stuck);
+        if !is_stuck {
+            result = checked(call.invoke, effects, result);
+        }
+        if let (Err(problem), Some(cause), Some(turn)) = (&result, cause, turn) {
+            if problem.kind() == Code::Yield {
+                if !has_effects {
+                    return Self::Yield(problem.clone(), Some(turn.clone()));
+                }
+                // A turn with effects cannot abort. Its next attempt waits for the replay.
+                let cause = Rejection::Held;
+                return Self::Retry { cause, has_effects };
+            }
+            let stays_locked = match cause {
+                ReplayCause::Interrupted => is_unfinished(problem),
+                ReplayCause::Slow => true,
+                ReplayCause::Stuck => RetryPolicy::of_replays(&class.class.settings).pauses,
+            };
+            if stays_locked && state.lock().is_some() {
+                return Self::Unfinished(problem.clone(), cause);
             }
         }
-        _ => problem,
-    }
-}
 
-/// The failure of an interrupted run of a message, if each further run repeats its effects. It counts as an attempt, so that the
-/// repetitions end.
-pub(super) fn failed_attempt(problem: Problem) -> Problem {
-    Problem {
-        counts_as_attempt: true,
-        ..Problem::new(Code::CallTimeout, problem.detail)
-    }
-}
-
-/// The failure of a run that commits nothing and that the host does not repeat.
-pub(super) fn final_failure(effects: ExternalEffects, problem: Problem) -> Problem {
-    let problem = undecided_if_late(effects, problem);
-    if effects.any() {
-        after_external_effects(problem)
-    } else {
-        problem
-    }
-}
-
-/// The failure of a turn that had external effects and was not committed. The original problem may say that nothing ran.
-pub(super) fn after_external_effects(problem: Problem) -> Problem {
-    match problem.kind() {
-        Code::NotLeader
-        | Code::StaleClass
-        | Code::NoQuorum
-        | Code::Unavailable
-        | Code::Overloaded
-        | Code::DiskFull
-        | Code::Deadline => {
-            let detail = format!(
-                "the turn is not committed, but calls that it made may have taken effect: {}",
-                problem.detail
-            );
-            Problem::new(Code::Unavailable, detail).with_execution(Execution::Unknown)
+        // What does it commit?
+        let snapshot = run.snapshot;
+        let builder = WriteSetBuilder::new(&class.class, &snapshot, call.source);
+        let mut write_set = match builder.of_method(call, run.changes, &result) {
+            Ok(write_set) => (!write_set.is_empty()).then_some(write_set),
+            Err(problem) => {
+                // The end of a lock must settle the message. Otherwise it runs again as a new turn, and repeats its effects.
+                let failed = state.lock().map(|_| builder.of_failure(call, &problem));
+                result = Err(problem);
+                failed
+            }
+        };
+        let reply = result.map(|output| TurnReply::Invoked(reply(class, output)));
+        let failure = reply.as_ref().err();
+        if let (Some(turn), Some(lock)) = (turn, state.lock()) {
+            let write_set = write_set.get_or_insert_with(WriteSet::unchanged);
+            write_set.unlock(lock, failure.filter(|_| has_effects));
+            // The host has ended the turn, not its guest: it is stuck, its class was purged, or one of its messages is refused.
+            if let Some(problem) = failure
+                && has_effects
+                && (is_stuck || matches!(problem.kind(), Code::Conflict | Code::Denied))
+            {
+                write_set.add_dead_letter(&snapshot, call, problem, turn.journal.effects().read());
+            }
         }
-        _ => problem,
-    }
-}
 
-/// How often a run had an effect outside its own object. These effects stay if the run fails.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct ExternalEffects {
-    /// Nested calls. If the run is repeated, stored outcomes answer them.
-    pub(crate) calls: u64,
-    /// HTTP requests, and writes of a function to buckets. If the run is repeated, those whose responses are not stored are sent again.
-    pub(crate) requests: u64,
-}
-
-impl ExternalEffects {
-    pub(crate) fn any(self) -> bool {
-        self != Self::default()
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use oprc_types::wire::{PayloadForm, WaitingCaller};
-
-    use super::*;
-
-    #[test]
-    fn turn_with_external_effects_never_reports_that_it_did_not_run() {
-        for &code in Code::ALL {
-            let problem = after_external_effects(
-                Problem::new(code, "x").with_execution(Execution::Unspecified),
-            );
-            let retried_elsewhere = matches!(problem.kind(), Code::NotLeader | Code::StaleClass);
-            assert!(
-                !retried_elsewhere && problem.execution() != Execution::NotRun,
-                "{code:?}"
-            );
-        }
-        let problem = after_external_effects(
-            Problem::new(Code::NoQuorum, "x").with_execution(Execution::NotRun),
-        );
-        assert_eq!(
-            (problem.kind(), problem.execution()),
-            (Code::Unavailable, Execution::Unknown)
-        );
-        assert_eq!(
-            after_external_effects(Problem::new(Code::Trap, "x")).kind(),
-            Code::Trap
-        );
-    }
-
-    /// The client would repeat the call under a new key, and the host would finish the held turn too.
-    #[test]
-    fn turn_that_will_be_finished_never_reports_that_it_did_not_run() {
-        // Only a turn without effects gives way, and a call that times out has an unknown outcome anyway.
-        for &code in Code::ALL
-            .iter()
-            .filter(|code| !matches!(code, Code::Yield | Code::CallTimeout))
+        // Does it store its outcome? A retry must get the same answer, and must not make other nested calls.
+        let has_called = effects.any() || mode.scope().is_some_and(|scope| scope.has_branches());
+        if let Some(key) = &request.key
+            && (key.stores_every_outcome() || has_called)
+            && failure.is_none_or(is_outcome)
         {
-            let problem = Problem::new(code, "x").with_execution(Execution::NotRun);
-            if is_unfinished(&problem) {
-                assert_eq!(
-                    after_external_effects(problem).execution(),
-                    Execution::Unknown,
-                    "{code:?}"
-                );
+            write_set.get_or_insert_with(WriteSet::unchanged);
+        }
+        // The commit that consumes an asynchronous call stores its outcome, whatever that is.
+        if let Some(write_set) = &mut write_set
+            && (request.is_message() || !failure.is_some_and(is_undecided))
+        {
+            write_set.store_outcome(request, &snapshot, reply.as_ref());
+        }
+        Self::of_transaction(CompletedRun {
+            snapshot,
+            reply,
+            write_set,
+            mode,
+            lease: run.lease,
+        })
+    }
+
+    /// Rolls back what an atomic method has called, if its run cannot commit that. Other runs are complete.
+    fn of_transaction(mut run: CompletedRun) -> Self {
+        let Some(scope) = run.mode.scope() else {
+            return Self::Completed(run);
+        };
+        let code = run.reply.as_ref().err().map(Problem::kind);
+        if scope.must_roll_back() && matches!(code, None | Some(Code::Unavailable)) {
+            scope.roll_back();
+            return Self::Retry {
+                cause: run.snapshot.outdated(),
+                has_effects: false,
+            };
+        }
+        if let Err(problem) = &mut run.reply {
+            match problem.kind() {
+                // These may come from what the run has read, so the commit must still check that this is current.
+                Code::FunctionError | Code::Trap | Code::Conflict => {}
+                _ => scope.roll_back(),
+            }
+            if problem.kind() == Code::Yield {
+                return Self::Yield(problem.clone(), None);
+            }
+            if !is_outcome(problem) {
+                problem.set_execution(Execution::NotRun);
             }
         }
+        Self::Completed(run)
     }
 
-    #[test]
-    fn oversized_nested_result_is_rejected() {
-        let output = |bytes| CallOutput {
-            payload: Some(vec![0; bytes].into()),
-            form: PayloadForm::Raw,
+    /// The outcome of a turn without a guest: a write from outside, or the expiry of a field.
+    pub(super) fn of_write(
+        request: &TurnRequest<'_>,
+        snapshot: TurnSnapshot,
+        planned: Result<Option<WriteSet>, Problem>,
+    ) -> Self {
+        let written = Written {
+            created: snapshot.head.is_none(),
+            ..Written::default()
         };
-        let nested = Invoke {
-            chain: vec![WaitingCaller::default()],
-            ..Invoke::default()
+        let (reply, mut write_set) = match planned {
+            Ok(write_set) => (Ok(TurnReply::Written(written)), write_set),
+            Err(problem) => (Err(problem), None),
         };
-        let none = ExternalEffects::default();
-        assert!(checked(&nested, none, Ok(output(NESTED_RESULT_BYTES_MAX))).is_ok());
-        let rejected = checked(&nested, none, Ok(output(NESTED_RESULT_BYTES_MAX + 1))).unwrap_err();
-        assert_eq!(rejected.kind(), Code::PayloadTooLarge);
-        assert!(
-            checked(
-                &Invoke::default(),
-                none,
-                Ok(output(NESTED_RESULT_BYTES_MAX + 1))
-            )
-            .is_ok()
-        );
-    }
-
-    #[test]
-    fn late_run_with_external_effects_has_no_outcome() {
-        let undecided = Code::CallTimeout;
-        for code in [Code::WallLimit, Code::Deadline] {
-            for (calls, requests, expected, spent) in [
-                (0, 0, code, false),
-                (1, 0, undecided, false),
-                (1, 1, undecided, false),
-                (0, 1, undecided, true),
-            ] {
-                let effects = ExternalEffects { calls, requests };
-                let problem =
-                    checked(&Invoke::default(), effects, Err(Problem::new(code, "x"))).unwrap_err();
-                assert_eq!(
-                    (problem.kind(), is_undecided(&problem)),
-                    (expected, effects.any())
-                );
-                assert_eq!(
-                    problem.counts_as_attempt, spent,
-                    "a request is sent again, and is no closer to its answer"
-                );
-            }
+        if let Some(write_set) = &mut write_set {
+            write_set.store_outcome(request, &snapshot, reply.as_ref());
         }
-    }
-
-    #[test]
-    fn final_failure_after_external_effects_is_uncertain() {
-        let full = || Problem::new(Code::Overloaded, "no memory").with_execution(Execution::NotRun);
-        let effect = |effects| final_failure(effects, full()).execution();
-        assert_eq!(effect(ExternalEffects::default()), Execution::NotRun);
-        assert_eq!(
-            effect(ExternalEffects {
-                requests: 1,
-                ..ExternalEffects::default()
-            }),
-            Execution::Unknown
-        );
-        assert_eq!(
-            effect(ExternalEffects {
-                calls: 1,
-                ..ExternalEffects::default()
-            }),
-            Execution::Unknown
-        );
+        Self::Completed(CompletedRun {
+            snapshot,
+            reply,
+            write_set,
+            mode: RunMode::Plain,
+            lease: None,
+        })
     }
 }

@@ -1,7 +1,7 @@
 //! What an attempt of a turn starts from: the object, and everything that its commit is fenced by.
 
 use bytes::Bytes;
-use oprc_odgm::{AwakeGuard, FieldRange, Head, Reader, TimerTotals};
+use oprc_odgm::{AwakeGuard, FieldRange, Head, Reader, Rejection, TimerTotals};
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::limits::{KIB, PAGE_BYTES_MAX, WRITE_KIB};
@@ -9,7 +9,7 @@ use oprc_types::wire::{Field, Tag};
 
 use super::commit_pipeline::SpeculativeState;
 use super::object_location::ObjectLocation;
-use super::transaction::write_buffer::{Lookup, MergedPage};
+use super::transaction::write_buffer::Lookup;
 
 /// An object as an attempt of a turn, or a read-only method, found it.
 pub(crate) struct TurnSnapshot {
@@ -31,16 +31,8 @@ pub(crate) struct TurnSnapshot {
     _awake: AwakeGuard,
 }
 
-/// A page of fields.
-pub(crate) struct SnapshotPage {
-    /// In key order.
-    pub(crate) items: Vec<Field>,
-    /// More fields follow.
-    pub(crate) more: bool,
-}
-
 impl TurnSnapshot {
-    /// The object for a turn. `term` was read before this call.
+    /// The object for a turn.
     ///
     /// Reads see the newest committed state, not one moment. That is enough: if another leader changes the object
     /// meanwhile, the turn's fence fails.
@@ -51,56 +43,48 @@ impl TurnSnapshot {
         class: &ClassName,
         object: &ObjectId,
         location: ObjectLocation,
-        term: u64,
         speculative: Option<SpeculativeState>,
     ) -> Result<Self, Problem> {
-        let awake = location.partition.keep_awake();
+        // Before any state is read: then a commit carries the term in which its state was read, or an earlier one.
+        let term = location.partition.leader_term()?;
         let reader = location.partition.reader();
+        Self::new(class, object, location, term, reader, speculative)
+    }
+
+    /// The object as `reader` and the commits in flight show it. `term` was read before the reader was taken.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub(super) fn new(
+        class: &ClassName,
+        object: &ObjectId,
+        location: ObjectLocation,
+        term: u64,
+        reader: Reader,
+        speculative: Option<SpeculativeState>,
+    ) -> Result<Self, Problem> {
         let head = match &speculative {
             Some(state) => Some(state.head),
             None => reader.head(location.class, object)?,
         };
-        let class = class.clone();
-        let object = object.clone();
         Ok(Self {
+            _awake: location.partition.keep_awake(),
             start_ms: location.partition.now_ms(),
-            class,
-            object,
+            class: class.clone(),
+            object: object.clone(),
             location,
             term,
             reader,
             head,
             speculative,
-            _awake: awake,
         })
     }
 
-    /// The committed object at one moment, for a read-only method.
-    ///
-    /// # Errors
-    /// The database cannot be read.
-    pub(super) fn committed(
-        class: &ClassName,
-        object: &ObjectId,
-        location: ObjectLocation,
-        term: u64,
-    ) -> Result<Self, Problem> {
-        let awake = location.partition.keep_awake();
-        let reader = location.partition.object_snapshot(location.class, object)?;
-        let head = reader.head(location.class, object)?;
-        let class = class.clone();
-        let object = object.clone();
-        Ok(Self {
-            start_ms: location.partition.now_ms(),
-            class,
-            object,
-            location,
-            term,
-            reader,
-            head,
-            speculative: None,
-            _awake: awake,
-        })
+    /// The rejection of a turn that the host itself finds to be out of date.
+    pub(super) fn outdated(&self) -> Rejection {
+        Rejection::Base {
+            current: self.base(),
+        }
     }
 
     /// The partition's time, in milliseconds since the Unix epoch.
@@ -144,10 +128,8 @@ impl TurnSnapshot {
     /// The database cannot be read.
     pub(super) fn field(&self, key: &FieldKey) -> Result<Option<Bytes>, Problem> {
         // commits in flight first: one that is applied in between is seen there or in the committed state
-        if let Some(Lookup::Buffered(value)) = self
-            .speculative
-            .as_ref()
-            .map(|state| state.pipeline.field(key))
+        if let Some(state) = &self.speculative
+            && let Lookup::Buffered(value) = state.pipeline.field(key)
         {
             return Ok(value);
         }
@@ -216,26 +198,17 @@ impl TurnSnapshot {
         prefix: &str,
         after: &str,
         items: usize,
-    ) -> Result<SnapshotPage, Problem> {
+    ) -> Result<(Vec<Field>, bool), Problem> {
         let Some(head) = &self.head else {
             return self.fields(prefix, after, items);
         };
-        let page = |after: &str| {
-            self.fields(prefix, after, items)
-                .map(|page| (page.items, page.more))
-        };
-        let (items, more) = self.reader.live_page(
-            self.location.class,
-            &self.object,
-            head,
-            after,
-            self.start_ms,
-            page,
-        )?;
-        Ok(SnapshotPage { items, more })
+        let page = |after: &str| self.fields(prefix, after, items);
+        let class = self.location.class;
+        self.reader
+            .live_page(class, &self.object, head, after, self.start_ms, page)
     }
 
-    /// At most `items` fields whose keys begin with `prefix` and are greater than `after`.
+    /// At most `items` fields whose keys begin with `prefix` and are greater than `after`, and whether more follow.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -244,24 +217,19 @@ impl TurnSnapshot {
         prefix: &str,
         after: &str,
         items: usize,
-    ) -> Result<SnapshotPage, Problem> {
+    ) -> Result<(Vec<Field>, bool), Problem> {
         let Some(head) = &self.head else {
-            return Ok(SnapshotPage {
-                items: Vec::new(),
-                more: false,
-            });
+            return Ok((Vec::new(), false));
         };
-        let committed = |after: &str| -> Result<SnapshotPage, Problem> {
+        let committed = |after: &str| -> Result<(Vec<Field>, bool), Problem> {
             let range = FieldRange {
                 prefix,
                 after,
                 items,
                 bytes: PAGE_BYTES_MAX,
             };
-            let (items, more) =
-                self.reader
-                    .fields(self.location.class, &self.object, head, range)?;
-            Ok(SnapshotPage { items, more })
+            let class = self.location.class;
+            Ok(self.reader.fields(class, &self.object, head, range)?)
         };
         let Some(state) = &self.speculative else {
             return committed(after);
@@ -269,15 +237,11 @@ impl TurnSnapshot {
         let writes = state.pipeline.writes(); // before the committed state, as in `field`
         let mut after = after.to_owned();
         loop {
-            let page = committed(&after)?;
-            let MergedPage {
-                items: found,
-                more,
-                resume,
-            } = writes.merge(&page.items, page.more, prefix, &after, items);
-            match resume {
-                Some(key) if found.is_empty() => after = key,
-                _ => return Ok(SnapshotPage { items: found, more }),
+            let (page, more) = committed(&after)?;
+            let merged = writes.merge(&page, more, prefix, &after, items);
+            match merged.resume {
+                Some(key) if merged.items.is_empty() => after = key,
+                _ => return Ok((merged.items, merged.more)),
             }
         }
     }

@@ -20,13 +20,13 @@ use oprc_types::wire::{Field, FieldWrite};
 use oprc_wasm::{CallOutput, GuestMessage};
 use serde::Serialize;
 
+use super::problems::is_undecided;
 use super::request::MethodCall;
-use super::run_outcome::is_undecided;
 use super::snapshot::TurnSnapshot;
 use super::transaction::write_buffer::ObjectChange;
 
 /// Bytes of old and new value in one message. Larger values are left out, as if the trigger had `values = false`.
-pub(super) const VALUES_BYTES_MAX: usize = 512 * 1024;
+const VALUES_BYTES_MAX: usize = 512 * 1024;
 
 /// What happened to a field or a method.
 #[derive(Debug, Clone, PartialEq)]
@@ -103,12 +103,8 @@ fn message(
     let is_of_field = event.kind.is_field_event();
     let size = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
     let with_values = trigger.values && size(&event.old) + size(&event.new) <= VALUES_BYTES_MAX;
-    let encoded = |value: &Option<Bytes>| {
-        value
-            .as_ref()
-            .filter(|_| with_values)
-            .map(|bytes| STANDARD.encode(bytes))
-    };
+    let encoded =
+        |value: &Option<Bytes>| Some(STANDARD.encode(value.as_ref().filter(|_| with_values)?));
     let payload = TriggerPayload {
         class: name.as_str(),
         object: object.as_str(),
@@ -143,7 +139,7 @@ fn message(
 }
 
 /// The problem of a change with too many events.
-pub(super) fn too_many(class: &Class) -> Problem {
+fn too_many(class: &Class) -> Problem {
     let limits = &class.settings.limits;
     let detail = format!(
         "the triggers of class {} would send more than messages_max = {} messages or write_kib = {} KiB at once",
@@ -162,44 +158,21 @@ pub(super) fn event_of(
     call: &MethodCall<'_>,
     result: &Result<CallOutput, Problem>,
 ) -> Option<TriggeringEvent> {
-    match result {
-        Ok(output) => method_event(
-            class,
-            call,
-            TriggerEvent::Complete,
-            output.payload.clone(),
-            None,
-        ),
-        Err(problem) if problem.execution() == Execution::NotRun || is_undecided(problem) => None,
-        Err(problem) => method_event(
-            class,
-            call,
-            TriggerEvent::Error,
-            None,
-            Some(error_text(problem)),
-        ),
-    }
-}
-
-/// An event of the method, if a trigger listens to it.
-fn method_event(
-    class: &Class,
-    call: &MethodCall<'_>,
-    kind: TriggerEvent,
-    new: Option<bytes::Bytes>,
-    problem: Option<String>,
-) -> Option<TriggeringEvent> {
-    let has_trigger = class
-        .settings
-        .triggers
-        .iter()
-        .any(|trigger| trigger.listens_to(kind));
+    let kind = match result {
+        Ok(_) => TriggerEvent::Complete,
+        Err(problem) if problem.execution() == Execution::NotRun || is_undecided(problem) => {
+            return None;
+        }
+        Err(_) => TriggerEvent::Error,
+    };
+    let triggers = &class.settings.triggers;
+    let has_trigger = triggers.iter().any(|trigger| trigger.listens_to(kind));
     has_trigger.then(|| TriggeringEvent {
         kind,
         subject: call.method.as_str().to_owned(),
         old: None,
-        new,
-        problem,
+        new: result.as_ref().ok().and_then(|ok| ok.payload.clone()),
+        problem: result.as_ref().err().map(error_text),
     })
 }
 
@@ -217,7 +190,7 @@ fn error_text(problem: &Problem) -> String {
 /// cannot expire in several steps.
 const READ_BYTES_MAX: usize = 128 * MIB;
 
-/// The events of changed fields that a trigger of `class` fires on, in key order, and the budget after their reads.
+/// The events of changed fields that a trigger of `class` fires on, in key order.
 ///
 /// # Errors
 /// `write-limit` if there are more than the class may send messages, or their old values are too large to read.
@@ -225,11 +198,11 @@ pub(super) fn field_events(
     class: &Class,
     before: &TurnSnapshot,
     changed: &ObjectChange,
-    mut budget: ReadBudget,
-) -> Result<(Vec<TriggeringEvent>, ReadBudget), Problem> {
+    budget: &mut ReadBudget,
+) -> Result<Vec<TriggeringEvent>, Problem> {
     let triggers = &class.settings.triggers;
     if triggers.is_empty() {
-        return Ok((Vec::new(), budget));
+        return Ok(Vec::new());
     }
     let mut events = FieldEvents::new(class);
     for write in &changed.writes {
@@ -245,26 +218,19 @@ pub(super) fn field_events(
         }
         events.add(&write.key, old, write.value.clone())?;
     }
-    if matches!(
-        changed.change,
-        Change::Replace | Change::Delete | Change::Recreate
-    ) {
-        let written: BTreeSet<_> = changed
-            .writes
-            .iter()
-            .map(|write| write.key.as_str())
-            .collect();
+    if let Change::Replace | Change::Delete | Change::Recreate = changed.change {
+        let written: BTreeSet<_> = changed.writes.iter().map(|write| &write.key).collect();
         for subject in deletion_subjects(triggers) {
             for_each_field(before, subject, |field| {
                 budget.take(field.value.len())?;
-                if written.contains(field.key.as_str()) {
+                if written.contains(&field.key) {
                     return Ok(());
                 }
                 events.add(&field.key, Some(field.value), None)
             })?;
         }
     }
-    Ok((events.by_key.into_values().collect(), budget))
+    Ok(events.by_key.into_values().collect())
 }
 
 /// Whether a write can fire a trigger. Otherwise its old value is not needed.
@@ -323,23 +289,17 @@ fn for_each_field(
 ) -> Result<(), Problem> {
     let Some(prefix) = subject.strip_suffix('*') else {
         let value = object.field(&FieldKey::parse(subject)?)?;
-        return value.map_or(Ok(()), |value| {
-            visit(Field {
-                key: subject.to_owned(),
-                value,
-            })
-        });
+        let key = subject.to_owned();
+        return value.map_or(Ok(()), |value| visit(Field { key, value }));
     };
     let mut after = String::new();
     loop {
-        let page = object.fields(prefix, &after, PAGE_ITEMS_MAX)?;
-        after = page
-            .items
-            .last()
-            .map(|field| field.key.clone())
-            .unwrap_or_default();
-        page.items.into_iter().try_for_each(&mut visit)?;
-        if !page.more {
+        let (items, more) = object.fields(prefix, &after, PAGE_ITEMS_MAX)?;
+        if let Some(last) = items.last() {
+            after.clone_from(&last.key);
+        }
+        items.into_iter().try_for_each(&mut visit)?;
+        if !more {
             return Ok(());
         }
     }

@@ -47,7 +47,7 @@ struct WaitingCall {
 pub(super) struct TurnPermit(Option<Arc<TurnQueue>>);
 
 /// Takes a call out of the queue if it is cancelled while it waits.
-struct PlaceGuard<'q> {
+struct WaitGuard<'q> {
     queue: &'q TurnQueue,
     number: u64,
     is_granted: bool,
@@ -58,14 +58,14 @@ impl TurnQueue {
     pub(super) async fn acquire(
         self: Arc<Self>,
         age: TurnAge,
-        place: QueuePosition,
+        position: QueuePosition,
     ) -> Option<TurnPermit> {
-        let queued = self.inner.lock().add(age, place);
+        let queued = self.inner.lock().add(age, position);
         let Some((number, permit)) = queued else {
             return Some(TurnPermit(Some(self)));
         };
         self.arrived.notify_waiters();
-        let mut guard = PlaceGuard {
+        let mut guard = WaitGuard {
             queue: &self,
             number,
             is_granted: false,
@@ -114,23 +114,18 @@ impl Inner {
     fn add(
         &mut self,
         age: TurnAge,
-        place: QueuePosition,
+        position: QueuePosition,
     ) -> Option<(u64, oneshot::Receiver<TurnPermit>)> {
         if !std::mem::replace(&mut self.is_taken, true) {
             return None;
         }
         let number = self.next_number;
         self.next_number += 1;
-        let ahead = match place {
+        let ahead = match position {
             QueuePosition::Last => self.waiting.len(),
             QueuePosition::ByAge => {
-                let younger = self
-                    .waiting
-                    .iter()
-                    .rev()
-                    .take_while(|call| call.age > age)
-                    .count();
-                self.waiting.len() - younger
+                let older = self.waiting.iter().rposition(|call| call.age <= age);
+                older.map_or(0, |index| index + 1)
             }
         };
         let (granted, permit) = oneshot::channel();
@@ -154,14 +149,11 @@ impl Drop for TurnPermit {
     }
 }
 
-impl Drop for PlaceGuard<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         if !self.is_granted {
-            self.queue
-                .inner
-                .lock()
-                .waiting
-                .retain(|call| call.number != self.number);
+            let mut inner = self.queue.inner.lock();
+            inner.waiting.retain(|call| call.number != self.number);
         }
     }
 }
@@ -184,9 +176,9 @@ mod tests {
     fn waiting(
         queue: &Arc<TurnQueue>,
         begun_ms: u64,
-        place: QueuePosition,
+        position: QueuePosition,
     ) -> impl Future<Output = Option<TurnPermit>> + Unpin {
-        let mut call = Box::pin(queue.clone().acquire(age(begun_ms), place));
+        let mut call = Box::pin(queue.clone().acquire(age(begun_ms), position));
         assert!((&mut call).now_or_never().is_none());
         call
     }

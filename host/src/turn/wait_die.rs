@@ -1,29 +1,31 @@
-//! Keeps turns from waiting for each other: who gives way if the turn of an object calls others itself.
+//! Keeps turns from waiting for each other: which one aborts if the turn of an object calls others itself.
 //!
 //! A nested call waits in the mailbox of its object while its own caller keeps another object. If the turn before it
 //! calls others too, the two may wait for each other, directly or in a larger circle. So a nested call only waits for a
-//! turn that is younger than its own root and can still begin anew. Otherwise the call is rejected with `yield`, and its
-//! caller begins anew (wait-die, Rosenkrantz, Stearns and Lewis 1978). If that caller is called itself, so does its own
-//! caller, up to the root: all of them keep objects. A caller that cannot begin anew always waits.
+//! turn that is younger than its own root and can still abort. Otherwise the call is rejected with `yield`, and its
+//! caller aborts and retries (wait-die, Rosenkrantz, Stearns and Lewis 1978). If that caller is called itself, so does its own
+//! caller, up to the root: all of them keep objects. A caller that cannot abort always waits.
 //!
-//! The turn before may have become unable to begin anew without this host's knowledge, because a call of it has had
-//! effects. Therefore no call that can be given back waits for one turn longer than [`WAIT_MAX`].
+//! The turn before may have become unable to abort without this host's knowledge, because a call of it has had
+//! effects. Therefore no call that can abort waits for one turn longer than [`WAIT_MAX`].
 //!
-//! [`super::busy_object`] says when a turn that gave way begins anew.
+//! [`super::durable::reservation`] says when a turn that aborted is retried.
 
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::OptionFuture;
-use oprc_types::error::{BusyObject, Code, Execution, Problem};
+use oprc_types::error::{BusyObject, Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::TurnAge;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-/// How long a call that can be given back waits for one turn that calls others.
+use super::problems::not_run;
+
+/// How long a call that can abort waits for one turn that calls others.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The turn that runs on an object, while it calls others.
@@ -38,10 +40,10 @@ pub(crate) struct CallingTurn {
 
 #[derive(Clone, Copy)]
 struct Caller {
-    /// The id of the turn's hold. 0 for a transaction, and for a call that the object is reserved for.
-    hold: u64,
+    /// The id of the turn's lock. 0 for a transaction, and for a call that the object is reserved for.
+    lock: u64,
     age: TurnAge,
-    /// Nothing that it called has taken effect, so it can begin anew.
+    /// Nothing that it called has taken effect, so it can abort.
     can_yield: bool,
     /// When it first called others.
     since: Instant,
@@ -58,13 +60,13 @@ impl Caller {
 }
 
 impl CallingTurn {
-    /// The turn calls others from now on. `hold` is the id of its hold, and 0 if it has none.
-    pub(in crate::turn) fn set(&self, hold: u64, age: TurnAge, can_yield: bool) {
+    /// The turn calls others from now on. `lock` is the id of its lock, and 0 if it has none.
+    pub(super) fn set(&self, lock: u64, age: TurnAge, can_yield: bool) {
         let mut caller = self.caller.lock();
-        let known = caller.filter(|caller| caller.hold == hold);
+        let known = caller.filter(|caller| caller.lock == lock);
         let since = known.map_or_else(Instant::now, |caller| caller.since);
         *caller = Some(Caller {
-            hold,
+            lock,
             age,
             can_yield,
             since,
@@ -75,16 +77,13 @@ impl CallingTurn {
     }
 
     /// The turn of the object has ended.
-    pub(in crate::turn) fn clear(&self) {
+    pub(super) fn clear(&self) {
         *self.caller.lock() = None;
     }
 
-    /// The turn with this hold no longer calls others. The next turn may have begun, and is not concerned.
-    pub(in crate::turn) fn clear_hold(&self, hold: u64) {
-        let mut caller = self.caller.lock();
-        if caller.is_some_and(|caller| caller.hold == hold) {
-            *caller = None;
-        }
+    /// The turn with this lock no longer calls others. The next turn may have begun, and is not concerned.
+    pub(super) fn clear_lock(&self, lock: u64) {
+        self.caller.lock().take_if(|caller| caller.lock == lock);
     }
 
     /// Whether the turn calls others.
@@ -93,21 +92,18 @@ impl CallingTurn {
     }
 
     /// Whether turns of the object have called others lately.
-    pub(in crate::turn) fn has_called(&self) -> bool {
+    pub(super) fn has_called(&self) -> bool {
         self.has_called.load(Ordering::Relaxed)
     }
 
-    /// Ends the run of the turn, because an operator changes its hold.
+    /// Ends the run of the turn, because an operator changes its lock.
     pub(super) fn interrupt(&self) {
         self.interrupted.notify_waiters();
     }
 
     /// Runs the turn of the object. `None` if an operator has interrupted it. The caller pins `turn`, which is large: this future
     /// would otherwise store it twice.
-    pub(in crate::turn) async fn run<T>(
-        &self,
-        turn: Pin<&mut impl Future<Output = T>>,
-    ) -> Option<T> {
+    pub(super) async fn run<T>(&self, turn: Pin<&mut impl Future<Output = T>>) -> Option<T> {
         tokio::select! {
             biased;
             () = self.interrupted.notified() => None,
@@ -115,8 +111,8 @@ impl CallingTurn {
         }
     }
 
-    /// Whether a nested call whose root has the age `waiting` must not wait for this turn, if it can be given back.
-    pub(in crate::turn) fn precedes(&self, waiting: TurnAge) -> bool {
+    /// Whether a nested call whose root has the age `waiting` must not wait for this turn, if it can abort.
+    pub(super) fn precedes(&self, waiting: TurnAge) -> bool {
         self.caller
             .lock()
             .is_some_and(|caller| caller.precedes(waiting, Instant::now()))
@@ -126,7 +122,7 @@ impl CallingTurn {
     ///
     /// # Errors
     /// `yield` if the call must not wait any longer.
-    pub(in crate::turn) async fn wait_behind<T>(
+    pub(super) async fn wait_behind<T>(
         &self,
         waiting: Option<TurnAge>,
         turn: impl Future<Output = T>,
@@ -154,28 +150,23 @@ impl CallingTurn {
 }
 
 /// The problem of a nested call that must not wait. [`name_busy_object`] adds the object.
-pub(in crate::turn) fn must_yield() -> Problem {
-    Problem::new(Code::Yield, "the object waits for calls of another turn")
-        .with_execution(Execution::NotRun)
+pub(super) fn must_yield() -> Problem {
+    not_run(Code::Yield, "the object waits for calls of another turn")
 }
 
 /// Adds to a `yield` which object is busy, unless it is known: that may be an object further down in the chain of calls.
-pub(in crate::turn) fn name_busy_object(
-    problem: Problem,
+pub(super) fn name_busy_object(
+    mut problem: Problem,
     class: &ClassName,
     object: &ObjectId,
 ) -> Problem {
-    if problem.kind() != Code::Yield || problem.busy.is_some() {
-        return problem;
+    if problem.kind() == Code::Yield && problem.busy.is_none() {
+        problem.busy = Some(Box::new(BusyObject {
+            object: object.as_str().to_owned(),
+            class: class.as_str().to_owned(),
+        }));
     }
-    let busy = BusyObject {
-        object: object.as_str().to_owned(),
-        class: class.as_str().to_owned(),
-    };
-    Problem {
-        busy: Some(Box::new(busy)),
-        ..problem
-    }
+    problem
 }
 
 #[cfg(test)]
@@ -222,9 +213,9 @@ mod tests {
         turn.set(1, age(7), true);
         turn.clear();
         turn.set(2, age(8), true);
-        turn.clear_hold(1);
+        turn.clear_lock(1);
         assert!(turn.is_calling() && turn.precedes(age(9)));
-        turn.clear_hold(2);
+        turn.clear_lock(2);
         assert!(!turn.is_calling() && turn.has_called());
     }
 
@@ -252,7 +243,7 @@ mod tests {
     fn call_waits_for_one_turn_up_to_a_limit() {
         let since = Instant::now();
         let caller = Caller {
-            hold: 1,
+            lock: 1,
             age: age(7),
             can_yield: true,
             since,

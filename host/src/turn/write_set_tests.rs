@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use oprc_odgm::ReplaceTurn;
+use oprc_types::wire::Tag;
 
 use super::*;
 
@@ -16,10 +17,13 @@ const HEAD: Head = Head {
 };
 
 fn changing(change: Change) -> WriteSet {
-    WriteSet::of_change(ObjectChange {
-        change,
-        writes: Vec::new(),
-    })
+    WriteSet {
+        change: ObjectChange {
+            change,
+            writes: Vec::new(),
+        },
+        ..WriteSet::unchanged()
+    }
 }
 
 #[test]

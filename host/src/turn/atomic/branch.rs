@@ -24,10 +24,11 @@ use crate::components::class_registry::LoadedClass;
 use crate::turn::commit::ParticipantTurn;
 use crate::turn::durable::registry::LockKey;
 use crate::turn::mailbox::MailboxTicket;
+use crate::turn::request::TurnSource;
 use crate::turn::snapshot::TurnSnapshot;
 use crate::turn::transaction::buffered_changes::BufferedChanges;
 use crate::turn::triggers::{ReadBudget, TriggeringEvent};
-use crate::turn::write_set::WriteSet;
+use crate::turn::write_set::{WriteSet, WriteSetBuilder};
 
 /// A branch ends this much later than its transaction can.
 const MARGIN: Duration = Duration::from_secs(1);
@@ -372,8 +373,8 @@ impl LockedObject {
             WriteSet::unchanged()
         } else {
             let old_values = &mut budget.old_values;
-            let write_set =
-                WriteSet::of_called(class, &snapshot, self.changes, self.events, old_values)?;
+            let builder = WriteSetBuilder::new(class, &snapshot, TurnSource::Caller);
+            let write_set = builder.of_changes(self.changes, self.events, old_values)?;
             budget.take(&snapshot, &write_set)?;
             write_set
         };

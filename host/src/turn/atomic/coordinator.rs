@@ -84,7 +84,7 @@ impl Transactions {
     /// Commits what an atomic method and everything that it called have changed.
     ///
     /// # Errors
-    /// Those of [`crate::turn::commit::commit`]; `write-limit`; `overloaded`.
+    /// Those of [`crate::turn::commit::commit_together`]; `write-limit`; `overloaded`.
     pub(in crate::turn) async fn commit(
         &self,
         scope: &TransactionScope,

@@ -18,12 +18,13 @@ use super::transaction_scope::TransactionScope;
 use crate::metrics::CallSource;
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::{grid_drain, recovery, two_phase};
-use crate::turn::executor::{QueuedTurn, take_snapshot};
 use crate::turn::guest_run::{call_context, reply, run_function_in_transaction};
 use crate::turn::object_location::check_class;
 use crate::turn::problems::check_deadline;
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource, readonly_changed};
+use crate::turn::snapshot::TurnSnapshot;
 use crate::turn::transaction::buffered_changes::BufferedChanges;
+use crate::turn::transaction::external_access::RunMode;
 use crate::turn::transaction::turn_transaction::TurnTransaction;
 use crate::turn::triggers::event_of;
 use crate::turn::wait_die::name_busy_object;
@@ -238,16 +239,12 @@ async fn lock(
     call: &MethodCall<'_>,
 ) -> Result<LockedObject, Problem> {
     let request = &TurnRequest::in_transaction(name, object, *call);
-    let QueuedTurn {
-        mut ticket,
-        location,
-    } = turns.queue(request).await?;
+    let queued = turns.queue(request).await?;
+    let (mut ticket, location) = (queued.ticket, queued.location);
     loop {
-        ticket.take_turn().await?;
-        let speculative = location.while_serving(ticket.pipeline().ready()).await?;
-        if speculative.is_none() && turns.wait_for_lock(request, &mut ticket, &location).await? {
-            continue;
-        }
+        let speculative = turns
+            .wait_for_object(request, &mut ticket, &location)
+            .await?;
         check_deadline(call.deadline)?;
         let class = turns
             .classes
@@ -264,7 +261,7 @@ async fn lock(
             return Err(readonly_changed());
         }
         let location = turns.locator.locate_for(&class.class, name, object)?;
-        let snapshot = take_snapshot(request, location, speculative)?;
+        let snapshot = TurnSnapshot::for_turn(name, object, location, speculative)?;
         if snapshot.is_of_earlier_term() {
             ticket.pipeline().abort();
             continue;
@@ -301,12 +298,11 @@ async fn run(
     let class = &locked.class;
     let reads_only = class.is_readonly(call.method);
     let client = turns.guests.objects.clone();
-    let (snapshot, changes) = (locked.snapshot, locked.changes.clone());
-    let transaction =
-        TurnTransaction::in_transaction(client, snapshot, changes, scope.clone(), reads_only);
+    let mode = RunMode::Atomic(scope.clone());
+    let mut transaction = TurnTransaction::new(client, locked.snapshot, mode, reads_only);
+    transaction.changes = locked.changes.clone();
     let context = call_context(class, &call);
-    let (result, transaction) = turns.guests.call(class, context, transaction).await;
-    let ended = transaction.end();
+    let (result, ended) = turns.guests.call(class, context, transaction).await;
     locked.snapshot = ended.snapshot;
     if !reads_only {
         locked.events.extend(event_of(&class.class, &call, &result));

@@ -19,7 +19,7 @@ use tokio_util::task::TaskTracker;
 use super::branch::{EntryBudget, PreparedObject, check_timers, lost_branch};
 use super::coordinator::begin_lock;
 use crate::turn::TurnExecutor;
-use crate::turn::commit::{FollowedCommit, ParticipantTurn, PipelinedCommit, commit_of};
+use crate::turn::commit::{ParticipantTurn, Proposal, commit_of};
 use crate::turn::durable::lock_record::{LockRecord, PreparedChange, TransactionRecord};
 use crate::turn::durable::registry::{LockKey, new_lock_id, too_many_locks};
 use crate::turn::mailbox::MailboxTicket;
@@ -252,22 +252,11 @@ async fn submit(
     } else {
         partition.submit_together(commit, others).await?
     };
-    let mut pipelined: Vec<_> = tickets
-        .into_iter()
-        .map(|ticket| {
-            let commit = ticket.pipeline().push(term, None, Vec::new(), "");
-            PipelinedCommit {
-                guard: ticket.guard(),
-                commit,
-            }
-        })
-        .collect();
-    let Some(first) = pipelined.pop() else {
-        return pending.reply().await;
-    };
-    FollowedCommit::together(tasks, first, None, pipelined, (), pending)
-        .reply()
-        .await
+    let mut proposal = Proposal::new(pending);
+    for ticket in tickets {
+        proposal.add_barrier(ticket.guard(), term);
+    }
+    proposal.reply(tasks).await
 }
 
 /// The objects of a partition that are locked for a transaction.

@@ -1,4 +1,4 @@
-//! How a held turn is run again: its call, its code and its random numbers. Stored with the hold; tags never change.
+//! How a durable turn is run again: its call, its code and its random numbers. Stored with the lock; tags never change.
 
 use bytes::Bytes;
 use oprc_odgm::ReadyKey;
@@ -27,13 +27,19 @@ pub(crate) struct LockRecord {
     pub(crate) seed: Bytes,
     /// The message that the turn is run for.
     #[prost(message, optional, tag = "4")]
-    pub(super) delivery: Option<HeldDelivery>,
-    /// The object is not held for a turn that runs again, but for the transaction of an atomic method.
+    pub(super) delivery: Option<StoredDelivery>,
+    /// The object is not locked for a turn that runs again, but for the transaction of an atomic method.
     #[prost(oneof = "TransactionRecord", tags = "5, 6")]
     pub(crate) transaction: Option<TransactionRecord>,
-    /// The secrets that the turn may still read if its code is replaced. Copies would take up to 64 KiB in each hold.
+    /// The secrets that the turn may still read if its code is replaced. Copies would take up to 64 KiB in each lock.
     #[prost(fixed64, repeated, tag = "7")]
     pub(super) secret_ids: Vec<u64>,
+    /// Identifies the process that has locked the object.
+    #[prost(fixed64, tag = "8")]
+    pub(super) process: u64,
+    /// The replays in a row that have begun and not ended: see [`super::recovery`].
+    #[prost(uint32, tag = "9")]
+    pub(super) lost_replays: u32,
 }
 
 /// What a partition stores for a transaction between its phases.
@@ -67,7 +73,7 @@ pub(crate) struct CommittedTransaction {
 
 /// The stored form of a [`TurnSource`] other than a caller.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct HeldDelivery {
+pub(super) struct StoredDelivery {
     #[prost(message, required, tag = "1")]
     pub(super) ready: ReadyKey,
     #[prost(uint32, tag = "2")]
@@ -118,17 +124,17 @@ impl LockRecord {
             invoke,
             class: class.without_methods(),
             seed,
-            delivery: HeldDelivery::of(source),
-            transaction: None,
+            delivery: StoredDelivery::of(source),
             secret_ids: call.config.secret_ids(),
+            ..Self::default()
         }
     }
 
     /// Returns what distinguishes the turn's HTTP requests from those of an earlier call with the same invocation id.
     ///
     /// A client can use its key again after the outcome has expired. With the old keys, a payment provider would replay its
-    /// success for a new turn. A retry needs no equal salt: no request leaves before the hold, whose end stores the outcome.
-    pub(super) fn key_salt(&self) -> Bytes {
+    /// success for a new turn. A retry needs no equal salt: no request leaves before the lock, whose end stores the outcome.
+    pub(crate) fn key_salt(&self) -> Bytes {
         match self.source() {
             TurnSource::Caller => self.seed.clone(),
             // Not the seed: a dead letter has no outcome, and its retry must keep the keys.
@@ -152,10 +158,8 @@ impl LockRecord {
         Self {
             invoke,
             class,
-            seed: Bytes::new(),
-            delivery: None,
             transaction: Some(record),
-            secret_ids: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -197,70 +201,50 @@ impl LockRecord {
 
     /// Why the turn runs.
     pub(crate) fn source(&self) -> TurnSource {
-        let Some(HeldDelivery {
-            ready,
-            attempts,
-            revived,
-            triggers,
-            accepted_ms,
-            is_from_outside,
-        }) = self.delivery
-        else {
+        let Some(stored) = &self.delivery else {
             return TurnSource::Caller;
         };
         let delivery = Delivery {
-            ready,
-            attempts,
+            ready: stored.ready,
+            attempts: stored.attempts,
             waiting_since_ms: None,
         };
-        match revived {
+        match stored.revived {
             Some(revived) => TurnSource::AsyncInvocation {
                 delivery,
                 revived,
-                accepted_ms,
-                is_from_outside,
+                accepted_ms: stored.accepted_ms,
+                is_from_outside: stored.is_from_outside,
             },
             None => TurnSource::Message {
                 delivery,
-                trigger_depth: triggers,
+                trigger_depth: stored.triggers,
             },
         }
     }
 }
 
-impl HeldDelivery {
+impl StoredDelivery {
     fn of(source: TurnSource) -> Option<Self> {
-        match source {
-            TurnSource::Caller => None,
-            TurnSource::Message {
-                delivery: Delivery {
-                    ready, attempts, ..
-                },
-                trigger_depth,
-            } => Some(Self {
-                ready,
-                attempts,
-                revived: None,
-                triggers: trigger_depth,
-                accepted_ms: 0,
-                is_from_outside: false,
-            }),
-            TurnSource::AsyncInvocation {
-                delivery: Delivery {
-                    ready, attempts, ..
-                },
-                revived,
-                accepted_ms,
-                is_from_outside,
-            } => Some(Self {
-                ready,
-                attempts,
-                revived: Some(revived),
-                triggers: 0,
-                accepted_ms,
-                is_from_outside,
-            }),
+        let delivery = source.delivery()?;
+        let mut stored = Self {
+            ready: delivery.ready,
+            attempts: delivery.attempts,
+            triggers: source.trigger_depth(),
+            ..Self::default()
+        };
+        if let TurnSource::AsyncInvocation {
+            revived,
+            accepted_ms,
+            is_from_outside,
+            ..
+        } = source
+        {
+            stored.revived = Some(revived);
+            stored.accepted_ms = accepted_ms;
+            stored.is_from_outside = is_from_outside;
         }
+        Some(stored)
     }
 }
 

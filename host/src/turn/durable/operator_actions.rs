@@ -1,32 +1,28 @@
-//! What an operator can do with a held turn: see it, run it again, continue it with newer code, or give it up.
+//! What an operator can do with a durable turn: see it, run it again, continue it with newer code, or give it up.
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_odgm::{HeldTurn, HoldChange, Partition, ReplaceTurn};
+use oprc_odgm::{HeldTurn, Partition};
 use oprc_types::canary::CallTarget;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::MethodName;
 use oprc_types::wire::{HeldTurnState, HeldTurnStatus};
-use prost::Message as _;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::lock_record::{LockRecord, TransactionRecord};
-use super::recovery::{give_up, is_too_old, request_and_snapshot};
-use super::registry::LockKey;
-use crate::components::class_registry::LoadedClass;
+use super::recovery::{StoredTurn, is_too_old};
+use super::registry::{LockKey, RecoveryState};
 use crate::turn::atomic::recovery::drop_change;
-use crate::turn::commit::{CommitResult, commit};
+use crate::turn::commit::CommitResult;
 use crate::turn::executor::TurnExecutor;
-use crate::turn::mailbox::MailboxTicket;
-use crate::turn::problems::given_up;
-use crate::turn::write_set::WriteSet;
+use crate::turn::mailbox::{MailboxTicket, QueuedCall};
+use crate::turn::problems::{given_up, not_run};
 
 /// How long a run may go on after it was interrupted, until it is interrupted again: another run may have begun.
 const INTERRUPT_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What is known of the turn that holds an object, without its effects.
+/// What is known of the turn that has locked an object, without its effects.
 ///
 /// # Errors
 /// `internal` if the stored turn cannot be read.
@@ -36,22 +32,14 @@ pub(crate) fn status(
     held: &HeldTurn,
 ) -> Result<HeldTurnStatus, Problem> {
     let call = LockRecord::read(&held.turn)?;
-    let runs = turns
-        .durable
-        .unfinished
-        .get(key)
-        .map(|unfinished| unfinished.runs())
-        .unwrap_or_default();
-    let is_calling = turns
-        .mailboxes
-        .guard(key.class, &key.object)
-        .pipeline()
-        .calling_turn
-        .is_calling();
-    let state = match (runs.is_stuck, runs.is_running || is_calling) {
-        (true, _) => HeldTurnState::Stuck,
-        (false, true) => HeldTurnState::Running,
-        (false, false) => HeldTurnState::Waiting,
+    let unfinished = turns.durable.unfinished.get(key);
+    let runs = unfinished.map(|turn| turn.runs()).unwrap_or_default();
+    let mailbox = turns.mailboxes.guard(key.class, &key.object);
+    let is_calling = mailbox.pipeline().calling_turn.is_calling();
+    let state = match runs.state {
+        RecoveryState::Paused => HeldTurnState::Stuck,
+        RecoveryState::Waiting if !is_calling => HeldTurnState::Waiting,
+        RecoveryState::Waiting | RecoveryState::Running => HeldTurnState::Running,
     };
     Ok(HeldTurnStatus {
         object: key.object.as_str().to_owned(),
@@ -118,37 +106,21 @@ pub(crate) async fn retry_latest(
     deadline: Instant,
 ) -> Result<(), Problem> {
     check_age(partition, held, repeats_calls)?;
-    let class = turns
-        .classes
-        .resolve(&key.name, CallTarget::Object(&key.object))
-        .await?;
-    let HeldObject { mut ticket, held } =
-        take_over(turns, partition, &key, held.id, deadline).await?;
-    let call = LockRecord::read(&held.turn)?;
-    if call.transaction.is_some() {
+    let target = CallTarget::Object(&key.object);
+    let class = turns.classes.resolve(&key.name, target).await?;
+    let (mut ticket, mut turn) = take_over(turns, partition, &key, held.id, deadline).await?;
+    if turn.record.transaction.is_some() {
         let detail = "the object waits for the decision of an atomic method, not for code";
-        return Err(Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun));
+        return Err(not_run(Code::Conflict, detail));
     }
-    let call = with_code_of(&class, call)?;
-    let turn = ReplaceTurn {
-        id: held.id,
-        turn: call.encode_to_vec().into(),
-    };
-    let method = MethodName::parse(&call.invoke.method)?;
-    let method_call = call.method_call(&method, deadline);
-    let (_, snapshot) = request_and_snapshot(turns, partition, &key, &class.class, method_call)?;
-    let write_set = WriteSet {
-        hold: Some(HoldChange::Replace(turn)),
-        ..WriteSet::unchanged()
-    };
-    let committed = commit(
-        &turns.durable.tasks,
-        &mut ticket,
-        &snapshot,
-        write_set,
-        None,
-    )
-    .await?;
+    let (version, method) = (class.class.version, &turn.record.invoke.method);
+    if !class.component.has_method(method) || class.class.settings.readonly.contains(method) {
+        let detail = format!("version {version} of the class has no method {method} that writes");
+        return Err(not_run(Code::Conflict, detail));
+    }
+    turn.record.class = class.class.without_methods();
+    turn.record.secret_ids = class.config.secret_ids();
+    let committed = turn.store_record(&mut ticket).await?;
     if !matches!(committed, CommitResult::Committed(_)) {
         return Err(changed_meanwhile());
     }
@@ -160,7 +132,7 @@ pub(crate) async fn retry_latest(
 /// Gives up the turn of `held`, also while it runs.
 ///
 /// # Errors
-/// Why the object may still be held.
+/// Why the object may still be locked.
 pub(crate) async fn release(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
@@ -168,18 +140,16 @@ pub(crate) async fn release(
     held: &HeldTurn,
     deadline: Instant,
 ) -> Result<(), Problem> {
-    let HeldObject { mut ticket, held } =
-        take_over(turns, partition, &key, held.id, deadline).await?;
-    let call = LockRecord::read(&held.turn)?;
+    let (mut ticket, turn) = take_over(turns, partition, &key, held.id, deadline).await?;
     let end = Box::pin(async {
-        if let Some(TransactionRecord::Prepared(change)) = &call.transaction {
-            drop_change(turns, partition, &key, &ticket, &held, change).await
+        if let Some(TransactionRecord::Prepared(change)) = &turn.record.transaction {
+            drop_change(turns, partition, &key, &ticket, &turn.held, change).await
         } else {
             let problem = given_up("the call was released by an operator");
-            give_up(turns, partition, &key, &mut ticket, &held, &problem).await
+            turn.give_up(&mut ticket, &problem).await
         }
     });
-    // The end of a hold can wait for an outbox. The request must not keep the mailbox after its caller has gone.
+    // The end of a lock can wait for an outbox. The request must not keep the mailbox after its caller has gone.
     timeout_at(deadline, end)
         .await
         .unwrap_or_else(|_| Err(release_is_late()))?;
@@ -188,55 +158,32 @@ pub(crate) async fn release(
     Ok(())
 }
 
-/// A held object whose turn does not run.
-struct HeldObject {
-    ticket: MailboxTicket,
-    held: HeldTurn,
-}
-
-/// Ends the run of the turn that holds an object, and keeps others from beginning. `id` is that of the hold.
-async fn take_over(
-    turns: &TurnExecutor,
-    partition: &Partition,
-    key: &LockKey,
+/// Ends the run of the turn that has locked an object, and keeps others from beginning. `id` is that of the lock.
+async fn take_over<'a>(
+    turns: &'a TurnExecutor,
+    partition: &'a Arc<Partition>,
+    key: &'a LockKey,
     id: u64,
     deadline: Instant,
-) -> Result<HeldObject, Problem> {
+) -> Result<(MailboxTicket, StoredTurn<'a>), Problem> {
+    let call = QueuedCall::of_operator();
     let guard = turns.mailboxes.guard(key.class, &key.object);
-    let mut entering = pin!(turns.mailboxes.enter_to_take_over(key.class, &key.object));
+    let mut entering = pin!(turns.mailboxes.enter(key.class, &key.object, call));
     let ticket = loop {
-        // The place in the queue comes first, so that no other run can begin before this one's turn.
+        // This queues up before it interrupts, so that no other run can begin before this one's turn.
         if let Ok(ticket) = timeout(INTERRUPT_INTERVAL, &mut entering).await {
             break ticket?;
         }
         if Instant::now() >= deadline {
             let detail = "the run of the held turn did not end in time";
-            return Err(Problem::new(Code::Deadline, detail).with_execution(Execution::NotRun));
+            return Err(not_run(Code::Deadline, detail));
         }
         guard.pipeline().calling_turn.interrupt();
     };
     let has_commits = ticket.pipeline().ready().await.is_some();
-    let held = partition.held_turn(key.class, &key.object)?;
-    let held = held.filter(|held| held.id == id && !has_commits);
-    let held = held.ok_or_else(changed_meanwhile)?;
-    Ok(HeldObject { ticket, held })
-}
-
-/// The call, to be run by the code of `class`.
-fn with_code_of(class: &LoadedClass, call: LockRecord) -> Result<LockRecord, Problem> {
-    let version = class.class.version;
-    let method = &call.invoke.method;
-    let is_exported = class.component.has_method(method);
-    let is_readonly = class.class.settings.readonly.contains(method);
-    if !is_exported || is_readonly {
-        let detail = format!("version {version} of the class has no method {method} that writes");
-        return Err(Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun));
-    }
-    Ok(LockRecord {
-        class: class.class.without_methods(),
-        secret_ids: class.config.secret_ids(),
-        ..call
-    })
+    let turn = StoredTurn::read(turns, partition, key)?;
+    let turn = turn.filter(|turn| turn.held.id == id && !has_commits);
+    Ok((ticket, turn.ok_or_else(changed_meanwhile)?))
 }
 
 fn check_age(partition: &Partition, held: &HeldTurn, repeats_calls: bool) -> Result<(), Problem> {
@@ -245,8 +192,7 @@ fn check_age(partition: &Partition, held: &HeldTurn, repeats_calls: bool) -> Res
     }
     let detail = "the called objects may have dropped the outcomes of the turn's calls, so that another run would \
                   make them twice";
-    Err(Problem::new(Code::Conflict, detail)
-        .with_execution(Execution::NotRun)
+    Err(not_run(Code::Conflict, detail)
         .hint("check the called objects; then release the turn, or retry it with `--repeat-calls`"))
 }
 
@@ -257,7 +203,7 @@ fn release_is_late() -> Problem {
 }
 
 fn changed_meanwhile() -> Problem {
-    Problem::new(Code::Conflict, "the held turn ended meanwhile").with_execution(Execution::NotRun)
+    not_run(Code::Conflict, "the held turn ended meanwhile")
 }
 
 #[cfg(test)]
@@ -266,15 +212,18 @@ mod tests {
     use futures::FutureExt as _;
     use oprc_types::id::ObjectId;
 
-    use crate::turn::mailbox::Mailboxes;
+    use crate::turn::mailbox::{Mailboxes, QueuedCall};
 
     #[tokio::test]
     async fn operator_gets_the_object_before_a_run_that_waits_already() {
         let mailboxes = Mailboxes::new();
         let object = ObjectId::parse("o").unwrap();
-        let running = mailboxes.enter_to_finish(1, &object).await.unwrap();
-        let mut next_run = Box::pin(mailboxes.enter_to_finish(1, &object));
-        let mut operator = Box::pin(mailboxes.enter_to_take_over(1, &object));
+        let running = mailboxes
+            .enter(1, &object, QueuedCall::of_replay())
+            .await
+            .unwrap();
+        let mut next_run = Box::pin(mailboxes.enter(1, &object, QueuedCall::of_replay()));
+        let mut operator = Box::pin(mailboxes.enter(1, &object, QueuedCall::of_operator()));
         assert!(next_run.as_mut().now_or_never().is_none());
         assert!(operator.as_mut().now_or_never().is_none());
         drop(running);

@@ -1,44 +1,61 @@
-//! Finishes held turns whose run was lost: after a crash, a timeout, a lost client or a change of the leader.
+//! Finishes durable turns whose run was lost: after a crash, a timeout, a lost client or a change of the leader.
 //!
-//! A turn is run again in its object's mailbox, with the inputs that its hold has stored, until its commit ends the hold.
-//! The leader of each partition looks for held turns when it begins to lead. Later ones are reported by the runs that
-//! lost them, and by turns that wait for the object.
+//! ```text
+//! reported -> Waiting ---> Running ---> the object is unlocked: the turn has committed, or was given up
+//!              ^  ^         |   |
+//!              |  +---------+   | stuck, and the class has `on_stuck = "hold"`
+//!              |    backoff     v
+//!              +------------- Paused
+//!           an operator retries
+//! ```
+//!
+//! A turn is reported by the run that lost it, by turns that wait for its object, and by the leader's search. It is replayed in
+//! its object's mailbox, with the inputs that its lock has stored.
+//!
+//! # Turns that kill their host
+//! A dead host cannot count an attempt. So a process that has inherited a lock raises [`LockRecord::lost_replays`] in the log
+//! before each replay, and resets it if the replay ends in any way. At [`LOST_REPLAYS_MAX`] the turn is stuck. The
+//! [`crash_backoff`] keeps crashes with other causes from adding up to that.
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_odgm::{HeldTurn, Odgm, Partition, Rejection};
+use oprc_odgm::{HeldTurn, HoldChange, Odgm, Partition, Rejection, ReplaceTurn};
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
-use oprc_wasm::journal::Journal;
-use tokio::time::Instant;
+use prost::Message as _;
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::lock_record::{LockRecord, TransactionRecord};
 use super::recovery_queue::QueueEntry;
-use super::registry::{LockKey, LockedObjectId, UnfinishedTurn};
-use super::state_machine::{DurableTurn, TurnDurability};
+use super::registry::{LockKey, RecoveryState, ReplayCause, Replays, UnfinishedTurn};
+use super::state_machine::{DurableTurn, LazyTurn, TurnState};
 use crate::components::class_registry::LoadedClass;
 use crate::turn::atomic::recovery::finish_transaction;
-use crate::turn::commit::{CommitResult, commit};
-use crate::turn::completed_run::CompletedRun;
-use crate::turn::executor::{AttemptEnd, TurnExecutor, take_snapshot};
-use crate::turn::mailbox::MailboxTicket;
+use crate::turn::commit::{CommitResult, Participants, commit_together};
+use crate::turn::executor::TurnExecutor;
+use crate::turn::mailbox::{MailboxTicket, QueuedCall};
 use crate::turn::problems::given_up;
-use crate::turn::request::{MethodCall, TurnRequest};
-use crate::turn::retry_policy::{RetryPolicy, backoff, is_past_deadline, replay_backoff};
+use crate::turn::request::TurnRequest;
+use crate::turn::retry_policy::{
+    LOST_REPLAYS_MAX, RetryPolicy, backoff, crash_backoff, is_past_deadline, replay_backoff,
+};
+use crate::turn::run_outcome::RunOutcome;
 use crate::turn::snapshot::TurnSnapshot;
-use crate::turn::transaction::turn_transaction::TurnTransaction;
-use crate::turn::write_set::{WriteSet, add_dead_letter};
+use crate::turn::transaction::external_access::RunMode;
+use crate::turn::write_set::{WriteSet, WriteSetBuilder};
 
 /// No caller waits for the run, so that its only limit is the class's `wall_ms`.
 const CALLER_WAITS: Duration = Duration::from_mins(1);
+/// The outcome under a gateway's key is stored for as long as the call could have run.
+const CALL_TIME_MAX: Duration = Duration::from_mins(2);
 /// Interval at which a leader searches its partitions for held turns.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
-/// Held objects that one search step lists.
+/// Locked objects that one search step lists.
 const SEARCH_ITEMS: usize = 256;
 
 /// Finishes held turns until `stop` is cancelled.
@@ -74,7 +91,7 @@ async fn search(turns: &TurnExecutor, partition: &Partition) {
     loop {
         let mut page = partition.held_ids(after.as_ref(), SEARCH_ITEMS);
         for (class, object) in &page {
-            if let Err(problem) = report_held_turn(turns, partition, *class, object).await {
+            if let Err(problem) = report(turns, partition, *class, object).await {
                 tracing::error!(group = partition.group(), %problem, "a held turn cannot be read");
             }
         }
@@ -87,152 +104,118 @@ async fn search(turns: &TurnExecutor, partition: &Partition) {
     }
 }
 
-/// Has the turn that holds an object finished. Reads it only if it is new: it can have 16 MiB, and be stuck forever.
-async fn report_held_turn(
+/// Reports the turn that has locked an object. Reads its record only if it is new: that can have 16 MiB, and be stuck forever.
+async fn report(
     turns: &TurnExecutor,
     partition: &Partition,
     class: u64,
     object: &str,
 ) -> Result<(), Problem> {
-    let id = LockedObjectId {
-        group: partition.group(),
-        class,
-        object: ObjectId::parse(object)?,
-    };
-    if turns.durable.unfinished.finish_known(&id) {
+    let unfinished = &turns.durable.unfinished;
+    let (group, object) = (partition.group(), ObjectId::parse(object)?);
+    if unfinished.finish_known(&(group, class, object.clone())) {
         return Ok(());
     }
     tokio::task::yield_now().await;
-    if let Some(held) = partition.held_turn(class, &id.object)? {
-        turns.durable.unfinished.finish(LockKey {
-            group: id.group,
+    if let Some(held) = partition.held_turn(class, &object)? {
+        unfinished.finish(LockKey {
+            group,
             class,
             name: ClassName::parse(&LockRecord::read(&held.turn)?.class.name)?,
-            object: id.object,
+            object,
         });
     }
     Ok(())
 }
 
-/// Runs a held turn again until it is finished, or this host no longer leads its partition.
+/// How an attempt to replay a turn has ended.
+enum ReplayEnd {
+    Unlocked,
+    Failed(Problem, ReplayCause),
+    /// The turn has not run, and must not before this time.
+    NotBefore(Instant),
+}
+
+/// Replays a turn until it is finished, or this host no longer leads its partition.
 async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
-    let key = &unfinished.key;
+    let UnfinishedTurn { key, wanted, .. } = unfinished;
+    let (group, class, object) = (key.group, &key.name, &key.object);
     let mut failures = 0;
     let mut entry = None;
-    loop {
-        let Ok(partition) = turns.locator.partition(key.group) else {
-            return;
-        };
-        if partition.leader_term().is_err() {
-            return;
-        }
-        let LockKey {
-            group,
-            name,
-            object,
-            ..
-        } = key;
-        let ended = replay(turns, &partition, unfinished, &mut entry).await;
-        if matches!(ended, Ok(RunEnd::Slow(_))) {
-            unfinished.add_slow_run();
-        }
-        match ended.unwrap_or_else(RunEnd::Failed) {
-            RunEnd::Finished => return,
-            RunEnd::Failed(problem) | RunEnd::Slow(problem) => {
-                if may_log(turns, key, &problem) {
-                    tracing::info!(group, class = %name, %object, %problem, "a held turn is not finished yet");
-                }
-                unfinished.end_run(problem, false);
+    while let Ok(partition) = turns.locator.partition(group)
+        && partition.leader_term().is_ok()
+    {
+        if unfinished.runs().state == RecoveryState::Paused {
+            if !partition.has_hold_on(key.class, object) {
+                return;
             }
-            RunEnd::Stuck(problem) => {
-                if may_log(turns, key, &problem) {
-                    tracing::warn!(group, class = %name, %object, %problem, "a held turn waits for an operator");
-                }
-                unfinished.end_run(problem, true);
-                if !wait_for_operator(&partition, unfinished).await {
-                    return;
-                }
-                failures = 0;
+            failures = 0;
+            let _ = timeout(SEARCH_INTERVAL, wanted.notified()).await; // either way it looks again
+            continue;
+        }
+        let (problem, cause) = match queue_replay(turns, &partition, unfinished, &mut entry).await {
+            Ok(ReplayEnd::Unlocked) => return,
+            Ok(ReplayEnd::NotBefore(time)) => {
+                let _ = timeout_at(time, wanted.notified()).await; // an operator may have decided meanwhile
                 continue;
             }
+            Ok(ReplayEnd::Failed(problem, cause)) => (problem, cause),
+            Err(problem) => (problem, ReplayCause::Interrupted),
+        };
+        let is_stuck = cause == ReplayCause::Stuck;
+        if may_log(turns, key, &problem) {
+            if is_stuck {
+                tracing::warn!(group, %class, %object, %problem, "a held turn waits for an operator");
+            } else {
+                tracing::info!(group, %class, %object, %problem, "a held turn is not finished yet");
+            }
         }
-        // A call that waits for the object shortens the pause, down to the first one.
-        tokio::time::sleep(backoff(0)).await;
-        let rest = replay_backoff(failures).saturating_sub(backoff(0));
-        let _ = tokio::time::timeout(rest, unfinished.wanted.notified()).await; // either way it runs again
-        failures += 1;
+        unfinished.end_run(problem, cause);
+        if !is_stuck {
+            // A call that waits for the object shortens the pause, down to the first one.
+            tokio::time::sleep(backoff(0)).await;
+            let rest = replay_backoff(failures).saturating_sub(backoff(0));
+            let _ = timeout(rest, wanted.notified()).await; // either way it runs again
+            failures += 1;
+        }
     }
 }
 
-/// How a run of a held turn ended.
-enum RunEnd {
-    /// The object is free.
-    Finished,
-    Failed(Problem),
-    /// The run has exceeded `wall_ms`, and uses an attempt.
-    Slow(Problem),
-    /// Each further run would fail alike, and the class wants an operator to decide.
-    Stuck(Problem),
-}
-
-/// Whether the object is still held, and this host still leads its partition.
-fn is_held_here(partition: &Partition, key: &LockKey) -> bool {
-    partition.has_hold_on(key.class, &key.object) && partition.leader_term().is_ok()
-}
-
-/// Waits until an operator wants another run. Returns `false` if there can be none: the object is free, or this host no
-/// longer leads its partition.
-async fn wait_for_operator(partition: &Partition, unfinished: &UnfinishedTurn) -> bool {
-    let UnfinishedTurn { key, wanted, .. } = unfinished;
-    while unfinished.runs().is_stuck {
-        if !is_held_here(partition, key) {
-            return false;
-        }
-        let _ = tokio::time::timeout(SEARCH_INTERVAL, wanted.notified()).await; // either way it looks again
-    }
-    true
-}
-
-/// Runs the turn that holds an object once, when its mailbox is free.
-///
-/// # Errors
-/// The run could not begin, or did not finish the turn.
-async fn replay(
+/// Waits for the object's mailbox and for slots of the recovery queue, and replays the turn once.
+async fn queue_replay(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
     unfinished: &UnfinishedTurn,
     entry: &mut Option<QueueEntry>,
-) -> Result<RunEnd, Problem> {
+) -> Result<ReplayEnd, Problem> {
     let key = &unfinished.key;
-    let ticket = turns
-        .mailboxes
-        .enter_to_finish(key.class, &key.object)
-        .await?;
+    let call = QueuedCall::of_replay();
+    let mut ticket = turns.mailboxes.enter(key.class, &key.object, call).await?;
     // The turn's own last commit may be in flight. If it succeeds, the object is free.
     while let Some(in_flight) = ticket.pipeline().ready().await {
         if in_flight.last.succeeded().await {
-            return Ok(RunEnd::Finished);
+            return Ok(ReplayEnd::Unlocked);
         }
     }
     // The record is read again later, so that a turn does not keep it in memory while it waits for its slots.
-    let (depth, bytes) = match partition.held_turn(key.class, &key.object)? {
-        Some(held) => (
-            depth_of(&LockRecord::read(&held.turn)?),
-            held.bytes as usize,
-        ),
-        None => return Ok(RunEnd::Finished),
+    let (depth, bytes) = match StoredTurn::read(turns, partition, key)? {
+        Some(turn) => (depth_of(&turn.record), turn.held.bytes as usize),
+        None => return Ok(ReplayEnd::Unlocked),
     };
     // Only now is it certain that the first run is lost: the search also reports turns that still run.
     let entry = entry.get_or_insert_with(|| turns.durable.queue.enter(key.class));
-    // An operator who releases the turn needs the ticket, and interrupts this wait.
+    // An operator's release needs the ticket, and interrupts this wait.
     let calling_turn = &ticket.pipeline().calling_turn;
     let slots = calling_turn.run(pin!(entry.acquire(depth, bytes))).await;
     let _slots = slots.ok_or_else(interrupted)?;
+    let Some(turn) = StoredTurn::read(turns, partition, key)? else {
+        return Ok(ReplayEnd::Unlocked);
+    };
     // boxed, because it has tens of KiB, and thousands of turns can wait
-    Box::pin(load_and_run(turns, partition, unfinished, ticket)).await
+    Box::pin(turn.recover(&mut ticket, unfinished)).await
 }
 
-/// The call depth of a hold in the recovery queue. Any other hold may wait for a prepared change, so that is the deepest.
+/// The call depth of a lock in the recovery queue. Any other lock may wait for a prepared change, so that is the deepest.
 fn depth_of(call: &LockRecord) -> usize {
     match call.transaction {
         Some(TransactionRecord::Prepared(_)) => usize::MAX,
@@ -240,81 +223,236 @@ fn depth_of(call: &LockRecord) -> usize {
     }
 }
 
-/// The part of [`replay`] that needs the slots.
-async fn load_and_run(
-    turns: &TurnExecutor,
-    partition: &Arc<Partition>,
-    unfinished: &UnfinishedTurn,
-    mut ticket: MailboxTicket,
-) -> Result<RunEnd, Problem> {
-    let key = &unfinished.key;
-    let Some(held) = partition.held_turn(key.class, &key.object)? else {
-        return Ok(RunEnd::Finished);
-    };
-    let call = LockRecord::read(&held.turn)?;
-    if let Some(record) = &call.transaction {
-        unfinished.begin_run();
-        finish_transaction(turns, partition, key, &ticket, &held, record).await?;
-        return Ok(RunEnd::Finished);
-    }
-    let runs = unfinished.runs_of(held.id);
-    let policy = RetryPolicy::of_replays(&call.class.settings);
-    if is_too_old(partition, &held) && !runs.repeats_calls {
-        let reason = too_old(runs.problem.as_ref());
-        if policy.pauses {
-            return Ok(RunEnd::Stuck(Problem::new(Code::Conflict, reason)));
-        }
-        give_up(
+/// A durable turn as its partition stores it. To change it, a caller needs the turn of the object's mailbox.
+pub(super) struct StoredTurn<'a> {
+    turns: &'a TurnExecutor,
+    partition: &'a Arc<Partition>,
+    key: &'a LockKey,
+    pub(super) held: HeldTurn,
+    pub(super) record: LockRecord,
+}
+
+impl<'a> StoredTurn<'a> {
+    /// Reads the turn that has locked an object, if there is one.
+    ///
+    /// # Errors
+    /// The database or the record cannot be read.
+    pub(super) fn read(
+        turns: &'a TurnExecutor,
+        partition: &'a Arc<Partition>,
+        key: &'a LockKey,
+    ) -> Result<Option<Self>, Problem> {
+        let Some(held) = partition.held_turn(key.class, &key.object)? else {
+            return Ok(None);
+        };
+        Ok(Some(Self {
             turns,
             partition,
             key,
-            &mut ticket,
-            &held,
-            &given_up(&reason),
-        )
-        .await?;
-        return Ok(RunEnd::Finished);
+            record: LockRecord::read(&held.turn)?,
+            held,
+        }))
     }
-    unfinished.begin_run();
-    let class = turns
-        .classes
-        .load_revision(&key.name, &call.class, &call.secret_ids)
-        .await?;
-    let journal = load_journal(turns, partition, unfinished, &held, &call)?;
-    // Both loads can outlast the deadline. The next attempt gives the turn up, or leaves it to an operator.
-    if is_too_old(partition, &held) && !runs.repeats_calls {
-        let detail = "the held turn became too old while its code and inputs were loaded";
-        return Err(Problem::new(Code::Unavailable, detail));
-    }
-    let run = HeldRun {
-        held,
-        call,
-        class,
-        journal,
-        is_last_attempt: policy.is_last_attempt(runs.slow),
-    };
-    let ended = run_turn(turns, partition, key, &mut ticket, run).await;
-    // The failure of the method is an outcome too.
-    if partition.has_hold_on(key.class, &key.object) {
-        ended
-    } else {
-        Ok(RunEnd::Finished)
-    }
-}
 
-/// Reads the stored inputs and effects of a turn. The run must have its slots.
-fn load_journal(
-    turns: &TurnExecutor,
-    partition: &Partition,
-    unfinished: &UnfinishedTurn,
-    held: &HeldTurn,
-    call: &LockRecord,
-) -> Result<Arc<Journal>, Problem> {
-    let key = &unfinished.key;
-    let effects = turns.durable.effects.find(partition, key, held);
-    unfinished.keep_effects(effects.clone());
-    let inputs = partition.turn_inputs(key.class, &key.object, held)?;
-    Ok(Arc::new(call.journal(&inputs)?.with_effects(effects)))
+    /// Applies the retry policy: replays the turn, pauses it, or gives it up.
+    async fn recover(
+        mut self,
+        ticket: &mut MailboxTicket,
+        unfinished: &UnfinishedTurn,
+    ) -> Result<ReplayEnd, Problem> {
+        let (turns, partition, key) = (self.turns, self.partition, self.key);
+        if let Some(record) = &self.record.transaction {
+            unfinished.begin_run();
+            finish_transaction(turns, partition, key, ticket, &self.held, record).await?;
+            return Ok(ReplayEnd::Unlocked);
+        }
+        let runs = unfinished.runs_of(self.held.id);
+        if runs.is_retried {
+            self.record.lost_replays = 0;
+        }
+        if let Some(reason) = self.why_stuck(&runs) {
+            if RetryPolicy::of_replays(&self.record.class.settings).pauses {
+                let problem = Problem::new(Code::Conflict, reason);
+                return Ok(ReplayEnd::Failed(problem, ReplayCause::Stuck));
+            }
+            self.give_up(ticket, &given_up(&reason)).await?;
+            return Ok(ReplayEnd::Unlocked);
+        }
+        let earliest = unfinished.reported + crash_backoff(self.record.lost_replays, self.held.id);
+        if Instant::now() < earliest {
+            return Ok(ReplayEnd::NotBefore(earliest));
+        }
+
+        unfinished.begin_run();
+        // The code is loaded first, so that a crash during a long compilation does not count for the turn.
+        let (class, secrets) = (&self.record.class, &self.record.secret_ids);
+        let class = turns
+            .classes
+            .load_revision(&key.name, class, secrets)
+            .await?;
+        if self.record.process != turns.durable.process {
+            self.set_lost_replays(ticket, self.record.lost_replays + 1)
+                .await?;
+        }
+        let ended = self.replay(ticket, &class, unfinished, &runs).await;
+        // The failure of the method is an outcome too.
+        if matches!(ended, Ok(ReplayEnd::Unlocked))
+            || !partition.has_hold_on(key.class, &key.object)
+        {
+            return Ok(ReplayEnd::Unlocked);
+        }
+        if self.record.lost_replays > 0 {
+            // A commit of the replay may have passed the mailbox on, and an operator may have changed the record since.
+            ticket.take_turn().await?;
+            if let Some(mut turn) = Self::read(turns, partition, key)?
+                && turn.held.id == self.held.id
+            {
+                turn.set_lost_replays(ticket, 0).await?;
+            }
+        }
+        ended
+    }
+
+    /// Why the turn must not run again, if so.
+    fn why_stuck(&self, runs: &Replays) -> Option<String> {
+        if self.record.lost_replays >= LOST_REPLAYS_MAX {
+            return Some(format!(
+                "the host stopped or lost its leadership during the last {LOST_REPLAYS_MAX} replays of the call"
+            ));
+        }
+        if runs.repeats_calls || !is_too_old(self.partition, &self.held) {
+            return None;
+        }
+        let reason = "the call was lost, and too much time has passed to repeat what it called";
+        Some(match &runs.problem {
+            Some(problem) => format!("{reason}; last problem: {problem}"),
+            None => reason.to_owned(),
+        })
+    }
+
+    async fn set_lost_replays(
+        &mut self,
+        ticket: &mut MailboxTicket,
+        count: u32,
+    ) -> Result<(), Problem> {
+        self.record.lost_replays = count;
+        match self.store_record(ticket).await {
+            Ok(CommitResult::Committed(_)) => Ok(()),
+            Ok(_) => Err(no_effect()),
+            // A turn must be able to finish without space, so it then runs uncounted.
+            Err(problem) if problem.kind() == Code::DiskFull => Ok(()),
+            Err(problem) => Err(problem),
+        }
+    }
+
+    /// Runs the turn with its stored inputs, and commits it.
+    async fn replay(
+        &self,
+        ticket: &mut MailboxTicket,
+        class: &LoadedClass,
+        unfinished: &UnfinishedTurn,
+        runs: &Replays,
+    ) -> Result<ReplayEnd, Problem> {
+        let (turns, partition, key) = (self.turns, self.partition, self.key);
+        let effects = turns.durable.effects.find(partition, key, &self.held);
+        unfinished.keep_effects(effects.clone());
+        let inputs = partition.turn_inputs(key.class, &key.object, &self.held)?;
+        let journal = Arc::new(self.record.journal(&inputs)?.with_effects(effects));
+        drop(inputs);
+        // The loads can outlast the deadline. The next attempt gives the turn up, or leaves it to an operator.
+        if is_too_old(partition, &self.held) && !runs.repeats_calls {
+            let detail = "the held turn became too old while its code and inputs were loaded";
+            return Err(Problem::new(Code::Unavailable, detail));
+        }
+        let settings = &class.class.settings;
+        let method = MethodName::parse(&self.record.invoke.method)?;
+        let time = Duration::from_millis(settings.limits.wall_ms) + CALLER_WAITS;
+        let call = self.record.method_call(&method, Instant::now() + time);
+        let request = TurnRequest::method(&key.name, &key.object, call);
+        let mut snapshot = self.snapshot(&class.class)?;
+        // A replay must see the fields that the first run saw, also if they have expired since.
+        snapshot.start_ms = journal.start_ms(snapshot.start_ms);
+        let state = TurnState::Replaying {
+            lock: self.held.id,
+            is_last_attempt: RetryPolicy::of_replays(settings).is_last_attempt(runs.slow),
+        };
+        let record = self.record.clone();
+        let turn = DurableTurn::new(&turns.durable, &snapshot, record, journal, state);
+        let mode = RunMode::Durable(LazyTurn::new(&turns.durable, class, &request).replaying(turn));
+        let run = turns.run_method(class, &request, &call, snapshot, mode);
+        let outcome = ticket.pipeline().calling_turn.run(pin!(run)).await;
+        match outcome.ok_or_else(interrupted)? {
+            RunOutcome::Completed(run) => match turns.commit(&request, ticket, run).await? {
+                Ok(_) => Ok(ReplayEnd::Unlocked),
+                Err(_) => Err(no_effect()),
+            },
+            RunOutcome::Unfinished(problem, cause) => Ok(ReplayEnd::Failed(problem, cause)),
+            RunOutcome::Retry { .. } | RunOutcome::Yield(..) => Err(no_effect()),
+        }
+    }
+
+    /// Unlocks the object without running the turn. `problem` becomes the outcome of its call, and its own writes are dropped.
+    /// What it called stands, and its dead letter lists that. This needs no component.
+    ///
+    /// # Errors
+    /// Why the object may still be locked.
+    pub(super) async fn give_up(
+        &self,
+        ticket: &mut MailboxTicket,
+        problem: &Problem,
+    ) -> Result<(), Problem> {
+        let (turns, key, record) = (self.turns, self.key, &self.record);
+        let method = MethodName::parse(&record.invoke.method)?;
+        let call = record.method_call(&method, Instant::now() + CALL_TIME_MAX);
+        let request = TurnRequest::method(&key.name, &key.object, call);
+        let snapshot = self.snapshot(&record.class)?;
+        let effects = turns.durable.effects.find(self.partition, key, &self.held);
+        let builder = WriteSetBuilder::new(&record.class, &snapshot, call.source);
+        let mut write_set = builder.of_failure(&call, problem);
+        write_set.unlock(self.held.id, Some(problem));
+        write_set.store_outcome(&request, &snapshot, Err(problem));
+        write_set.add_dead_letter(&snapshot, &call, problem, effects.read());
+        let (tasks, alone) = (&turns.durable.tasks, Participants::default());
+        let call_key = request.key.as_ref();
+        match commit_together(tasks, ticket, &snapshot, write_set, call_key, alone).await? {
+            CommitResult::Committed(_) => {
+                if may_log(turns, key, problem) {
+                    let (group, invocation) = (key.group, &self.held.invocation);
+                    tracing::warn!(group, class = %key.name, object = %key.object, %method, invocation, %problem, "gave up a held turn");
+                }
+                Ok(())
+            }
+            CommitResult::Rejected(Rejection::HoldEnded) => Ok(()),
+            CommitResult::Rejected(_) | CommitResult::Duplicate(_) => Err(no_effect()),
+        }
+    }
+
+    /// Commits [`Self::record`] as the new record of the lock.
+    ///
+    /// # Errors
+    /// Those of [`commit_together`].
+    pub(super) async fn store_record(
+        &self,
+        ticket: &mut MailboxTicket,
+    ) -> Result<CommitResult, Problem> {
+        let snapshot = self.snapshot(&self.record.class)?;
+        let mut write_set = WriteSet::unchanged();
+        write_set.hold = Some(HoldChange::Replace(ReplaceTurn {
+            id: self.held.id,
+            turn: self.record.encode_to_vec().into(),
+        }));
+        let (tasks, alone) = (&self.turns.durable.tasks, Participants::default());
+        commit_together(tasks, ticket, &snapshot, write_set, None, alone).await
+    }
+
+    /// The locked object, for a commit at the revision of `class`.
+    fn snapshot(&self, class: &Class) -> Result<TurnSnapshot, Problem> {
+        let (locator, key) = (&self.turns.locator, self.key);
+        let partition = self.partition.clone();
+        let mut location = locator.location(&locator.catalog(), class, &key.object, partition);
+        location.class = key.class;
+        TurnSnapshot::for_turn(&key.name, &key.object, location, None)
+    }
 }
 
 /// Whether the callees may have dropped the outcomes of the turn's calls.
@@ -323,168 +461,18 @@ pub(super) fn is_too_old(partition: &Partition, held: &HeldTurn) -> bool {
     is_past_deadline(held.begun_ms, partition.now_ms())
 }
 
-/// A held turn that is about to run again.
-struct HeldRun {
-    held: HeldTurn,
-    call: LockRecord,
-    class: LoadedClass,
-    journal: Arc<Journal>,
-    is_last_attempt: bool,
-}
-
-async fn run_turn(
-    turns: &TurnExecutor,
-    partition: &Arc<Partition>,
-    key: &LockKey,
-    ticket: &mut MailboxTicket,
-    run: HeldRun,
-) -> Result<RunEnd, Problem> {
-    let HeldRun {
-        held,
-        call,
-        class,
-        journal,
-        is_last_attempt,
-    } = run;
-    let method = MethodName::parse(&call.invoke.method)?;
-    let wall_ms = class.class.settings.limits.wall_ms;
-    let deadline = Instant::now() + Duration::from_millis(wall_ms) + CALLER_WAITS;
-    let method_call = call.method_call(&method, deadline);
-    let (request, snapshot) =
-        request_and_snapshot(turns, partition, key, &class.class, method_call)?;
-    let age = call.invoke.age.unwrap_or_default();
-    let hold = DurableTurn::resume(
-        &turns.durable,
-        &snapshot,
-        held,
-        &call,
-        journal,
-        is_last_attempt,
-    );
-    let origin = turns.origin(&class, &method_call, age);
-    let durability = TurnDurability::resume(origin, hold);
-    let transaction = TurnTransaction::new(turns.guests.objects.clone(), snapshot, durability);
-    let run = turns.run_method(&class, &method_call, request.key.as_ref(), transaction);
-    let completed = ticket.pipeline().calling_turn.run(pin!(run)).await;
-    let CompletedRun {
-        snapshot,
-        reply,
-        write_set,
-        is_slow,
-        hold,
-        ..
-    } = completed.ok_or_else(interrupted)?;
-    let is_stuck = write_set.is_none() && hold.as_ref().is_some_and(|hold| hold.is_stuck(&reply));
-    match turns
-        .finisher()
-        .finish(&request, ticket, &snapshot, write_set, reply, hold)
-        .await
-    {
-        Ok(AttemptEnd::Done(_)) => Ok(RunEnd::Finished),
-        Ok(AttemptEnd::Rejected(_) | AttemptEnd::Yielded(_)) => Err(Problem::new(
-            Code::Unavailable,
-            "the commit of the held turn had no effect",
-        )),
-        Err(problem) if is_stuck => Ok(RunEnd::Stuck(problem)),
-        Err(problem) if is_slow => Ok(RunEnd::Slow(problem)),
-        Err(problem) => Err(problem),
-    }
+/// Whether the log of the process may get a line about the problem of a durable turn. The code of a class can cause many.
+fn may_log(turns: &TurnExecutor, key: &LockKey, problem: &Problem) -> bool {
+    let bytes = key.object.as_str().len() + problem.detail.len();
+    let budget = &turns.guests.logs.process_log;
+    budget.admit(key.name.as_str(), bytes)
 }
 
 fn interrupted() -> Problem {
     Problem::new(Code::Unavailable, "an operator has interrupted the run")
 }
 
-/// Why a turn that was lost long ago does not run again. `last` is why its last run did not finish it.
-fn too_old(last: Option<&Problem>) -> String {
-    let last = last.map_or_else(String::new, |problem| format!("; last problem: {problem}"));
-    format!("the call was lost, and too much time has passed to repeat what it called{last}")
-}
-
-/// The outcome under a gateway's key is stored for as long as the call could have run.
-const CALL_TIME_MAX: Duration = Duration::from_mins(2);
-
-/// Returns the request of a held turn that runs `class`, and a snapshot of its object.
-///
-/// # Errors
-/// Those of [`take_snapshot`].
-pub(super) fn request_and_snapshot<'a>(
-    turns: &TurnExecutor,
-    partition: &Arc<Partition>,
-    key: &'a LockKey,
-    class: &Class,
-    call: MethodCall<'a>,
-) -> Result<(TurnRequest<'a>, TurnSnapshot), Problem> {
-    let request = TurnRequest::method(&key.name, &key.object, call);
-    let locator = &turns.locator;
-    let mut location = locator.location(&locator.catalog(), class, &key.object, partition.clone());
-    location.class = key.class;
-    let snapshot = take_snapshot(&request, location, None)?;
-    Ok((request, snapshot))
-}
-
-/// Whether the log of the process may get a line about the problem of a held turn. The code of a class can cause many.
-pub(super) fn may_log(turns: &TurnExecutor, key: &LockKey, problem: &Problem) -> bool {
-    let bytes = key.object.as_str().len() + problem.detail.len();
-    let budget = &turns.guests.logs.process_log;
-    budget.admit(key.name.as_str(), bytes)
-}
-
-/// Ends the hold of an object, and stores `problem` as the outcome of the held call, with a dead letter. Only
-/// the holder of the object's mailbox may call this. It needs no component.
-///
-/// # Errors
-/// Why the object may still be held.
-pub(super) async fn give_up(
-    turns: &TurnExecutor,
-    partition: &Arc<Partition>,
-    key: &LockKey,
-    ticket: &mut MailboxTicket,
-    held: &HeldTurn,
-    problem: &Problem,
-) -> Result<(), Problem> {
-    let held_call = LockRecord::read(&held.turn)?;
-    let LockRecord { invoke, class, .. } = &held_call;
-    let method = MethodName::parse(&invoke.method)?;
-    let deadline = Instant::now() + CALL_TIME_MAX;
-    let call = held_call.method_call(&method, deadline);
-    let (request, snapshot) = request_and_snapshot(turns, partition, key, class, call)?;
-    let mut write_set = WriteSet::of_given_up(
-        class,
-        &snapshot,
-        &call,
-        request.key.as_ref(),
-        held.id,
-        problem,
-    );
-    let effects = turns.durable.effects.find(partition, key, held).read();
-    add_dead_letter(&mut write_set.messages, &snapshot, &call, problem, effects);
-    let committed = commit(
-        &turns.durable.tasks,
-        ticket,
-        &snapshot,
-        write_set,
-        request.key.as_ref(),
-    )
-    .await?;
-    match committed {
-        CommitResult::Committed(_) => {
-            let LockKey {
-                group,
-                name,
-                object,
-                ..
-            } = key;
-            let invocation = &held.invocation;
-            if may_log(turns, key, problem) {
-                tracing::warn!(group, class = %name, %object, %method, invocation, %problem, "gave up a held turn");
-            }
-            Ok(())
-        }
-        CommitResult::Rejected(Rejection::HoldEnded) => Ok(()),
-        CommitResult::Rejected(_) | CommitResult::Duplicate(_) => Err(Problem::new(
-            Code::Unavailable,
-            "the end of the held turn had no effect",
-        )),
-    }
+fn no_effect() -> Problem {
+    let detail = "the commit of the held turn had no effect";
+    Problem::new(Code::Unavailable, detail)
 }

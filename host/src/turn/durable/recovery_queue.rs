@@ -6,11 +6,13 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::limits::KIB;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::turn::problems::not_run;
 
 /// The unfinished turns of a class at which it can begin no further ones.
 const UNFINISHED_MAX: usize = 512;
@@ -41,8 +43,7 @@ impl RecoveryQueue {
         let detail = format!(
             "class {name} has too many unfinished turns on this host; the limit is {UNFINISHED_MAX}"
         );
-        Err(Problem::new(Code::Overloaded, detail)
-            .with_execution(Execution::NotRun)
+        Err(not_run(Code::Overloaded, detail)
             .retry_after_ms(1_000)
             .hint(format!("see `oprc held ls {name}`")))
     }

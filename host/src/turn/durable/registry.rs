@@ -1,4 +1,4 @@
-//! What all holds of a host share: their context, their ids, and their errors.
+//! What a host knows of its durable turns, in memory: which of them are to be finished, how their replays went, and their effects.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -17,10 +17,11 @@ use uuid::Uuid;
 
 use super::recovery_queue::RecoveryQueue;
 use crate::metrics::Metrics;
-use crate::turn::commit::PipelinedCommit;
-use crate::turn::mailbox::{MailboxGuard, Mailboxes};
+use crate::turn::mailbox::Mailboxes;
+use crate::turn::object_location::ObjectLocation;
+use crate::turn::problems::not_run;
 
-/// What all holds of a host have in common.
+/// What all durable turns of a host have in common.
 pub(crate) struct DurableTurns {
     pub(in crate::turn) mailboxes: Arc<Mailboxes>,
     /// Follows commits whose callers may be gone.
@@ -28,7 +29,9 @@ pub(crate) struct DurableTurns {
     pub(in crate::turn) metrics: Arc<Metrics>,
     pub(crate) unfinished: UnfinishedTurns,
     pub(super) queue: RecoveryQueue,
-    pub(in crate::turn) effects: HeldEffects,
+    pub(in crate::turn) effects: EffectLists,
+    /// A random number that tells the locks of this process from inherited ones.
+    pub(super) process: u64,
 }
 
 impl DurableTurns {
@@ -43,20 +46,9 @@ impl DurableTurns {
             metrics,
             unfinished: UnfinishedTurns::default(),
             queue: RecoveryQueue::default(),
-            effects: HeldEffects::default(),
+            effects: EffectLists::default(),
+            process: new_lock_id(),
         }
-    }
-
-    /// Adds a change of a hold to the pipeline of its object. No turn may build on it.
-    pub(in crate::turn) fn add_to_pipeline(&self, key: &LockKey, term: u64) -> PipelinedCommit {
-        let guard = self.mailbox(key);
-        let commit = guard.pipeline().push(term, None, Vec::new(), "");
-        PipelinedCommit { guard, commit }
-    }
-
-    /// The mailbox of a held object.
-    pub(in crate::turn) fn mailbox(&self, key: &LockKey) -> MailboxGuard {
-        self.mailboxes.guard(key.class, &key.object)
     }
 }
 
@@ -65,28 +57,16 @@ pub(in crate::turn) fn new_lock_id() -> u64 {
     (Uuid::new_v4().as_u128() as u64).max(1)
 }
 
-/// The problem of a turn whose class cannot hold another object of the partition.
+/// The problem of a turn whose class cannot lock another object of the partition.
 pub(in crate::turn) fn too_many_locks(class: &str) -> Problem {
     let detail = format!(
         "too many turns of class {class} or its team wait for others: all classes of a partition share its room for such \
          turns, and one class or team can use up to half of it"
     );
-    Problem::new(Code::Overloaded, detail)
-        .with_execution(Execution::NotRun)
-        .retry_after_ms(1_000)
+    not_run(Code::Overloaded, detail).retry_after_ms(1_000)
 }
 
-/// The problem of a hold whose commit takes too long.
-pub(super) fn late() -> Problem {
-    Problem::new(Code::CallTimeout, "the object could not be held in time")
-}
-
-/// The problem of an effect after a change of its hold has failed.
-pub(super) fn lost_inputs() -> Problem {
-    Problem::new(Code::Unavailable, "the inputs of the turn were not stored")
-}
-
-/// An object that a turn holds, or may hold.
+/// An object that a turn has locked, or may have.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct LockKey {
     /// The Raft group of its partition.
@@ -98,56 +78,77 @@ pub(crate) struct LockKey {
 }
 
 impl LockKey {
-    fn id(&self) -> LockedObjectId {
-        LockedObjectId {
-            group: self.group,
-            class: self.class,
-            object: self.object.clone(),
+    pub(crate) fn at(location: &ObjectLocation, name: &ClassName, object: &ObjectId) -> Self {
+        Self {
+            group: location.partition.group(),
+            class: location.class,
+            name: name.clone(),
+            object: object.clone(),
         }
+    }
+
+    fn id(&self) -> LockedObjectId {
+        (self.group, self.class, self.object.clone())
     }
 }
 
-/// The part of a [`LockKey`] that is known without reading the turn.
-#[derive(PartialEq, Eq, Hash)]
-pub(super) struct LockedObjectId {
-    pub(super) group: u64,
-    pub(super) class: u64,
-    pub(super) object: ObjectId,
+/// The group, class and object of a [`LockKey`]. They are known without reading the lock's record.
+type LockedObjectId = (u64, u64, ObjectId);
+
+/// Why a run has not finished its durable turn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReplayCause {
+    /// The failure has nothing to do with the turn, and uses no attempt.
+    Interrupted,
+    /// The run has exceeded `wall_ms`, and uses an attempt.
+    Slow,
+    /// Each further run would fail alike.
+    Stuck,
 }
 
-/// A held turn that is to be finished.
+/// What the recovery does with a turn. [`super::recovery`] shows the transitions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum RecoveryState {
+    #[default]
+    Waiting,
+    Running,
+    /// The turn is stuck, and its class wants an operator to decide.
+    Paused,
+}
+
+/// A durable turn that is to be finished.
 pub(crate) struct UnfinishedTurn {
     pub(crate) key: LockKey,
-    reported: Instant,
+    pub(super) reported: Instant,
     /// Notified when another turn waits for it.
     pub(super) wanted: Notify,
-    runs: watch::Sender<FinishingRuns>,
+    runs: watch::Sender<Replays>,
     /// Cancelled when the turn is finished, or this host can no longer do so.
     done: CancellationToken,
     effects: Mutex<Option<Arc<EffectList>>>,
 }
 
-/// The runs of a held turn on this host since it was to be finished.
+/// The runs of a durable turn on this host since it was to be finished.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct FinishingRuns {
-    /// The id of the turn's hold. 0 before the first run.
-    hold: u64,
-    pub(crate) is_running: bool,
+pub(crate) struct Replays {
+    /// The id of the turn's lock. 0 before the first run.
+    lock: u64,
+    pub(crate) state: RecoveryState,
     /// Runs that did not finish the turn.
     pub(crate) failed: u32,
     /// Runs that exceeded `wall_ms`, since an operator has last retried the turn.
     pub(super) slow: u32,
     /// Why the last of them did not.
     pub(crate) problem: Option<Problem>,
-    /// Each further run would fail alike, and the class wants an operator to decide.
-    pub(crate) is_stuck: bool,
+    /// An operator has asked for another run, so the replays that earlier leaders have lost do not count.
+    pub(super) is_retried: bool,
     /// An operator has permitted calls whose outcomes the callees no longer store.
     pub(crate) repeats_calls: bool,
 }
 
 impl UnfinishedTurn {
     fn new(key: LockKey) -> Self {
-        let runs = watch::Sender::new(FinishingRuns::default());
+        let runs = watch::Sender::new(Replays::default());
         Self {
             key,
             reported: Instant::now(),
@@ -175,10 +176,8 @@ impl UnfinishedTurn {
     pub(crate) async fn done(&self) -> Result<(), Problem> {
         let mut runs = self.runs.subscribe();
         let stuck = async {
-            runs.wait_for(|runs| runs.is_stuck)
-                .await
-                .ok()
-                .and_then(|runs| runs.problem.clone())
+            let paused = runs.wait_for(|runs| runs.state == RecoveryState::Paused);
+            paused.await.ok()?.problem.clone()
         };
         tokio::select! {
             biased;
@@ -193,43 +192,45 @@ impl UnfinishedTurn {
     }
 
     /// What is known of the turn's runs.
-    pub(crate) fn runs(&self) -> FinishingRuns {
+    pub(crate) fn runs(&self) -> Replays {
         self.runs.borrow().clone()
     }
 
-    /// The runs of the turn with this hold. An operator may have released an earlier turn, whose runs do not count.
-    pub(super) fn runs_of(&self, hold: u64) -> FinishingRuns {
+    /// The runs of the turn with this lock. An operator may have released an earlier turn, whose runs do not count.
+    pub(super) fn runs_of(&self, lock: u64) -> Replays {
         self.runs.send_modify(|runs| {
-            if runs.hold != 0 && runs.hold != hold {
-                *runs = FinishingRuns::default();
+            if runs.lock != 0 && runs.lock != lock {
+                *runs = Replays::default();
             }
-            runs.hold = hold;
+            runs.lock = lock;
         });
         self.runs()
     }
 
     pub(super) fn begin_run(&self) {
-        self.runs.send_modify(|runs| runs.is_running = true);
+        self.runs
+            .send_modify(|runs| runs.state = RecoveryState::Running);
     }
 
-    pub(super) fn end_run(&self, problem: Problem, is_stuck: bool) {
+    pub(super) fn end_run(&self, problem: Problem, cause: ReplayCause) {
         self.runs.send_modify(|runs| {
-            runs.is_running = false;
+            runs.state = match cause {
+                ReplayCause::Stuck => RecoveryState::Paused,
+                ReplayCause::Interrupted | ReplayCause::Slow => RecoveryState::Waiting,
+            };
             runs.failed += 1;
+            runs.slow += u32::from(cause == ReplayCause::Slow);
             runs.problem = Some(problem);
-            runs.is_stuck = is_stuck;
         });
-    }
-
-    /// The last run has exceeded `wall_ms`.
-    pub(super) fn add_slow_run(&self) {
-        self.runs.send_modify(|runs| runs.slow += 1);
     }
 
     /// An operator wants another run.
     fn retry(&self, repeats_calls: bool) {
         self.runs.send_modify(|runs| {
-            runs.is_stuck = false;
+            if runs.state == RecoveryState::Paused {
+                runs.state = RecoveryState::Waiting;
+            }
+            runs.is_retried = true;
             runs.slow = 0;
             runs.repeats_calls |= repeats_calls;
         });
@@ -270,7 +271,7 @@ impl Default for UnfinishedTurns {
 }
 
 impl UnfinishedTurns {
-    /// Requests that the turn that holds an object be finished soon. The queue is as long as there are held objects.
+    /// Requests that the turn that has locked an object be finished soon. The queue is as long as there are locked objects.
     pub(crate) fn finish(&self, key: LockKey) -> Arc<UnfinishedTurn> {
         let id = key.id();
         let mut by_object = self.by_object.lock();
@@ -294,7 +295,7 @@ impl UnfinishedTurns {
         known.inspect(|known| known.wanted.notify_one()).is_some()
     }
 
-    /// Runs a turn again now, also if only an operator can end it. See [`FinishingRuns::repeats_calls`].
+    /// Runs a turn again now, also if only an operator can end it. See [`Replays::repeats_calls`].
     pub(super) fn retry(&self, key: LockKey, repeats_calls: bool) {
         self.finish(key).retry(repeats_calls);
     }
@@ -323,43 +324,36 @@ impl UnfinishedTurns {
 
 /// The lists of effects on this host.
 #[derive(Default)]
-pub(crate) struct HeldEffects(Mutex<HashMap<HoldInTerm, Weak<EffectList>>>);
+pub(crate) struct EffectLists(Mutex<HashMap<LockInTerm, Weak<EffectList>>>);
 
-/// A list belongs to one term: in another one, another host may have run the turn.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct HoldInTerm {
-    pub(super) hold: u64,
-    pub(super) term: u64,
-}
+/// The id of a lock, and a term. A list belongs to one term: in another one, another host may have run the turn.
+type LockInTerm = (u64, u64);
 
-impl HeldEffects {
-    /// Adds the list of a hold, unless it has one. Returns the hold's list.
-    pub(super) fn add(&self, hold: HoldInTerm, list: Arc<EffectList>) -> Arc<EffectList> {
+impl EffectLists {
+    /// Adds the list of a lock, unless it has one. Returns the lock's list.
+    pub(super) fn add(&self, lock: LockInTerm, list: Arc<EffectList>) -> Arc<EffectList> {
         let mut lists = self.0.lock();
-        if let Some(known) = lists.get(&hold).and_then(Weak::upgrade) {
+        if let Some(known) = lists.get(&lock).and_then(Weak::upgrade) {
             return known;
         }
-        // The map grows only with lists that are in use. The spare room keeps these searches rare.
+        // The map grows only with lists that are in use. The spare capacity keeps these searches rare.
         if lists.len() == lists.capacity() {
             lists.retain(|_, list| list.strong_count() > 0);
             let in_use = lists.len();
             lists.reserve(in_use);
         }
-        lists.insert(hold, Arc::downgrade(&list));
+        lists.insert(lock, Arc::downgrade(&list));
         list
     }
 
-    /// The list of a held turn: that of its runs in this term, otherwise the stored one.
+    /// The list of a durable turn: that of its runs in this term, otherwise the stored one.
     pub(super) fn find(
         &self,
         partition: &Partition,
         key: &LockKey,
         held: &HeldTurn,
     ) -> Arc<EffectList> {
-        let list_key = HoldInTerm {
-            hold: held.id,
-            term: partition.leader_term().unwrap_or_default(),
-        };
+        let list_key = (held.id, partition.leader_term().unwrap_or_default());
         let known = self.0.lock().get(&list_key).and_then(Weak::upgrade);
         known.unwrap_or_else(|| {
             // A stored list says that it is incomplete, so it may also be empty.
@@ -408,14 +402,20 @@ mod unfinished_turns_tests {
         let turns = UnfinishedTurns::default();
         let unfinished = turns.finish(key());
         unfinished.begin_run();
-        unfinished.end_run(Problem::new(Code::Unavailable, "x"), false);
+        unfinished.end_run(
+            Problem::new(Code::Unavailable, "x"),
+            ReplayCause::Interrupted,
+        );
         assert!(
             unfinished.done().now_or_never().is_none(),
             "it runs again by itself"
         );
         unfinished.begin_run();
         let waiting = unfinished.done();
-        unfinished.end_run(Problem::new(Code::WallLimit, "too slow"), true);
+        unfinished.end_run(
+            Problem::new(Code::WallLimit, "too slow"),
+            ReplayCause::Stuck,
+        );
         let problem = waiting.await.unwrap_err();
         assert_eq!(
             (problem.kind(), problem.execution()),
@@ -427,7 +427,7 @@ mod unfinished_turns_tests {
         turns.retry(key(), true);
         assert!(unfinished.done().now_or_never().is_none());
         let runs = unfinished.runs();
-        assert!(runs.repeats_calls && !runs.is_stuck && runs.failed == 2);
+        assert!(runs.repeats_calls && runs.state == RecoveryState::Waiting && runs.failed == 2);
     }
 
     #[test]
@@ -447,8 +447,7 @@ mod unfinished_turns_tests {
         unfinished.retry(true);
         assert!(unfinished.runs_of(1).repeats_calls, "before the first run");
         unfinished.begin_run();
-        unfinished.end_run(Problem::new(Code::Unavailable, "x"), false);
-        unfinished.add_slow_run();
+        unfinished.end_run(Problem::new(Code::Unavailable, "x"), ReplayCause::Slow);
         let runs = unfinished.runs_of(1);
         assert_eq!((runs.failed, runs.slow, runs.repeats_calls), (1, 1, true));
         let runs = unfinished.runs_of(2);
@@ -457,16 +456,16 @@ mod unfinished_turns_tests {
 }
 
 #[cfg(test)]
-mod held_effects_tests {
+mod effect_list_tests {
     use super::*;
 
     #[test]
     fn lists_are_kept_only_while_they_are_in_use() {
-        let effects = HeldEffects::default();
-        let add = |hold, term| effects.add(HoldInTerm { hold, term }, Arc::default());
+        let effects = EffectLists::default();
+        let add = |lock, term| effects.add((lock, term), Arc::default());
         let kept = add(0, 1);
-        for hold in 1..1_000 {
-            add(hold, 1);
+        for lock in 1..1_000 {
+            add(lock, 1);
         }
         assert!(effects.0.lock().len() < 10);
         assert!(Arc::ptr_eq(&add(0, 1), &kept) && !Arc::ptr_eq(&add(0, 2), &kept));

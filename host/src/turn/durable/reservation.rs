@@ -1,7 +1,7 @@
-//! Says when an object is free for a turn that gave way there, and reserves it if necessary.
+//! Says when an object is free for a turn that aborted there, and reserves it if necessary.
 //!
 //! The turn queues up by its age, so it is the first one after some time. But it has to run again until its call arrives,
-//! and the next turn begins meanwhile. Usually the call can wait behind that one. If it has to give way once more, the
+//! and the next turn begins meanwhile. Usually the call can wait behind that one. If it has to abort once more, the
 //! object is reserved from then on: no other turn begins until the call arrives, or the time is over. An older call is let
 //! through, so that two turns never wait for each other's reservations.
 
@@ -14,16 +14,16 @@ use tokio::time::timeout;
 
 use super::registry::LockKey;
 use crate::turn::executor::TurnExecutor;
-use crate::turn::mailbox::MailboxTicket;
+use crate::turn::mailbox::{MailboxTicket, QueuedCall};
 use crate::turn::wait_die::WAIT_MAX;
 
-/// How long an object is reserved for a turn that gave way twice. The time doubles with each further one.
+/// How long an object is reserved for a turn that aborted twice. The time doubles with each further one.
 const RESERVATION_MIN: Duration = Duration::from_millis(40);
 const RESERVATION_MAX: Duration = Duration::from_millis(640);
-/// Otherwise the call that the object is reserved for would give way to its own reservation.
+/// Otherwise the call that the object is reserved for would abort for its own reservation.
 const _: () = assert!(RESERVATION_MAX.as_millis() < WAIT_MAX.as_millis());
 
-/// Waits until an object is free for a turn that gave way there.
+/// Waits until an object is free for a turn that aborted there.
 ///
 /// # Errors
 /// `not-found` for the class; `not-leader`, `no-quorum` or `unavailable`; `conflict` for [`AwaitObject::can_postpone`].
@@ -31,47 +31,36 @@ pub(crate) async fn await_object(
     turns: &TurnExecutor,
     request: AwaitObject,
 ) -> Result<(), Problem> {
-    let AwaitObject {
-        class,
-        object,
-        age,
-        yields,
-        can_postpone,
-        ..
-    } = request;
-    let class = ClassName::parse(&class)?;
-    let object = ObjectId::parse(&object)?;
+    let class = ClassName::parse(&request.class)?;
+    let object = ObjectId::parse(&request.object)?;
     let location = turns.locator.locate(&class, &object)?;
     location.partition.leader_term()?; // otherwise the turn would wait for nothing
-    if can_postpone && location.partition.has_hold_on(location.class, &object) {
-        let key = LockKey {
-            group: location.partition.group(),
-            class: location.class,
-            name: class,
-            object: object.clone(),
-        };
+    if request.can_postpone && location.partition.has_hold_on(location.class, &object) {
+        let key = LockKey::at(&location, &class, &object);
         let unfinished = turns.durable.unfinished.get(&key);
         if let Some(turn) = unfinished.filter(|turn| turn.runs().failed > 0) {
             let detail = format!("{}/{object} is held by an unfinished turn", key.name);
             return Err(Problem::new(Code::Conflict, detail).retry_after_ms(turn.postponement_ms()));
         }
     }
-    let entering = turns.mailboxes.enter_by_age(location.class, &object, age);
+    let call = QueuedCall::by_age(request.age);
+    let entering = turns.mailboxes.enter(location.class, &object, call);
     let ticket = location.while_serving(entering).await??;
-    if let Some(time) = reservation_time(yields) {
-        turns.durable.tasks.spawn(reserve(ticket, age, time));
+    if let Some(time) = reservation_time(request.yields) {
+        let reservation = reserve(ticket, request.age, time);
+        turns.durable.tasks.spawn(reservation);
     }
     Ok(())
 }
 
 /// Keeps the turn of an object for a call of this age.
 async fn reserve(ticket: MailboxTicket, age: TurnAge, time: Duration) {
-    // Younger nested calls give way, as if a turn of this age called others.
+    // Younger nested calls abort, as if a turn of this age called others.
     ticket.pipeline().calling_turn.set(0, age, true);
     let _ = timeout(time, ticket.older_call()).await; // either way the next call begins
 }
 
-/// How long an object is reserved for a turn that has given way this often. `None` if it is not.
+/// How long an object is reserved for a turn that has aborted this often. `None` if it is not.
 fn reservation_time(yields: u32) -> Option<Duration> {
     let doublings = yields.checked_sub(2)?;
     let factor = 1_u32.checked_shl(doublings).unwrap_or(u32::MAX);
@@ -94,7 +83,7 @@ mod tests {
         };
         QueuedCall {
             age,
-            place: QueuePosition::ByAge,
+            position: QueuePosition::ByAge,
             may_yield: true,
             description: None,
         }
@@ -124,12 +113,15 @@ mod tests {
         let object = ObjectId::parse("o").unwrap();
         for (begun_ms, is_admitted) in [(5, true), (4, true), (6, false)] {
             let age = nested(5).age;
-            let ticket = mailboxes.enter_by_age(1, &object, age).await.unwrap();
+            let ticket = mailboxes
+                .enter(1, &object, QueuedCall::by_age(age))
+                .await
+                .unwrap();
             let mut reservation = Box::pin(reserve(ticket, age, Duration::from_mins(1)));
             assert!((&mut reservation).now_or_never().is_none());
             let outside = QueuedCall {
                 may_yield: false,
-                place: QueuePosition::Last,
+                position: QueuePosition::Last,
                 ..nested(9)
             };
             let mut outside = Box::pin(mailboxes.enter(1, &object, outside));

@@ -1,18 +1,26 @@
-//! The hold of one running turn: begins before its first effect, and stores its inputs before each further one.
+//! The state machine of a durable turn, as one run of it sees it. [`TurnState::after`] has all transitions.
+//!
+//! ```text
+//! first run           Lock                 Finish
+//! -------> Unlocked --------> Locked -----------------> Finished
+//!             |     <--------   | (Effect, NoEffect)       ^
+//!             |     NotLocked   | Reject                   | Finish
+//!             |    Reject       v          Reject          |       later runs
+//!             +------------> Rejected <--------------- Replaying <-------
+//! ```
+//!
+//! Before the first effect leaves, one log entry locks the object, and stores the call with the inputs that the guest got so
+//! far. A further effect needs an entry only if there are new inputs. The turn's own commit unlocks the object.
+//!
+//! A run that is dropped while it has a lock hands its turn to [`super::recovery`], which starts runs in `Replaying` until one
+//! of them finishes. A new leader does the same for the locks that it finds.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use bytes::Bytes;
-use oprc_odgm::{
-    BeginHold, Commit, CommitReply, HeldTurn, HoldChange, MessageEffects, NewInputs, Partition,
-    PlannedOutcome, ReadyKey, Rejection,
-};
-use oprc_types::catalog::Class;
+use oprc_odgm::{BeginHold, Commit, CommitReply, HoldChange, NewInputs, Rejection};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::ObjectId;
-use oprc_types::wire::{Tag, TurnAge};
+use oprc_types::wire::TurnAge;
 use oprc_wasm::CallContext;
 use oprc_wasm::journal::Journal;
 use parking_lot::Mutex;
@@ -21,19 +29,117 @@ use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use super::lock_record::LockRecord;
-use super::registry::{
-    DurableTurns, HoldInTerm, LockKey, late, lost_inputs, new_lock_id, too_many_locks,
-};
+use super::registry::{DurableTurns, LockKey, ReplayCause, new_lock_id, too_many_locks};
 use crate::components::class_registry::LoadedClass;
-use crate::turn::commit::{FollowedCommit, empty_commit};
+use crate::turn::commit::{Proposal, commit_of};
 use crate::turn::commit_pipeline::InFlightCommit;
 use crate::turn::idempotency::planned_outcome;
+use crate::turn::mailbox::Mailbox;
+use crate::turn::object_location::ObjectLocation;
 use crate::turn::output_gate::OutputGate;
-use crate::turn::request::TurnSource;
-use crate::turn::run_outcome::took_too_long;
+use crate::turn::problems::not_committed;
+use crate::turn::request::{TurnRequest, TurnSource};
 use crate::turn::snapshot::TurnSnapshot;
+use crate::turn::write_set::WriteSet;
 
-/// The changes of a hold that are not known to be committed. A guest that gives up a request cancels their commit at any point.
+/// The state of a run of a durable turn. `lock` is the id of its object lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::turn) enum TurnState {
+    /// No effect has left. If the run is lost, nothing remains of it.
+    Unlocked,
+    /// The first run has proposed the lock, so the object may be locked. While no effects may stand, the turn can still abort.
+    Locked { lock: u64, effects: u64 },
+    /// An earlier run has locked the object, and may have had any effects. The last attempt must not exceed `wall_ms`.
+    Replaying { lock: u64, is_last_attempt: bool },
+    /// The log has rejected the lock, or a later change of it. No further effect leaves, and the turn must run again.
+    Rejected { lock: Option<u64>, cause: Rejection },
+    /// The turn has committed or aborted, and the object is unlocked.
+    Finished,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Event {
+    /// The lock with this id is about to be proposed.
+    Lock(u64),
+    /// The lock has certainly not taken effect, and never will.
+    NotLocked,
+    /// An effect is about to leave.
+    Effect,
+    /// An effect that had left has certainly not happened.
+    NoEffect,
+    Reject(Rejection),
+    Finish,
+}
+
+impl TurnState {
+    /// The state after an event. `None` if the event cannot happen in this state.
+    fn after(mut self, event: Event) -> Option<Self> {
+        let lock = self.lock();
+        match (&mut self, event) {
+            (Self::Unlocked, Event::Lock(lock)) => self = Self::Locked { lock, effects: 0 },
+            (Self::Locked { effects: 0, .. }, Event::NotLocked) => self = Self::Unlocked,
+            (Self::Locked { effects, .. }, Event::Effect) => *effects += 1,
+            (Self::Locked { effects, .. }, Event::NoEffect) => *effects = effects.checked_sub(1)?,
+            // The requests of a guest run side by side, so their events can still arrive in a final state.
+            (Self::Rejected { .. } | Self::Finished, _)
+            | (Self::Replaying { .. }, Event::Effect | Event::NoEffect) => {}
+            (_, Event::Reject(cause)) => self = Self::Rejected { lock, cause },
+            (_, Event::Finish) => self = Self::Finished,
+            _ => return None,
+        }
+        Some(self)
+    }
+
+    /// The id of the lock, if the object may be locked.
+    pub(in crate::turn) fn lock(self) -> Option<u64> {
+        match self {
+            Self::Unlocked | Self::Finished => None,
+            Self::Locked { lock, .. } | Self::Replaying { lock, .. } => Some(lock),
+            Self::Rejected { lock, .. } => lock,
+        }
+    }
+
+    /// Whether something that the turn did outside its object may stand if it fails. Otherwise it can abort.
+    pub(in crate::turn) fn has_effects(self) -> bool {
+        self.lock().is_some() && !matches!(self, Self::Locked { effects: 0, .. })
+    }
+
+    pub(in crate::turn) fn is_replay(self) -> bool {
+        matches!(self, Self::Replaying { .. })
+    }
+
+    /// What the failure of a run in this state says about further runs.
+    pub(in crate::turn) fn replay_cause(self, failure: &Problem) -> ReplayCause {
+        let is_last = matches!(self, Self::Replaying { is_last_attempt, .. } if is_last_attempt);
+        match failure.kind() {
+            Code::NondeterministicRerun => ReplayCause::Stuck,
+            Code::WallLimit if is_last => ReplayCause::Stuck,
+            Code::WallLimit => ReplayCause::Slow,
+            _ => ReplayCause::Interrupted,
+        }
+    }
+}
+
+/// One run of a turn that uses others. The tasks of its HTTP requests share it.
+pub(crate) struct DurableTurn {
+    state: Mutex<TurnState>,
+    /// Locked before `state`. See [`Self::apply_in_run`].
+    is_running: Mutex<bool>,
+    /// One change of the lock at a time.
+    changes: tokio::sync::Mutex<PendingChanges>,
+    /// What a replay needs besides the journal.
+    pub(in crate::turn) record: LockRecord,
+    pub(in crate::turn) journal: Arc<Journal>,
+    /// What the run must pass before it reads from others.
+    pub(in crate::turn) gate: OutputGate,
+    pub(in crate::turn) turns: Arc<DurableTurns>,
+    key: LockKey,
+    location: ObjectLocation,
+    /// An empty commit with the fences of the run's snapshot.
+    fences: Commit,
+}
+
+/// The changes of a lock that are not known to be committed. A guest that gives up a request cancels their commit at any point.
 #[derive(Default)]
 struct PendingChanges {
     /// The oldest first. Their inputs have left the journal.
@@ -42,275 +148,151 @@ struct PendingChanges {
     submitted: Option<Arc<InFlightCommit>>,
 }
 
-/// A turn that may hold its object.
-pub(crate) struct DurableTurn {
-    context: Arc<DurableTurns>,
-    partition: Arc<Partition>,
-    gate: OutputGate,
-    term: u64,
-    key: LockKey,
-    revision: u64,
-    base: Tag,
-    age: TurnAge,
-    invocation: String,
-    message: Option<ReadyKey>,
-    /// How the turn is run again.
-    turn: Bytes,
-    outcome: Option<PlannedOutcome>,
-    journal: Arc<Journal>,
-    /// See [`LockRecord::key_salt`].
-    pub(in crate::turn) key_salt: Bytes,
-    /// An earlier run of the turn has begun the hold.
-    is_resumed: bool,
-    /// Another method waits for the turn.
-    is_nested: bool,
-    /// The retry policy allows no further replay if this one exceeds `wall_ms`.
-    pub(super) is_last_attempt: bool,
-    /// The id of the hold; 0 if there is none.
-    id: AtomicU64,
-    /// Effects that may stand if the run fails.
-    effects: AtomicU64,
-    /// The turn has ended, or the hold never began.
-    has_ended: AtomicBool,
-    pub(in crate::turn) fence: EffectFence,
-    /// Why the object could not be held. Then no effect has left, and the turn must run again.
-    rejection: Mutex<Option<Rejection>>,
-    /// One change of the hold at a time.
-    changes: tokio::sync::Mutex<PendingChanges>,
-}
-
 impl DurableTurn {
-    /// The hold of a turn that starts from `snapshot`. Nothing is held yet.
-    pub(in crate::turn) fn new(
-        context: &Arc<DurableTurns>,
+    pub(super) fn new(
+        turns: &Arc<DurableTurns>,
         snapshot: &TurnSnapshot,
-        class: &Class,
-        call: &CallContext,
-        source: TurnSource,
-        age: TurnAge,
+        record: LockRecord,
         journal: Arc<Journal>,
+        state: TurnState,
     ) -> Self {
-        let seed = journal.seed();
-        let held_call = LockRecord::new(class, &snapshot.object, call, source, age, &seed);
-        let message = source.delivery().map(|delivery| delivery.ready);
-        let turn = held_call.encode_to_vec().into();
-        let mut new = Self::with(
-            context,
-            snapshot,
-            age,
-            call.invocation.clone(),
-            message,
-            turn,
-            journal,
-        );
-        new.is_nested = call.chain.iter().any(|caller| caller.object.is_some());
-        new.key_salt = held_call.key_salt();
-        if !matches!(source, TurnSource::Message { .. }) {
-            new.outcome = planned_outcome(&held_call.invoke, &snapshot.location.limits);
-        }
-        new
-    }
-
-    /// The hold that an earlier run of the turn has begun.
-    pub(in crate::turn) fn resume(
-        context: &Arc<DurableTurns>,
-        snapshot: &TurnSnapshot,
-        held: HeldTurn,
-        call: &LockRecord,
-        journal: Arc<Journal>,
-        is_last_attempt: bool,
-    ) -> Self {
-        let HeldTurn {
-            id,
-            invocation,
-            message,
-            turn,
-            ..
-        } = held;
-        let age = call.invoke.age.unwrap_or_default();
-        let mut new = Self::with(context, snapshot, age, invocation, message, turn, journal);
-        new.key_salt = call.key_salt();
-        new.id = AtomicU64::new(id);
-        new.is_resumed = true;
-        new.is_last_attempt = is_last_attempt;
-        new
-    }
-
-    fn with(
-        context: &Arc<DurableTurns>,
-        snapshot: &TurnSnapshot,
-        age: TurnAge,
-        invocation: String,
-        message: Option<ReadyKey>,
-        turn: Bytes,
-        journal: Arc<Journal>,
-    ) -> Self {
-        let location = &snapshot.location;
         Self {
-            context: context.clone(),
-            partition: location.partition.clone(),
-            gate: OutputGate::of(snapshot),
-            term: snapshot.term,
-            key: LockKey {
-                group: location.partition.group(),
-                class: location.class,
-                name: snapshot.class.clone(),
-                object: snapshot.object.clone(),
-            },
-            revision: location.revision,
-            base: snapshot.base(),
-            age,
-            invocation,
-            message,
-            turn,
-            outcome: None,
-            journal,
-            key_salt: Bytes::new(),
-            is_resumed: false,
-            is_nested: false,
-            is_last_attempt: false,
-            id: AtomicU64::new(0),
-            effects: AtomicU64::new(0),
-            has_ended: AtomicBool::new(false),
-            fence: EffectFence::default(),
-            rejection: Mutex::new(None),
+            state: Mutex::new(state),
+            is_running: Mutex::new(true),
             changes: tokio::sync::Mutex::default(),
+            fences: commit_of(snapshot, WriteSet::unchanged(), &record.invoke.invocation),
+            record,
+            journal,
+            gate: OutputGate::of(snapshot),
+            turns: turns.clone(),
+            key: LockKey::at(&snapshot.location, &snapshot.class, &snapshot.object),
+            location: snapshot.location.clone(),
         }
     }
 
-    /// The id of the hold. `None` if the turn does not hold its object.
-    pub(in crate::turn) fn id(&self) -> Option<u64> {
-        Some(self.id.load(Ordering::Acquire)).filter(|id| *id != 0)
+    pub(in crate::turn) fn state(&self) -> TurnState {
+        *self.state.lock()
     }
 
+    /// That of the outermost turn that waits for this one.
     pub(in crate::turn) fn age(&self) -> TurnAge {
-        self.age
+        self.record.invoke.age.unwrap_or_default()
     }
 
-    pub(in crate::turn) fn journal(&self) -> &Arc<Journal> {
-        &self.journal
+    fn apply(&self, event: Event) {
+        let mut state = self.state.lock();
+        let before = *state;
+        let after = before.after(event);
+        debug_assert!(after.is_some(), "{event:?} in {before:?}");
+        *state = after.unwrap_or(before);
+        if let (Some(lock), None) = (before.lock(), state.lock()) {
+            self.mailbox().pipeline().calling_turn.clear_lock(lock);
+        }
     }
 
-    /// Whether an earlier run of the turn has begun the hold.
-    pub(in crate::turn) fn is_resumed(&self) -> bool {
-        self.is_resumed
+    /// Applies an event that is only allowed while the run goes on. The task of an HTTP request can outlive the run by one poll,
+    /// but the reply to the caller depends on whether there is a lock or an effect, so neither may begin afterwards.
+    fn apply_in_run(&self, event: Event) -> Result<(), Problem> {
+        let is_running = self.is_running.lock();
+        if !*is_running || matches!(self.state(), TurnState::Rejected { .. }) {
+            return Err(Problem::new(Code::Unavailable, "the run has ended"));
+        }
+        self.apply(event);
+        Ok(())
     }
 
-    /// Makes the ids of the turn's calls different from those of any other turn.
-    pub(in crate::turn) fn call_seed(&self) -> [u8; 32] {
-        self.journal.seed()
-    }
-
-    /// Whether the turn can run again from its beginning, because nothing that it did has taken effect.
-    pub(in crate::turn) fn can_yield(&self) -> bool {
-        !self.is_resumed && self.effects.load(Ordering::Acquire) == 0
-    }
-
-    /// Whether something that the turn did outside its object may stand if it fails.
-    pub(in crate::turn) fn has_effects(&self) -> bool {
-        self.is_resumed || self.effects.load(Ordering::Acquire) > 0
-    }
-
-    /// Counts an effect. To be called before it leaves.
-    pub(in crate::turn) fn add_effect(&self) {
-        self.effects.fetch_add(1, Ordering::AcqRel);
-    }
-
-    /// Takes back an effect that certainly did not happen.
-    pub(in crate::turn) fn remove_effect(&self) {
-        self.effects.fetch_sub(1, Ordering::AcqRel);
-    }
-
-    /// Why the object could not be held, if so.
-    pub(in crate::turn) fn rejection(&self) -> Option<Rejection> {
-        *self.rejection.lock()
-    }
-
-    /// The turn has ended: its commit has ended the hold, or nothing is held.
-    pub(in crate::turn) fn end(&self) {
-        self.has_ended.store(true, Ordering::Release);
-    }
-
-    /// Waits until the state that the turn started from is durable, before the turn reads from others.
+    /// Lets an effect leave: locks the object, stores all inputs that the guest got so far, and counts the effect. From then on
+    /// the turn is finished whatever happens. `can_yield` says whether it could still abort while it waits for this effect.
     ///
     /// # Errors
-    /// Those of [`OutputGate::pass`].
-    pub(in crate::turn) async fn before_read(&self, until: Instant) -> Result<(), Problem> {
-        self.gate.clone().pass(until).await
-    }
-
-    /// Makes sure that the turn will be finished whatever happens: the object is held, and all inputs that the turn was
-    /// given are stored. To be called before an effect leaves. `can_yield` says whether the turn can still begin anew if
-    /// it has to wait for another one.
-    ///
-    /// # Errors
-    /// The run must end; [`Self::rejection`] may say why. The effect must not leave.
-    pub(in crate::turn) async fn before_effect(
+    /// The run must end, and the effect must not leave.
+    pub(in crate::turn) async fn begin_effect(
         &self,
         can_yield: bool,
         until: Instant,
     ) -> Result<(), Problem> {
         let mut changes = self.changes.lock().await;
         self.journal.before_effect(until).await?;
-        let change = if let Some(id) = self.id() {
+        let id = if let Some(id) = self.state().lock() {
             let inputs = self.journal.take_new();
-            inputs.map(|inputs| HoldChange::AddInputs(NewInputs { id, inputs }))
+            let change = inputs.map(|inputs| HoldChange::AddInputs(NewInputs { id, inputs }));
+            changes.unsent.extend(change);
+            id
         } else {
-            let begin = || self.begin(self.journal.take_first());
-            Some(HoldChange::Begin(self.fence.pass(begin)?))
+            let id = new_lock_id();
+            self.apply_in_run(Event::Lock(id))?;
+            changes.unsent.push_back(self.lock_entry(id));
+            id
         };
-        changes.unsent.extend(change);
         // Before the entry is written: calls that must not wait for this turn free their own objects meanwhile.
-        self.calling(can_yield);
+        self.mailbox()
+            .pipeline()
+            .calling_turn
+            .set(id, self.age(), can_yield);
         let stored = if changes.unsent.is_empty() && changes.submitted.is_none() {
             // Only the leadership can have changed since the last entry.
             self.gate.clone().pass(until).await
         } else {
+            let late = |_| Problem::new(Code::CallTimeout, "the object could not be held in time");
             let committed = timeout_at(until, self.commit_all(&mut changes, until)).await;
-            committed.unwrap_or_else(|_| Err(late()))
+            committed.map_err(late).flatten()
         };
-        // A guest may handle the error of an HTTP request and go on. But the inputs may not be stored, so a later run would not
+        // A guest may handle the error of an HTTP request and go on. But the inputs may not be stored, so a replay would not
         // repeat what it does.
-        stored.inspect_err(|problem| self.journal.responses().fail_run(problem.clone()))
+        stored.inspect_err(|problem| self.journal.responses().fail_run(problem.clone()))?;
+        self.apply_in_run(Event::Effect)
     }
 
-    /// Whether a call of `object` would only be given back, as far as this host knows. Then a turn that can begin anew need not
-    /// hold its own object before.
-    pub(in crate::turn) fn must_yield_to(&self, class: u64, object: &ObjectId) -> bool {
-        self.context.mailboxes.must_yield(class, object, self.age)
+    /// Takes back an effect that certainly did not happen.
+    pub(in crate::turn) fn revoke_effect(&self) {
+        self.apply(Event::NoEffect);
     }
 
-    /// Gives up the hold of a turn that begins anew. Nothing that it did has taken effect.
+    /// Ends the run of the guest, and returns the state that it has reached. A replay that succeeded without using every recorded
+    /// answer is not the same turn, so its `result` becomes `nondeterministic-rerun`.
+    pub(in crate::turn) fn end_run<T>(&self, result: &mut Result<T, Problem>) -> TurnState {
+        *self.is_running.lock() = false;
+        if result.is_ok() && !self.journal.is_repeated() {
+            let detail =
+                "an earlier run of this turn asked others something that this run did not ask";
+            *result = Err(Problem::new(Code::NondeterministicRerun, detail));
+        }
+        self.state()
+    }
+
+    /// Records that the turn's commit has unlocked the object.
+    pub(in crate::turn) fn finish(&self) {
+        self.apply(Event::Finish);
+    }
+
+    /// Unlocks the object of a turn without effects, so that the turn can be retried.
     ///
     /// # Errors
-    /// The object may still be held. Then the turn is finished from its inputs.
-    pub(in crate::turn) async fn give_up(&self) -> Result<(), Problem> {
-        if let Some(id) = self.id() {
-            self.commit(HoldChange::End(id), |_| {}).await?;
-            self.context.metrics.holds_given_up.increment();
+    /// The object may still be locked. Then the recovery finishes the turn.
+    pub(in crate::turn) async fn abort(&self) -> Result<(), Problem> {
+        if let Some(id) = self.state().lock() {
+            let unlocked = self.commit(HoldChange::End(id), |_| {}).await;
+            unlocked.map_err(|problem| problem.with_execution(Execution::Unknown))?;
+            self.turns.metrics.holds_given_up.increment();
         }
-        self.end();
+        self.finish();
         Ok(())
     }
 
-    fn begin(&self, inputs: Bytes) -> BeginHold {
-        let id = new_lock_id();
-        // Before the commit is proposed: if the run is lost then, the object may be held.
-        self.id.store(id, Ordering::Release);
-        self.context.effects.add(
-            HoldInTerm {
-                hold: id,
-                term: self.term,
-            },
-            self.journal.effects().clone(),
-        );
-        BeginHold {
+    /// The change that locks the object. It also lets operators find the effects of the turn.
+    fn lock_entry(&self, id: u64) -> HoldChange {
+        let inputs = self.journal.take_first();
+        let effects = self.journal.effects().clone();
+        self.turns.effects.add((id, self.fences.term), effects);
+        let source = self.record.source();
+        let outcome = planned_outcome(&self.record.invoke, &self.location.limits);
+        HoldChange::Begin(BeginHold {
             id,
-            message: self.message,
-            turn: self.turn.clone(),
+            message: source.delivery().map(|delivery| delivery.ready),
+            turn: self.record.encode_to_vec().into(),
             inputs,
-            outcome: self.outcome,
-        }
+            outcome: outcome.filter(|_| !matches!(source, TurnSource::Message { .. })),
+        })
     }
 
     async fn commit_all(
@@ -337,213 +319,141 @@ impl DurableTurn {
         Ok(())
     }
 
-    /// Calls `on_submit` when cancelling can no longer keep the change from the log.
+    /// Commits a change of the lock. Calls `on_submit` when dropping this future can no longer keep the change from the log.
     async fn commit(
         &self,
         change: HoldChange,
         on_submit: impl FnOnce(Arc<InFlightCommit>),
     ) -> Result<(), Problem> {
-        let begins = matches!(change, HoldChange::Begin(_));
-        if begins && self.gate.is_aborted() {
-            self.forget();
-            return Err(self.reject(Rejection::Base { current: self.base }));
-        }
-        // A nested turn is always admitted, because its callers can only finish after it.
-        if begins && !self.is_nested {
-            self.context
-                .queue
-                .admit(self.key.class, &self.key.name)
-                .inspect_err(|_| self.forget())?;
-        }
-        // If a timer has fired since the guest cancelled it, the turn must run again now, and not after its effects.
-        let cancels = if begins {
-            self.journal.found_timers()
+        let locks = matches!(change, HoldChange::Begin(_));
+        let outdated = Rejection::Base {
+            current: self.fences.base,
+        };
+        let reply = if locks && self.gate.is_aborted() {
+            Ok(CommitReply::Rejected(outdated))
         } else {
-            Vec::new()
+            self.propose(change, on_submit).await
         };
-        let unchanged = empty_commit(
-            self.key.class,
-            self.key.object.clone(),
-            self.invocation.clone(),
-        );
-        let commit = Commit {
-            term: self.term,
-            revision: self.revision,
-            base: self.base,
-            messages: MessageEffects {
-                cancels,
-                ..MessageEffects::default()
-            },
-            hold: Some(change),
-            ..unchanged
-        };
-        let reply = match self.partition.submit(commit).await {
-            Ok(pending) => {
-                // no await in between: the run may be dropped at any of them
-                let commit = self.context.add_to_pipeline(&self.key, self.term);
-                on_submit(Arc::clone(&commit.commit));
-                FollowedCommit::new(&self.context.tasks, commit, None, pending)
-                    .reply()
-                    .await
-            }
-            Err(problem) => Err(problem),
-        };
-        let failure = match reply {
+        let (failure, rejection) = match reply {
             Ok(CommitReply::Committed(_)) => {
-                if begins {
-                    self.context.metrics.holds.increment();
+                if locks {
+                    self.turns.metrics.holds.increment();
                 }
                 return Ok(());
             }
             Ok(CommitReply::Rejected(Rejection::TooManyHolds)) => {
-                too_many_locks(self.key.name.as_str())
+                (too_many_locks(self.key.name.as_str()), None)
             }
+            Ok(CommitReply::Rejected(rejection)) => (not_committed(), Some(rejection)),
             // The call took effect before: the next attempt finds its outcome.
-            Ok(CommitReply::Duplicate(_)) => self.reject(Rejection::Base { current: self.base }),
-            Ok(CommitReply::Rejected(rejection)) => self.reject(rejection),
-            Err(problem) => problem,
+            Ok(CommitReply::Duplicate(_)) => (not_committed(), Some(outdated)),
+            Err(problem) => (problem, None),
         };
-        if begins && failure.execution() != Execution::Unknown {
-            self.forget();
+        if locks && failure.execution() != Execution::Unknown {
+            self.apply(Event::NotLocked);
+        }
+        if let Some(rejection) = rejection {
+            self.apply(Event::Reject(rejection));
         }
         Err(failure)
     }
 
-    /// The hold has not begun, and never will.
-    fn forget(&self) {
-        self.stop_calling(self.id.swap(0, Ordering::AcqRel));
+    async fn propose(
+        &self,
+        change: HoldChange,
+        on_submit: impl FnOnce(Arc<InFlightCommit>),
+    ) -> Result<CommitReply, Problem> {
+        let mut commit = self.fences.clone();
+        if let HoldChange::Begin(_) = change {
+            // A turn that another method waits for is always admitted, because that one can only finish after it.
+            let callers = &self.record.invoke.chain;
+            if callers.iter().all(|caller| caller.object.is_none()) {
+                self.turns.queue.admit(self.key.class, &self.key.name)?;
+            }
+            // If a timer has fired since the guest cancelled it, the turn must run again now, and not after its effects.
+            commit.messages.cancels = self.journal.found_timers();
+        }
+        commit.hold = Some(change);
+        let mut proposal = Proposal::new(self.location.partition.submit(commit).await?);
+        on_submit(proposal.add_barrier(self.mailbox(), self.fences.term));
+        proposal.reply(&self.turns.tasks).await
     }
 
-    fn reject(&self, rejection: Rejection) -> Problem {
-        *self.rejection.lock() = Some(rejection);
-        Problem::new(
-            Code::Unavailable,
-            "the state that the turn started from was not committed",
-        )
-        .with_execution(Execution::NotRun)
-    }
-
-    /// Calls that wait for the object's mailbox may have to yield to this turn from now on.
-    fn calling(&self, can_yield: bool) {
-        let guard = self.context.mailbox(&self.key);
-        guard
-            .pipeline()
-            .calling_turn
-            .set(self.id().unwrap_or_default(), self.age, can_yield);
-    }
-
-    fn stop_calling(&self, id: u64) {
-        let guard = self.context.mailbox(&self.key);
-        guard.pipeline().calling_turn.clear_hold(id);
+    fn mailbox(&self) -> Arc<Mailbox> {
+        self.turns.mailboxes.guard(self.key.class, &self.key.object)
     }
 }
 
 impl Drop for DurableTurn {
-    /// A run that is lost leaves a held object: the turn must be finished.
     fn drop(&mut self) {
-        let Some(id) = self.id() else { return };
-        self.stop_calling(id);
+        let state = self.state();
+        let Some(lock) = state.lock() else { return };
+        self.mailbox().pipeline().calling_turn.clear_lock(lock);
         // The recovery itself repeats a run that it began.
-        if !self.has_ended.load(Ordering::Acquire) && !self.is_resumed {
-            self.context
-                .unfinished
-                .finish(self.key.clone())
-                .keep_effects(self.journal.effects().clone());
+        if !state.is_replay() {
+            let unfinished = self.turns.unfinished.finish(self.key.clone());
+            unfinished.keep_effects(self.journal.effects().clone());
         }
     }
 }
 
-/// What a run needs to be finished by another one.
-pub(crate) struct TurnDurability {
-    origin: TurnOrigin,
-    journal: OnceLock<Arc<Journal>>,
-    hold: OnceLock<Arc<DurableTurn>>,
+/// Creates the journal and the [`DurableTurn`] of a run at their first use. Most runs need neither.
+pub(crate) struct LazyTurn {
+    turns: Arc<DurableTurns>,
+    class: LoadedClass,
+    source: TurnSource,
+    age: TurnAge,
+    pub(in crate::turn) journal: OnceLock<Arc<Journal>>,
+    pub(in crate::turn) turn: OnceLock<Arc<DurableTurn>>,
 }
 
-/// Where a turn comes from.
-pub(crate) struct TurnOrigin {
-    pub(crate) context: Arc<DurableTurns>,
-    pub(crate) class: LoadedClass,
-    pub(crate) source: TurnSource,
-    /// See [`crate::turn::request::TurnRequest::age`].
-    pub(crate) age: TurnAge,
-}
-
-impl TurnDurability {
-    /// The first run of a turn.
-    pub(crate) fn new(origin: TurnOrigin) -> Self {
+impl LazyTurn {
+    pub(crate) fn new(
+        turns: &Arc<DurableTurns>,
+        class: &LoadedClass,
+        request: &TurnRequest<'_>,
+    ) -> Self {
         Self {
-            origin,
+            turns: turns.clone(),
+            class: class.clone(),
+            source: request.source,
+            age: request.age,
             journal: OnceLock::new(),
-            hold: OnceLock::new(),
+            turn: OnceLock::new(),
         }
     }
 
-    /// A run that finishes the turn of `hold`.
-    pub(crate) fn resume(origin: TurnOrigin, hold: DurableTurn) -> Self {
-        let journal = OnceLock::from(hold.journal().clone());
-        Self {
-            origin,
-            journal,
-            hold: OnceLock::from(Arc::new(hold)),
-        }
-    }
-
-    /// Whether the run finishes a held turn.
-    pub(crate) fn is_resumed(&self) -> bool {
-        self.hold.get().is_some_and(|hold| hold.is_resumed())
-    }
-
-    /// Whether the run holds its object, or has had effects.
-    pub(crate) fn is_held(&self) -> bool {
-        let hold = self.hold.get();
-        hold.is_some_and(|hold| hold.id().is_some() || hold.has_effects())
+    /// Makes the run a replay of `turn`.
+    pub(super) fn replaying(mut self, turn: DurableTurn) -> Self {
+        self.journal = turn.journal.clone().into();
+        self.turn = Arc::new(turn).into();
+        self
     }
 
     /// Forgets the inputs of a first run that had no effect.
     pub(crate) fn restart(&mut self) {
-        debug_assert!(self.hold.get().is_none_or(|hold| hold.id().is_none()));
         self.journal.take();
-        self.hold.take();
+        let turn = self.turn.take();
+        debug_assert!(turn.is_none_or(|turn| turn.state().lock().is_none()));
     }
 
     /// The journal of the run's inputs.
     pub(crate) fn journal(&self) -> Arc<Journal> {
-        self.journal
-            .get_or_init(|| Arc::new(Journal::new(random_seed())))
-            .clone()
+        let new = || Arc::new(Journal::new(random_seed()));
+        self.journal.get_or_init(new).clone()
     }
 
-    /// The size of the journal in memory.
-    pub(crate) fn journal_bytes(&self) -> usize {
-        self.journal.get().map_or(0, |journal| journal.bytes())
-    }
-
-    /// The hold of the run of `call`, which starts from `snapshot`.
-    pub(crate) fn hold(&self, snapshot: &TurnSnapshot, call: &CallContext) -> Arc<DurableTurn> {
-        let begin = || {
-            let TurnOrigin {
-                context,
-                class,
-                source,
-                age,
-            } = &self.origin;
-            Arc::new(DurableTurn::new(
-                context,
-                snapshot,
-                &class.class,
-                call,
-                *source,
-                *age,
-                self.journal(),
-            ))
+    /// The durable turn of the run of `call`, which starts from `snapshot`.
+    pub(crate) fn get(&self, snapshot: &TurnSnapshot, call: &CallContext) -> Arc<DurableTurn> {
+        let new = || {
+            let journal = self.journal();
+            journal.start_ms(snapshot.start_ms);
+            let (class, object, seed) = (&self.class.class, &snapshot.object, journal.seed());
+            let mut record = LockRecord::new(class, object, call, self.source, self.age, &seed);
+            record.process = self.turns.process;
+            DurableTurn::new(&self.turns, snapshot, record, journal, TurnState::Unlocked).into()
         };
-        self.hold.get_or_init(begin).clone()
-    }
-
-    /// Ends the run.
-    pub(crate) fn into_hold(self) -> Option<Arc<DurableTurn>> {
-        self.hold.into_inner().inspect(|hold| hold.fence.close())
+        self.turn.get_or_init(new).clone()
     }
 }
 
@@ -553,65 +463,9 @@ fn random_seed() -> [u8; 32] {
     std::array::from_fn(|n| halves[n / 16].as_bytes()[n % 16])
 }
 
-impl DurableTurn {
-    /// Checks that a run which succeeded got every answer that an earlier run got. Otherwise it is not the same turn.
-    ///
-    /// # Errors
-    /// `nondeterministic-rerun`, and the failure of the run itself.
-    pub(in crate::turn) fn check_repeated<T>(
-        &self,
-        result: Result<T, Problem>,
-    ) -> Result<T, Problem> {
-        let value = result?;
-        if self.journal().is_repeated() {
-            return Ok(value);
-        }
-        let detail = "an earlier run of this turn asked others something that this run did not ask";
-        Err(Problem::new(Code::NondeterministicRerun, detail))
-    }
-
-    /// Whether a run that ended with this result is the last one of the turn: it took too long in its last attempt.
-    pub(in crate::turn) fn is_last_run<T>(&self, result: &Result<T, Problem>) -> bool {
-        result.as_ref().is_err_and(took_too_long) && self.is_last_attempt
-    }
-
-    /// Whether a run that ended with this result shows that each further run would end alike.
-    pub(in crate::turn) fn is_stuck<T>(&self, result: &Result<T, Problem>) -> bool {
-        let is_other_turn = result
-            .as_ref()
-            .is_err_and(|problem| problem.kind() == Code::NondeterministicRerun);
-        self.id().is_some() && (is_other_turn || self.is_last_run(result))
-    }
-
-    /// Whether the host has ended the turn with this result: it is stuck, its class was purged, or one of its messages is refused.
-    pub(in crate::turn) fn is_given_up<T>(&self, result: &Result<T, Problem>) -> bool {
-        self.is_stuck(result)
-            || result
-                .as_ref()
-                .is_err_and(|problem| matches!(problem.kind(), Code::Conflict | Code::Denied))
-    }
-}
-
-/// Closed at the end of a run.
-#[derive(Debug, Default)]
-pub(in crate::turn) struct EffectFence(Mutex<bool>);
-
-impl EffectFence {
-    pub(super) fn close(&self) {
-        *self.0.lock() = true;
-    }
-
-    /// Runs `begin` completely before the end.
-    ///
-    /// # Errors
-    /// `unavailable` after the end. No guest sees it.
-    pub(in crate::turn) fn pass<T>(&self, begin: impl FnOnce() -> T) -> Result<T, Problem> {
-        let has_ended = self.0.lock();
-        if *has_ended {
-            return Err(Problem::new(Code::Unavailable, "the run has ended"));
-        }
-        Ok(begin())
-    }
+/// The problem of an effect after a change of its lock has failed.
+fn lost_inputs() -> Problem {
+    Problem::new(Code::Unavailable, "the inputs of the turn were not stored")
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! Tests of a hold whose requests are cancelled or late.
+//! Tests of a turn whose requests are cancelled or late.
 
 #![allow(clippy::unwrap_used)]
 
 use futures::FutureExt as _;
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassName, ObjectId};
 use oprc_wasm::journal::Clock;
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
@@ -14,30 +14,38 @@ use crate::tests::test_host::{TestHost, soon};
 /// The operations that tokio lets a task make in one poll.
 const TASK_BUDGET: usize = 128;
 
-fn new_hold(host: &TestHost, object: &str) -> DurableTurn {
+fn new_turn(host: &TestHost, object: &str) -> DurableTurn {
     let class = ClassName::parse("C").unwrap();
     let object = ObjectId::parse(object).unwrap();
     let location = host.turns.locator.locate(&class, &object).unwrap();
-    let term = location.partition.leader_term().unwrap();
-    let snapshot = TurnSnapshot::for_turn(&class, &object, location, term, None).unwrap();
+
+    let snapshot = TurnSnapshot::for_turn(&class, &object, location, None).unwrap();
     let journal = Arc::new(Journal::new([0; 32]));
-    let age = TurnAge::default();
-    DurableTurn::with(
+    let mut record = LockRecord::default();
+    record.invoke.invocation = "k".into();
+    DurableTurn::new(
         &host.turns.durable,
         &snapshot,
-        age,
-        "k".into(),
-        None,
-        Bytes::new(),
+        record,
         journal,
+        TurnState::Unlocked,
     )
 }
 
 /// The journal that a replay would get.
-fn stored_journal(hold: &DurableTurn) -> Journal {
-    let LockKey { class, object, .. } = &hold.key;
-    let turn = hold.partition.held_turn(*class, object).unwrap().unwrap();
-    let inputs = hold.partition.turn_inputs(*class, object, &turn).unwrap();
+fn stored_journal(turn: &DurableTurn) -> Journal {
+    let LockKey { class, object, .. } = &turn.key;
+    let held = turn
+        .location
+        .partition
+        .held_turn(*class, object)
+        .unwrap()
+        .unwrap();
+    let inputs = turn
+        .location
+        .partition
+        .turn_inputs(*class, object, &held)
+        .unwrap();
     Journal::replay([0; 32], &inputs).unwrap()
 }
 
@@ -47,28 +55,28 @@ async fn next_effect_stores_the_inputs_of_cancelled_ones() {
     let (mut was_unsent, mut was_unconfirmed) = (false, false);
     // With each budget, the effects are cancelled at another await.
     for budget in 0..8 {
-        let hold = new_hold(&host, &format!("o{budget}"));
+        let turn = new_turn(&host, &format!("o{budget}"));
         let mut readings = Vec::new();
         for second in 1..=2 {
             readings.push(
-                hold.journal
+                turn.journal
                     .read_clock(Clock::Wall, || second * 1_000_000_000),
             );
             yield_now().await;
             for _ in budget..TASK_BUDGET {
                 consume_budget().await;
             }
-            drop(hold.before_effect(false, soon()).now_or_never());
-            let changes = hold.changes.lock().await;
+            drop(turn.begin_effect(false, soon()).now_or_never());
+            let changes = turn.changes.lock().await;
             was_unsent |= !changes.unsent.is_empty();
             was_unconfirmed |= changes.submitted.is_some();
         }
-        hold.before_effect(false, soon()).await.unwrap();
-        let replay = stored_journal(&hold);
+        turn.begin_effect(false, soon()).await.unwrap();
+        let replay = stored_journal(&turn);
         for reading in readings {
             assert_eq!(replay.read_clock(Clock::Wall, || 0), reading, "{budget}");
         }
-        hold.give_up().await.unwrap();
+        turn.abort().await.unwrap();
     }
     assert!(was_unsent && was_unconfirmed);
     host.odgm.shutdown().await;
@@ -77,23 +85,37 @@ async fn next_effect_stores_the_inputs_of_cancelled_ones() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_effect_follows_a_cancelled_change_that_has_failed() {
     let host = TestHost::new().await;
-    let hold = new_hold(&host, "o");
-    hold.before_effect(false, soon()).await.unwrap();
-    let LockKey { class, object, .. } = &hold.key;
-    let guard = hold.context.mailboxes.guard(*class, object);
-    let dropped = guard.pipeline().push(hold.term, None, Vec::new(), "");
+    let turn = new_turn(&host, "o");
+    turn.begin_effect(false, soon()).await.unwrap();
+    let LockKey { class, object, .. } = &turn.key;
+    let guard = turn.turns.mailboxes.guard(*class, object);
+    let dropped = guard
+        .pipeline()
+        .push(turn.fences.term, None, Vec::new(), "");
     guard.pipeline().complete(&dropped, false);
-    hold.changes.lock().await.submitted = Some(dropped);
-    assert_eq!(hold.before_effect(false, soon()).await, Err(lost_inputs()));
+    turn.changes.lock().await.submitted = Some(dropped);
+    assert_eq!(turn.begin_effect(false, soon()).await, Err(lost_inputs()));
     host.odgm.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_hold_begins_after_the_end_of_its_run() {
+async fn no_lock_begins_after_the_end_of_its_run() {
     let host = TestHost::new().await;
-    let hold = new_hold(&host, "o");
-    hold.fence.close();
-    assert!(hold.before_effect(false, soon()).await.is_err());
-    assert_eq!(hold.id(), None);
+    let turn = new_turn(&host, "o");
+    turn.end_run(&mut Ok(()));
+    assert!(turn.begin_effect(false, soon()).await.is_err());
+    assert_eq!(turn.state(), TurnState::Unlocked);
     host.odgm.shutdown().await;
+}
+
+#[test]
+fn effects_need_a_lock_and_keep_it() {
+    assert_eq!(TurnState::Unlocked.after(Event::Effect), None);
+    let locked = TurnState::Unlocked.after(Event::Lock(7)).unwrap();
+    let called = locked.after(Event::Effect).unwrap();
+    assert!(called.has_effects() && !locked.has_effects());
+    assert_eq!(called.after(Event::NoEffect), Some(locked));
+    assert_eq!(called.after(Event::NotLocked), None);
+    let rejected = called.after(Event::Reject(Rejection::HoldEnded)).unwrap();
+    assert!(rejected.has_effects() && rejected.lock() == Some(7));
 }

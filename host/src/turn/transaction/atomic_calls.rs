@@ -1,24 +1,25 @@
 //! The calls of a run that belongs to the transaction of an atomic method. The called objects stay locked, and nothing is
-//! committed yet. So a call without an answer needs no second attempt: the whole method begins anew, or fails.
+//! committed yet. So a call without an answer needs no second attempt: the whole method is retried, or fails.
 
 use std::sync::Arc;
 
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::{
-    Answer, CalledInTransaction, Invoke, Op, Transaction, TransactionRequest, TransactionResult,
-    TransactionStep, TransactionStepResult,
+    Answer, Invoke, Op, TransactionRequest, TransactionResult, TransactionStep,
+    TransactionStepResult,
 };
-use oprc_wasm::{CallOutcome, Callee};
+use oprc_wasm::CallOutcome;
 use tokio::time::{Instant, sleep};
 
 use super::nested_calls::{OVERLOADED_PAUSE, OutgoingCall, failure, is_visible_to_guest};
-use super::object_client::{ObjectClient, receive_until, send_to_callee};
+use super::object_client::{ObjectClient, receive_until, unexpected_answer};
 use crate::turn::atomic::transaction_scope::TransactionScope;
+use crate::turn::problems::not_run;
 
 /// Makes a call within the transaction.
 ///
 /// # Errors
-/// What ends the run: the outcome is not known, the transaction must give way to another one, or it can no longer commit.
+/// What ends the run: the outcome is not known, the transaction must abort for another one, or it can no longer commit.
 pub(super) async fn call(
     client: Arc<ObjectClient>,
     outgoing: OutgoingCall,
@@ -35,74 +36,41 @@ pub(super) async fn call(
     };
     let subject = callee.to_string();
     loop {
-        let call = send(
-            client.clone(),
-            callee.clone(),
-            scope.transaction.clone(),
-            invoke.clone(),
-            until,
-        );
+        let op = Op::Transaction(TransactionRequest {
+            transaction: scope.transaction.clone(),
+            step: Some(TransactionStep::Call(invoke.clone())),
+        });
+        let (client, to) = (client.clone(), callee.clone());
+        let call = async move { client.send(&to.class, to.object.as_ref(), op, until).await };
         scope.await_answer();
         let answer = receive_until(call, until).await;
         if matches!(&answer, Err(problem) if has_not_run(problem)) {
             scope.add_refused_call();
         }
-        let called = match answer {
+        let problem = match answer {
             Ok(Answer::Transaction(TransactionResult {
                 result: Some(TransactionStepResult::Called(called)),
-            })) => called,
-            Ok(_) => {
-                return Err(Problem::new(
-                    Code::Internal,
-                    "a host answered another operation than the call",
-                ));
+            })) => {
+                scope.add_call(&called)?;
+                let Some(problem) = called.problem else {
+                    let payload = called.invoked.and_then(|invoked| invoked.payload);
+                    return Ok(CallOutcome::Returned(payload.unwrap_or_default()));
+                };
+                if scope.must_roll_back() {
+                    return Err(rolled_back(&subject, problem));
+                }
+                problem
             }
-            Err(problem)
-                if is_overloaded(&problem) && Instant::now() + OVERLOADED_PAUSE < until =>
-            {
-                sleep(OVERLOADED_PAUSE).await;
-                continue;
-            }
-            // too many objects: a failed method reports its own limits in another way
-            Err(problem) if problem.kind() == Code::WriteLimit => {
-                return Err(problem);
-            }
-            Err(problem) => return failure(&subject, problem),
+            Ok(_) => return Err(unexpected_answer()),
+            // The transaction has too many objects. A limit of the called method would be part of the answer.
+            Err(problem) if problem.kind() == Code::WriteLimit => return Err(problem),
+            Err(problem) => problem,
         };
-        scope.add_call(&called)?;
-        let CalledInTransaction {
-            invoked, problem, ..
-        } = called;
-        let Some(problem) = problem else {
-            return Ok(CallOutcome::Returned(
-                invoked
-                    .and_then(|invoked| invoked.payload)
-                    .unwrap_or_default(),
-            ));
-        };
-        if scope.must_roll_back() {
-            return Err(rolled_back(&subject, problem));
+        if !is_overloaded(&problem) || Instant::now() + OVERLOADED_PAUSE >= until {
+            return failure(&subject, problem);
         }
-        if is_overloaded(&problem) && Instant::now() + OVERLOADED_PAUSE < until {
-            sleep(OVERLOADED_PAUSE).await;
-            continue;
-        }
-        return failure(&subject, problem);
+        sleep(OVERLOADED_PAUSE).await;
     }
-}
-
-async fn send(
-    client: Arc<ObjectClient>,
-    callee: Callee,
-    transaction: Transaction,
-    invoke: Invoke,
-    until: Instant,
-) -> Result<Answer, Problem> {
-    let op = Op::Transaction(TransactionRequest {
-        transaction,
-        step: Some(TransactionStep::Call(invoke)),
-    });
-    send_to_callee(&client, &callee.class, callee.object.as_ref(), op, until).await
 }
 
 /// Whether the problem in place of an answer is a refusal. The failure of a call that has run is part of its answer.
@@ -122,12 +90,8 @@ fn is_overloaded(problem: &Problem) -> bool {
 /// A failed call had changed other objects. Only the whole transaction can undo that.
 fn rolled_back(subject: &str, problem: Problem) -> Problem {
     // `conflict` would be the outcome of the call, and cost a message an attempt.
-    if is_overloaded(&problem)
-        || matches!(
-            problem.kind(),
-            Code::Yield | Code::Unavailable | Code::Conflict
-        )
-    {
+    let code = problem.kind();
+    if is_overloaded(&problem) || matches!(code, Code::Yield | Code::Unavailable | Code::Conflict) {
         return problem;
     }
     // A caller's deadline can cause a timeout, so it must not become an outcome that a guest sees.
@@ -138,9 +102,9 @@ fn rolled_back(subject: &str, problem: Problem) -> Problem {
     let detail = format!(
         "{subject} failed after it had changed other objects, so the atomic method was rolled back: {problem}"
     );
-    Problem::new(Code::Conflict, detail)
-        .with_execution(Execution::NotRun)
-        .hint("let the called method check before it calls others, or let the atomic method fail itself")
+    not_run(Code::Conflict, detail).hint(
+        "let the called method check before it calls others, or let the atomic method fail itself",
+    )
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use oprc_wasm::GuestMessage;
 
 use super::write_buffer::WriteBuffer;
 
-/// The memory of an item besides its contents: its place in a half-full B-tree node, and the allocations of its key and value.
+/// The memory of an item besides its contents: its entry in a half-full B-tree node, and the allocations of its key and value.
 pub(crate) const ITEM_MEMORY_BYTES: usize = 192;
 
 /// What a run has changed so far. Nothing of it is committed.
@@ -26,17 +26,20 @@ pub(crate) struct BufferedChanges {
 impl BufferedChanges {
     /// Size of all writes, times of fields, events and messages, in bytes.
     pub(crate) fn bytes(&self) -> usize {
-        self.fields.bytes() + self.expirations.bytes() + self.events.bytes() + self.messages.bytes()
+        self.fields.bytes() + self.expirations.bytes + self.events.bytes + self.messages.bytes
     }
 
     /// Number of all writes, times of fields, events, messages and cancelled timers.
     pub(crate) fn items(&self) -> usize {
-        self.fields.items() + self.expirations.items() + self.events.items() + self.messages.items()
+        self.fields.items()
+            + self.expirations.due_ms.len()
+            + self.events.items.len()
+            + self.messages.items()
     }
 
     /// The approximate size in memory. For small items it is far larger than [`Self::bytes`].
     pub(crate) fn memory_bytes(&self) -> usize {
-        // Messages count twice: they have several names, and a place in a second map.
+        // Messages count twice: they have several names, and an entry in a second map.
         self.bytes() + (self.items() + self.messages.items()) * ITEM_MEMORY_BYTES
     }
 }
@@ -44,22 +47,12 @@ impl BufferedChanges {
 /// The events that a turn has emitted so far. They are published if the turn commits.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct EmittedEvents {
-    items: Vec<Emitted>,
+    pub(crate) items: Vec<Emitted>,
     /// Size of all topics and payloads.
     bytes: usize,
 }
 
 impl EmittedEvents {
-    /// Their size in bytes.
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    /// Number of events.
-    pub(super) fn items(&self) -> usize {
-        self.items.len()
-    }
-
     /// Adds an event.
     ///
     /// # Errors
@@ -77,10 +70,6 @@ impl EmittedEvents {
         self.items.push(emitted);
         Ok(())
     }
-
-    pub(crate) fn into_items(self) -> Vec<Emitted> {
-        self.items
-    }
 }
 
 /// Counted for each time in addition to the field's key.
@@ -95,16 +84,6 @@ pub(crate) struct FieldExpirations {
 }
 
 impl FieldExpirations {
-    /// Their size in bytes.
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    /// Number of fields.
-    pub(super) fn items(&self) -> usize {
-        self.due_ms.len()
-    }
-
     /// Whether a field gets a time. Its record creates the object.
     pub(super) fn has_time(&self) -> bool {
         self.due_ms.values().any(Option::is_some)
@@ -165,21 +144,7 @@ struct NamedMessage {
     cancelled: bool,
 }
 
-/// What [`SentMessages`] adds to a commit.
-#[derive(Debug, Default)]
-pub(crate) struct MessageChanges {
-    /// In the order of sending.
-    pub(crate) sent: Vec<GuestMessage>,
-    /// Names of committed timers to cancel.
-    pub(crate) cancelled: Vec<String>,
-}
-
 impl SentMessages {
-    /// Their size in bytes.
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
     /// Number of messages and cancelled timers.
     pub(super) fn items(&self) -> usize {
         self.messages.len() + self.cancelled_timers
@@ -197,12 +162,8 @@ impl SentMessages {
         let number = self.next_number;
         self.next_number += 1;
         if let Some(key) = &message.key {
-            let replaced = self
-                .named
-                .entry(key.clone())
-                .or_default()
-                .sent
-                .replace(number);
+            let named = self.named.entry(key.clone()).or_default();
+            let replaced = named.sent.replace(number);
             self.remove(replaced);
         }
         self.bytes += bytes(&message);
@@ -244,13 +205,9 @@ impl SentMessages {
         let exists = !before.cancelled && committed()?;
         self.remove(before.sent);
         if before.cancelled || exists {
-            self.named.insert(
-                key.clone(),
-                NamedMessage {
-                    sent: None,
-                    cancelled: true,
-                },
-            );
+            let named = self.named.entry(key.clone()).or_default();
+            named.sent = None;
+            named.cancelled = true;
         } else {
             self.named.remove(key);
         }
@@ -268,29 +225,20 @@ impl SentMessages {
         }
     }
 
-    pub(crate) fn into_changes(self) -> MessageChanges {
+    /// The messages in the order of sending, and the names of the committed timers to cancel.
+    pub(crate) fn into_changes(self) -> (Vec<GuestMessage>, Vec<String>) {
         let cancelled = self.named.into_iter().filter(|(_, named)| named.cancelled);
-        MessageChanges {
-            sent: self.messages.into_values().collect(),
-            cancelled: cancelled.map(|(key, _)| key.as_str().to_owned()).collect(),
-        }
+        let cancelled = cancelled.map(|(key, _)| key.as_str().to_owned());
+        (self.messages.into_values().collect(), cancelled.collect())
     }
 }
 
 fn bytes(message: &GuestMessage) -> usize {
-    let GuestMessage {
-        class,
-        object,
-        method,
-        payload,
-        key,
-        due_ms: _,
-    } = message;
-    let names = class.as_str().len()
-        + object.as_ref().map_or(0, |object| object.as_str().len())
-        + method.as_str().len()
-        + key.as_ref().map_or(0, |key| key.as_str().len());
-    payload.len() + names + OVERHEAD_BYTES
+    let names = message.class.as_str().len()
+        + message.object.as_ref().map_or(0, |id| id.as_str().len())
+        + message.method.as_str().len()
+        + message.key.as_ref().map_or(0, |key| key.as_str().len());
+    message.payload.len() + names + OVERHEAD_BYTES
 }
 
 #[cfg(test)]
@@ -312,7 +260,7 @@ mod emitted_events_tests {
             events.add(emitted(1)).unwrap();
         }
         assert_eq!(events.add(emitted(1)).unwrap_err().kind(), Code::WriteLimit);
-        assert_eq!(events.into_items().len(), EMITTED_EVENTS_MAX);
+        assert_eq!(events.items.len(), EMITTED_EVENTS_MAX);
     }
 
     #[test]
@@ -349,9 +297,9 @@ mod field_expirations_tests {
         let mut expirations = FieldExpirations::default();
         expirations.set(key("a"), Some(5), &limits).unwrap();
         expirations.set(key("b"), Some(6), &limits).unwrap();
-        let bytes = expirations.bytes();
+        let bytes = expirations.bytes;
         expirations.set(key("a"), None, &limits).unwrap();
-        assert_eq!(expirations.bytes(), bytes);
+        assert_eq!(expirations.bytes, bytes);
         let times: Vec<_> = expirations.clone().into_times().collect();
         assert_eq!(times, [(key("a"), None), (key("b"), Some(6))]);
         assert_eq!(
@@ -387,7 +335,7 @@ mod sent_messages_tests {
     }
 
     fn changes(messages: SentMessages) -> (Vec<String>, Vec<String>) {
-        let MessageChanges { sent, cancelled } = messages.into_changes();
+        let (sent, cancelled) = messages.into_changes();
         let texts = sent
             .iter()
             .map(|message| String::from_utf8(message.payload.to_vec()).unwrap());
@@ -430,7 +378,7 @@ mod sent_messages_tests {
                 let key = FieldKey::parse(&name).unwrap();
                 messages.cancel(&key, &limits(9), || Ok(true))?;
             }
-            Ok::<_, Problem>(messages.bytes())
+            Ok::<_, Problem>(messages.bytes)
         };
         assert_eq!(cancel_all(192), Ok(1024));
         assert_eq!(cancel_all(193).unwrap_err().kind(), Code::WriteLimit);

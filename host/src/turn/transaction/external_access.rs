@@ -1,292 +1,212 @@
 //! What a run does outside its own object before it is committed: nested calls, HTTP requests, and reads of other objects.
 //!
-//! Nothing of this is undone if the turn is not committed. So a turn holds its object before its first effect
+//! Nothing of this is undone if the turn is not committed. So a turn locks its object before its first effect
 //! ([`crate::turn::durable`]), and is finished whatever happens to this run.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_telemetry::failpoint::failpoint;
-use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::Problem;
-use oprc_types::id::{ClassName, ObjectId};
-use oprc_wasm::journal::Journal;
 use oprc_wasm::{
-    CallContext, CallOutcome, Callee, EffectPermission, OutgoingContext, OutputGateCheck,
-    RemoteObjects, RequestEffect,
+    CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse, OutgoingContext,
+    OutputGateCheck, RemoteObjects, RequestEffect,
 };
 use tokio::time::Instant;
 
-use super::durable_calls::CallQuestion;
+use super::atomic_calls;
+use super::durable_calls::DurableCall;
 use super::guest_reads::GuestReads;
-use super::nested_calls::{CallPlan, CallingRun, OutgoingCall, arguments_digest, send};
+use super::nested_calls::{CallPlan, CallingRun, arguments_digest, send};
 use super::object_client::ObjectClient;
-use super::{atomic_calls, durable_calls};
 use crate::turn::atomic::transaction_scope::TransactionScope;
-use crate::turn::durable::state_machine::DurableTurn;
+use crate::turn::durable::state_machine::{DurableTurn, LazyTurn, TurnState};
 use crate::turn::output_gate::OutputGate;
-use crate::turn::run_outcome::ExternalEffects;
+use crate::turn::problems::ExternalEffects;
+use crate::turn::snapshot::TurnSnapshot;
 
-/// The way of one run to everything outside its own object.
+/// What becomes of the calls and HTTP requests of a run.
+pub(crate) enum RunMode {
+    /// The host does not replay the run: it is one of a function or a read-only method.
+    Plain,
+    /// What the run calls commits before the run does, so its turn is finished whatever happens.
+    Durable(LazyTurn),
+    /// The run commits together with everything that its transaction calls.
+    Atomic(Arc<TransactionScope>),
+}
+
+impl RunMode {
+    pub(super) fn durable(&self) -> Option<&LazyTurn> {
+        match self {
+            Self::Durable(lazy) => Some(lazy),
+            Self::Plain | Self::Atomic(_) => None,
+        }
+    }
+
+    /// The transaction that the run belongs to.
+    pub(crate) fn scope(&self) -> Option<&Arc<TransactionScope>> {
+        match self {
+            Self::Atomic(scope) => Some(scope),
+            Self::Plain | Self::Durable(_) => None,
+        }
+    }
+
+    /// The durable turn of a run that has used others.
+    pub(crate) fn turn(&self) -> Option<&Arc<DurableTurn>> {
+        self.durable()?.turn.get()
+    }
+
+    pub(in crate::turn) fn state(&self) -> TurnState {
+        self.turn().map_or(TurnState::Unlocked, |turn| turn.state())
+    }
+
+    /// A replay must do the same as the first run, and a transaction can be rolled back long after the run. So neither shares
+    /// its instance with other turns.
+    pub(super) fn instance_reuse(&self) -> InstanceReuse {
+        match self {
+            Self::Plain => InstanceReuse::Always,
+            Self::Durable(_) if !self.state().is_replay() => InstanceReuse::UntilEffect,
+            Self::Durable(_) | Self::Atomic(_) => InstanceReuse::Never,
+        }
+    }
+}
+
+/// The way of one run to everything outside its own object. In its methods, `own` is that object, and `None` for a function.
 pub(crate) struct ExternalAccess {
     pub(super) client: Arc<ObjectClient>,
-    permission: EffectPermission,
+    pub(crate) mode: RunMode,
+    /// The run is one of a read-only method.
+    pub(super) reads_only: bool,
     calls: u64,
     /// Computed once, because the arguments can be large.
-    arguments_digest: Option<u128>,
+    arguments_digest: OnceLock<u128>,
     /// Created at its first use, because few runs send HTTP requests.
     requests: OnceLock<Arc<AtomicU64>>,
 }
 
 impl ExternalAccess {
-    pub(super) fn new(client: Arc<ObjectClient>, permission: EffectPermission) -> Self {
+    pub(super) fn new(client: Arc<ObjectClient>, mode: RunMode, reads_only: bool) -> Self {
         Self {
             client,
-            permission,
+            mode,
+            reads_only,
             calls: 0,
-            arguments_digest: None,
+            arguments_digest: OnceLock::new(),
             requests: OnceLock::new(),
         }
     }
 
-    /// The effects so far.
-    pub(super) fn effects(&self) -> ExternalEffects {
+    /// The effects so far. A transaction has none before its commit.
+    pub(crate) fn effects(&self) -> ExternalEffects {
+        if self.mode.scope().is_some() {
+            return ExternalEffects::default();
+        }
+        let requests = self.requests.get();
         ExternalEffects {
             calls: self.calls,
-            requests: self
-                .requests
-                .get()
-                .map_or(0, |sent| sent.load(Ordering::Relaxed)),
+            requests: requests.map_or(0, |sent| sent.load(Ordering::Relaxed)),
         }
     }
 
-    /// Makes the next nested call of the run. `object` is the run's own object, which `hold` can hold.
+    fn turn(&self, call: &CallContext, own: Option<&TurnSnapshot>) -> Option<Arc<DurableTurn>> {
+        Some(self.mode.durable()?.get(own?, call))
+    }
+
+    /// Makes the next nested call of the run.
     pub(super) fn call(
         &mut self,
         call: &CallContext,
-        object: Option<&ObjectId>,
+        own: Option<&TurnSnapshot>,
         callee: Callee,
         until: Instant,
-        hold: Option<Arc<DurableTurn>>,
     ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
         let client = self.client.clone();
-        let question = hold.is_some().then(|| CallQuestion::of(&callee));
-        let replaced = hold
-            .as_ref()
-            .and_then(|hold| self.replaced_call(call, object, &callee, hold));
-        let seed = hold.as_ref().map(|hold| hold.call_seed());
-        let arguments = self.function_arguments(call, object);
-        let plan = self
-            .plan(call, object, callee, false)
-            .map(|plan| plan.of_turn(seed).of_function(arguments));
-        let outcome = async move {
-            let outcome = match (plan?, hold.zip(question)) {
-                (plan, Some((hold, question))) => {
-                    durable_calls::call(client, plan, replaced, &question, until, &hold).await
-                }
-                (CallPlan::Send(outgoing), None) => send(client, outgoing, until).await,
-                (CallPlan::Reject(problem), None) => Ok(CallOutcome::Failed(problem)),
-            };
-            failpoint("after-call");
-            outcome
-        };
-        outcome.boxed()
-    }
-
-    /// The digest for [`CallPlan::of_function`]. `None` for a method and for the functions of its team that it waits for: the random
-    /// number of its turn makes their ids unique.
-    fn function_arguments(
-        &mut self,
-        call: &CallContext,
-        object: Option<&ObjectId>,
-    ) -> Option<u128> {
-        let is_of_turn =
-            object.is_some() || call.trusted_callers().any(|caller| caller.object.is_some());
-        if is_of_turn {
-            return None;
-        }
-        Some(
-            *self
-                .arguments_digest
-                .get_or_insert_with(|| arguments_digest(call)),
-        )
-    }
-
-    /// Makes the next call of a run that belongs to the transaction of an atomic method.
-    pub(super) fn call_in_transaction(
-        &mut self,
-        call: &CallContext,
-        object: Option<&ObjectId>,
-        callee: Callee,
-        until: Instant,
-        scope: Arc<TransactionScope>,
-    ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
-        let client = self.client.clone();
-        let plan = self.plan(call, object, callee, true);
-        let outcome = async move {
-            let outcome = match plan? {
-                CallPlan::Send(outgoing) => {
-                    atomic_calls::call(client, outgoing, until, &scope).await
-                }
-                CallPlan::Reject(problem) => Ok(CallOutcome::Failed(problem)),
-            };
-            failpoint("after-call");
-            outcome
-        };
-        outcome.boxed()
-    }
-
-    /// The next call of a turn that runs again, as its earlier run may have made it, if a deployment has changed that since: the
-    /// class was removed, accepts other callers, or the method only reads now.
-    fn replaced_call(
-        &self,
-        call: &CallContext,
-        object: Option<&ObjectId>,
-        callee: &Callee,
-        hold: &DurableTurn,
-    ) -> Option<Box<OutgoingCall>> {
+        let scope = self.mode.scope().cloned();
         let from = CallingRun {
             call,
-            object,
-            reads_only: false,
-            is_atomic: false,
-            number: self.calls,
-        };
-        let call_in = |catalog: &CatalogView| match from.plan(callee.clone(), catalog) {
-            Ok(CallPlan::Send(outgoing)) if !outgoing.reads_only() => Some(outgoing),
-            _ => None,
-        };
-        // A function stores no outcome that could tell.
-        let can_tell = hold.is_resumed() && callee.object.is_some();
-        if !can_tell || call_in(&self.client.catalog()).is_some() {
-            return None;
-        }
-        let versions = self.client.stored_versions(&callee.class);
-        let outgoing = callable_since(&versions, hold.age().begun_ms)
-            .iter()
-            .rev()
-            .map(|version| CatalogView {
-                classes: std::iter::once(version.clone()).collect(),
-                ..CatalogView::default()
-            })
-            .find_map(|catalog| call_in(&catalog))?;
-        Some(Box::new(outgoing.of_turn(Some(hold.call_seed()))))
-    }
-
-    /// Decides about the next call.
-    fn plan(
-        &mut self,
-        call: &CallContext,
-        object: Option<&ObjectId>,
-        callee: Callee,
-        is_atomic: bool,
-    ) -> Result<CallPlan, Problem> {
-        let reads_only = self.permission == EffectPermission::ReadOnlyMethod;
-        let from = CallingRun {
-            call,
-            object,
-            reads_only,
-            is_atomic,
+            object: own.map(|own| &own.object),
+            reads_only: self.reads_only,
+            is_atomic: scope.is_some(),
             number: self.calls,
         };
         self.calls += 1;
-        let catalog = self.client.catalog();
-        self.client.check_not_purged(call.class_id)?;
-        from.plan(callee, &catalog)
-    }
-
-    /// How the HTTP requests of an atomic method leave the cluster: behind `gate`, and only those that read.
-    pub(super) fn outgoing_reads(&self, gate: OutputGate) -> OutgoingContext {
-        let pass: OutputGateCheck = Box::new(move |_, until| gate.clone().pass(until).boxed());
-        OutgoingContext {
-            permission: self.permission,
-            requests_sent: self.requests.get_or_init(Arc::default).clone(),
-            key_salt: Bytes::new(),
-            may_be_replayed: false,
-            gate: pass,
+        let durable = self
+            .turn(call, own)
+            .map(|turn| DurableCall::new(&client, turn, &from, &callee, until));
+        let mut plan = from.plan(callee, &client.catalog());
+        plan = client.check_not_purged(call.class_id).and(plan);
+        if let Ok(CallPlan::Send(outgoing)) = &mut plan
+            && from.is_outside_turns()
+        {
+            // A function stores no outcome, so nothing rejects its key with other arguments. Without their digest in the ids, such
+            // a run would skip the calls that it shares with an earlier one, and make the others.
+            let digest = self.arguments_digest.get_or_init(|| arguments_digest(call));
+            outgoing.salt_id(&digest.to_le_bytes());
         }
+        Box::pin(async move {
+            let outcome = match (plan?, durable, scope) {
+                (plan, Some(durable), _) => durable.run(plan).await,
+                (CallPlan::Reject(problem), ..) => Ok(CallOutcome::Failed(problem)),
+                (CallPlan::Send(outgoing), _, Some(scope)) => {
+                    atomic_calls::call(client, outgoing, until, &scope).await
+                }
+                (CallPlan::Send(outgoing), ..) => send(client, outgoing, until).await,
+            };
+            failpoint("after-call");
+            outcome
+        })
     }
 
-    /// How the run's HTTP requests leave the cluster. Before one that may change something, `hold` holds the object.
+    /// How the run's HTTP requests leave the cluster: those of a turn behind its output gate, and those that may change something
+    /// only after its object is locked.
     pub(super) fn outgoing_http(
         &self,
         call: &CallContext,
-        hold: Option<Arc<DurableTurn>>,
+        own: Option<&TurnSnapshot>,
     ) -> OutgoingContext {
-        let may_be_replayed = match &hold {
-            // The retry of an asynchronous call's dead letter has a new hold, but the same keys.
-            Some(hold) => hold.is_resumed() || call.attempts > 0,
+        let permission = match self.mode {
+            _ if self.reads_only => EffectPermission::ReadOnlyMethod,
+            RunMode::Atomic(_) => EffectPermission::AtomicMethod,
+            RunMode::Plain | RunMode::Durable(_) => EffectPermission::All,
+        };
+        let turn = self.turn(call, own);
+        let is_turn = !matches!(self.mode, RunMode::Plain);
+        let gate = own.filter(|_| is_turn).map(OutputGate::of);
+        let may_be_replayed = match &turn {
+            // The retry of an asynchronous call's dead letter has a new lock, but the same keys.
+            Some(turn) => turn.state().is_replay() || call.attempts > 0,
+            None if gate.is_some() => false,
             // A function does not know whether its caller has run before.
             None => call.keyed || call.chain.iter().any(|caller| caller.object.is_some()),
         };
-        let key_salt = hold.as_ref().map(|hold| hold.key_salt.clone());
-        let pass: OutputGateCheck = Box::new(move |effect, until| {
-            let Some(hold) = hold.clone() else {
-                return std::future::ready(Ok(())).boxed();
-            };
-            let pass = async move {
-                match effect {
-                    RequestEffect::Reads => hold.before_read(until).await,
-                    RequestEffect::Changes => {
-                        hold.before_effect(false, until).await?;
-                        hold.fence.pass(|| hold.add_effect())
-                    }
+        let key_salt = turn.as_ref().map(|turn| turn.record.key_salt());
+        let gate: OutputGateCheck =
+            Box::new(move |effect, until| match (effect, turn.clone(), &gate) {
+                (RequestEffect::Changes, Some(turn), _) => {
+                    Box::pin(async move { turn.begin_effect(false, until).await })
                 }
-            };
-            pass.boxed()
-        });
+                (_, _, Some(gate)) => gate.clone().pass(until).boxed(),
+                (_, _, None) => std::future::ready(Ok(())).boxed(),
+            });
         OutgoingContext {
-            permission: self.permission,
+            permission,
             requests_sent: self.requests.get_or_init(Arc::default).clone(),
             key_salt: key_salt.unwrap_or_default(),
             may_be_replayed,
-            gate: pass,
+            gate,
         }
     }
 
-    /// Committed reads of other objects. A turn that may run again records their results in its journal.
-    pub(super) fn remote_objects(
-        &self,
-        call: &CallContext,
-        journal: Option<Arc<Journal>>,
-    ) -> Arc<dyn RemoteObjects> {
-        Arc::new(GuestReads::new(self.client.clone(), call, journal))
-    }
-
-    /// Records the peak memory of the run.
-    pub(super) fn record_memory(&self, class: &ClassName, bytes: usize) {
-        self.client.record_memory(class, bytes);
-    }
-}
-
-/// The versions that a turn can have called if it began at `begun_ms`. `versions` has the oldest one first.
-///
-/// A withdrawal takes space of the called class. With all versions, a class could not shut out a caller that it once accepted.
-fn callable_since(versions: &[Arc<Class>], begun_ms: u64) -> &[Arc<Class>] {
-    /// For the time until all hosts know a deployment, and for the differences of their clocks.
-    const MARGIN_MS: u64 = 10 * 60 * 1_000;
-    let was_known = |version: &Arc<Class>| version.deployed_at_ms + MARGIN_MS < begun_ms;
-    &versions[versions.iter().rposition(was_known).unwrap_or(0)..]
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn version_that_was_replaced_long_before_a_turn_is_not_callable() {
-        const MINUTE_MS: u64 = 60_000;
-        let versions = [100, 200, 300].map(|minute| {
-            Arc::new(Class {
-                deployed_at_ms: minute * MINUTE_MS,
-                ..Class::default()
-            })
-        });
-        let count = |begun_ms| callable_since(&versions, begun_ms).len();
-        let times = [0, 210 * MINUTE_MS, 210 * MINUTE_MS + 1, u64::MAX];
-        assert_eq!(times.map(count), [3, 3, 2, 1]);
+    /// Committed reads of other objects. A durable turn records their results in its journal.
+    pub(super) fn remote_objects(&self, call: &CallContext) -> Arc<dyn RemoteObjects> {
+        Arc::new(GuestReads {
+            client: self.client.clone(),
+            class: call.class.clone(),
+            class_id: call.class_id,
+            access: call.access.clone(),
+            journal: self.mode.durable().map(LazyTurn::journal),
+        })
     }
 }

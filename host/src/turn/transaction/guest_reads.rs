@@ -4,108 +4,67 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
 use oprc_types::catalog::{ClassAccess, ClassUse};
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::wire::{ObjectEntry, ObjectPage, QueryPage};
+use oprc_wasm::RemoteObjects;
 use oprc_wasm::journal::{Answer, Asked, Journal, OptionalBytes};
-use oprc_wasm::{CallContext, RemoteObjects};
 use tokio::time::Instant;
 
 use super::object_client::ObjectClient;
 
 /// Reads other objects for the guest of one run.
 pub(super) struct GuestReads {
-    client: Arc<ObjectClient>,
-    class: ClassName,
-    class_id: u64,
-    access: Arc<ClassAccess>,
+    pub(super) client: Arc<ObjectClient>,
+    pub(super) class: ClassName,
+    pub(super) class_id: u64,
+    pub(super) access: Arc<ClassAccess>,
     /// Records what the turn was told. `None` if it never runs again.
-    journal: Option<Arc<Journal>>,
+    pub(super) journal: Option<Arc<Journal>>,
 }
 
 impl GuestReads {
-    /// The reads of the run of `call`.
-    pub(super) fn new(
-        client: Arc<ObjectClient>,
-        call: &CallContext,
-        journal: Option<Arc<Journal>>,
-    ) -> Self {
-        Self {
-            client,
-            class: call.class.clone(),
-            class_id: call.class_id,
-            access: call.access.clone(),
-            journal,
-        }
-    }
-
-    async fn read_field(
+    /// Answers a read in `class`: from the journal if an earlier run has asked this `question`, otherwise by `read` if it is allowed.
+    async fn answer(
         &self,
         class: &ClassName,
-        object: &ObjectId,
-        key: &FieldKey,
-        until: Instant,
-    ) -> Result<Option<Bytes>, Problem> {
-        let read = || self.client.read_field(class, object, key, until);
-        self.read_in(class, read).await
-    }
-
-    async fn list_objects(
-        &self,
-        class: &ClassName,
-        prefix: &str,
-        after: &str,
-        limit: usize,
-        until: Instant,
-    ) -> Result<(Vec<ObjectEntry>, bool), Problem> {
-        let read = || self.client.list_objects(class, prefix, after, limit, until);
-        self.read_in(class, read).await
-    }
-
-    async fn find_objects(
-        &self,
-        class: &ClassName,
-        query: ObjectQuery,
-        limit: usize,
-        until: Instant,
-    ) -> Result<QueryPage, Problem> {
-        let read = || self.client.find_objects(class, query, limit, until);
-        self.read_in(class, read).await
-    }
-
-    /// Runs a read in `class`, if it is allowed. `read` is a function, so that this future has only one copy of the read's.
-    async fn read_in<T, F: Future<Output = Result<T, Problem>>>(
-        &self,
-        class: &ClassName,
-        read: impl FnOnce() -> F,
-    ) -> Result<T, Problem> {
+        question: &[&[u8]],
+        read: BoxFuture<'_, Result<Answer, Problem>>,
+    ) -> Result<Answer, Problem> {
+        let asked = self.journal.as_ref().map(|journal| journal.ask(question));
+        let question = match asked.transpose()? {
+            Some(Asked::Recorded(answer)) => return Ok(answer),
+            Some(Asked::New(question)) => Some(question),
+            None => None,
+        };
         self.client.check_not_purged(self.class_id)?;
-        self.client
-            .catalog()
-            .check_use(&self.class, &self.access, class, ClassUse::Read)?;
-        let answer = read().await;
+        self.check_use(class, ClassUse::Read)?;
+        let answer = read.await;
         // The read has looked up the name itself, in a catalog that may be newer.
         self.client.check_not_purged(self.class_id)?;
-        answer
+        let answer = answer?;
+        if let (Some(journal), Some(question)) = (&self.journal, question) {
+            journal.record(question, answer.clone())?;
+        }
+        Ok(answer)
+    }
+
+    fn check_use(&self, class: &ClassName, kind: ClassUse) -> Result<(), Problem> {
+        let catalog = self.client.catalog();
+        catalog.check_use(&self.class, &self.access, class, kind)
     }
 }
 
 impl RemoteObjects for GuestReads {
     fn signature(&self, class: &ClassName, method: &str) -> Option<String> {
         let catalog = self.client.catalog();
-        catalog
-            .check_use(&self.class, &self.access, class, ClassUse::Call)
-            .ok()?;
-        Some(
-            catalog
-                .class(class.as_str())?
-                .method_like(method)?
-                .signature(),
-        )
+        self.check_use(class, ClassUse::Call).ok()?;
+        let method = catalog.class(class.as_str())?.method_like(method)?;
+        Some(method.signature())
     }
 
     fn read<'a>(
@@ -115,27 +74,16 @@ impl RemoteObjects for GuestReads {
         key: &'a FieldKey,
         until: Instant,
     ) -> BoxFuture<'a, Result<Option<Bytes>, Problem>> {
-        let read = async move {
-            let Some(journal) = &self.journal else {
-                return self.read_field(class, object, key, until).await;
-            };
-            let parts = [class.as_str(), object.as_str(), key.as_str()].map(str::as_bytes);
-            match journal.ask(&[b"get", parts[0], parts[1], parts[2]])? {
-                Asked::Recorded(Answer::Field(OptionalBytes { value })) => Ok(value),
-                Asked::Recorded(_) => Err(Answer::unexpected()),
-                Asked::New(question) => {
-                    let value = self.read_field(class, object, key, until).await?;
-                    journal.record(
-                        question,
-                        Answer::Field(OptionalBytes {
-                            value: value.clone(),
-                        }),
-                    )?;
-                    Ok(value)
-                }
+        Box::pin(async move {
+            let question =
+                ["get", class.as_str(), object.as_str(), key.as_str()].map(str::as_bytes);
+            let read = self.client.read_field(class, object, key, until);
+            let read = read.map_ok(|value| Answer::Field(OptionalBytes { value }));
+            match self.answer(class, &question, read.boxed()).await? {
+                Answer::Field(field) => Ok(field.value),
+                _ => Err(Answer::unexpected()),
             }
-        };
-        read.boxed()
+        })
     }
 
     fn list<'a>(
@@ -146,32 +94,22 @@ impl RemoteObjects for GuestReads {
         limit: usize,
         until: Instant,
     ) -> BoxFuture<'a, Result<(Vec<ObjectEntry>, bool), Problem>> {
-        let list = async move {
-            let Some(journal) = &self.journal else {
-                return self.list_objects(class, prefix, after, limit, until).await;
-            };
+        Box::pin(async move {
             let parts = [class.as_str(), prefix, after].map(str::as_bytes);
             let question = [b"list", parts[0], parts[1], parts[2], &limit.to_le_bytes()];
-            match journal.ask(&question)? {
-                Asked::Recorded(Answer::Objects(ObjectPage { items, more, .. })) => {
-                    Ok((items, more))
-                }
-                Asked::Recorded(_) => Err(Answer::unexpected()),
-                Asked::New(question) => {
-                    let (items, more) = self
-                        .list_objects(class, prefix, after, limit, until)
-                        .await?;
-                    let page = ObjectPage {
-                        items: items.clone(),
-                        more,
-                        stale_ms: None,
-                    };
-                    journal.record(question, Answer::Objects(page))?;
-                    Ok((items, more))
-                }
+            let read = self.client.list_objects(class, prefix, after, limit, until);
+            let read = read.map_ok(|(items, more)| {
+                Answer::Objects(ObjectPage {
+                    items,
+                    more,
+                    stale_ms: None,
+                })
+            });
+            match self.answer(class, &question, read.boxed()).await? {
+                Answer::Objects(page) => Ok((page.items, page.more)),
+                _ => Err(Answer::unexpected()),
             }
-        };
-        list.boxed()
+        })
     }
 
     fn find<'a>(
@@ -181,39 +119,18 @@ impl RemoteObjects for GuestReads {
         limit: usize,
         until: Instant,
     ) -> BoxFuture<'a, Result<QueryPage, Problem>> {
-        let find = async move {
-            let Some(journal) = &self.journal else {
-                return self.find_objects(class, query, limit, until).await;
-            };
-            let asked = {
-                let limit = limit.to_le_bytes();
-                let conditions = query.conditions.len().to_le_bytes();
-                let mut question: Vec<&[u8]> = Vec::new();
-                question.extend([
-                    &b"find"[..],
-                    class.as_str().as_bytes(),
-                    query.order.as_bytes(),
-                ]);
-                question.extend([&query.after[..], &limit, &conditions]);
-                question.extend(
-                    query
-                        .conditions
-                        .iter()
-                        .chain(&query.fields)
-                        .map(String::as_bytes),
-                );
-                journal.ask(&question)?
-            };
-            match asked {
-                Asked::Recorded(Answer::Matches(page)) => Ok(page),
-                Asked::Recorded(_) => Err(Answer::unexpected()),
-                Asked::New(question) => {
-                    let page = self.find_objects(class, query, limit, until).await?;
-                    journal.record(question, Answer::Matches(page.clone()))?;
-                    Ok(page)
-                }
+        Box::pin(async move {
+            let counts = [limit, query.conditions.len()].map(usize::to_le_bytes);
+            let mut question = Vec::from(["find", class.as_str(), &query.order].map(str::as_bytes));
+            question.extend([&query.after[..], &counts[0], &counts[1]]);
+            let texts = query.conditions.iter().chain(&query.fields);
+            question.extend(texts.map(String::as_bytes));
+            let read = self.client.find_objects(class, query.clone(), limit, until);
+            let read = read.map_ok(Answer::Matches);
+            match self.answer(class, &question, read.boxed()).await? {
+                Answer::Matches(page) => Ok(page),
+                _ => Err(Answer::unexpected()),
             }
-        };
-        find.boxed()
+        })
     }
 }

@@ -7,7 +7,7 @@
 mod atomic_calls;
 pub(crate) mod buffered_changes;
 mod durable_calls;
-mod external_access;
+pub(crate) mod external_access;
 pub(crate) mod function_access;
 mod guest_reads;
 mod nested_calls;

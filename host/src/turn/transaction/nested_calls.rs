@@ -13,15 +13,16 @@ use oprc_types::access::Team;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{CatalogView, Class, ClassUse};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, MethodName, ObjectId};
+use oprc_types::id::{MethodName, ObjectId};
 use oprc_types::limits::KIB;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op, PayloadForm, WaitingCaller};
-use oprc_wasm::value::is_json;
 use oprc_wasm::{CallContext, CallOutcome, Callee, call_deadline};
 use tokio::time::{Instant, sleep};
 
-use super::object_client::{ObjectClient, receive_until, send_to_callee};
+use super::object_client::{ObjectClient, no_class, receive_until, unexpected_answer};
 use crate::turn::idempotency::fingerprint;
+use crate::turn::problems::{is_outcome, not_run};
+use crate::turn::request::payload_form;
 
 /// The pause before an overloaded callee is called again.
 pub(super) const OVERLOADED_PAUSE: Duration = Duration::from_millis(20);
@@ -52,26 +53,6 @@ pub(super) enum CallPlan {
     Reject(Problem),
 }
 
-impl CallPlan {
-    /// See [`OutgoingCall::of_turn`].
-    pub(super) fn of_turn(self, seed: Option<[u8; 32]>) -> Self {
-        match self {
-            Self::Send(outgoing) => Self::Send(outgoing.of_turn(seed)),
-            Self::Reject(problem) => Self::Reject(problem),
-        }
-    }
-
-    /// The call of a function with this [`arguments_digest`]. A function stores no outcome, so nothing rejects its key with other
-    /// arguments. Without the digest, such a run would skip the calls that it shares with an earlier one, and make the others.
-    pub(super) fn of_function(mut self, arguments: Option<u128>) -> Self {
-        if let (Self::Send(outgoing), Some(digest)) = (&mut self, arguments) {
-            let id = &mut outgoing.invoke.invocation;
-            *id = nested_id(&[&digest.to_le_bytes(), id.as_bytes()]);
-        }
-        self
-    }
-}
-
 /// A call to be sent.
 pub(super) struct OutgoingCall {
     pub(super) callee: Callee,
@@ -87,17 +68,19 @@ impl OutgoingCall {
         self.callee.object.is_some() && self.invoke.readonly == Some(true)
     }
 
-    /// The call of a turn with this random number. A client may use a key again when the outcome of its call is no longer stored.
-    /// Then the turn is another one, and the outcomes of the earlier one's calls must not answer its own.
-    pub(super) fn of_turn(mut self, seed: Option<[u8; 32]>) -> Self {
-        if let Some(seed) = seed {
-            self.invoke.invocation = nested_id(&[&seed, self.invoke.invocation.as_bytes()]);
-        }
-        self
+    /// Makes the id of the call depend on `salt` too.
+    pub(super) fn salt_id(&mut self, salt: &[u8]) {
+        self.invoke.invocation = nested_id(&[salt, self.invoke.invocation.as_bytes()]);
     }
 }
 
 impl CallingRun<'_> {
+    /// Whether the run is one of a function that no method of its team waits for. The ids of other runs are unique to a turn.
+    pub(super) fn is_outside_turns(&self) -> bool {
+        let mut callers = self.call.trusted_callers();
+        self.object.is_none() && !self.is_atomic && callers.all(|caller| caller.object.is_none())
+    }
+
     /// Decides about a call before anything is sent.
     ///
     /// # Errors
@@ -121,7 +104,8 @@ impl CallingRun<'_> {
             return Ok(CallPlan::Reject(reentrant(&callee)));
         }
         let Some(class) = catalog.class(callee.class.as_str()) else {
-            return Ok(CallPlan::Reject(no_class(&callee.class)));
+            let problem = no_class(&callee.class).with_execution(Execution::NotRun);
+            return Ok(CallPlan::Reject(problem));
         };
         if let Err(problem) = self.check_depth(&callee) {
             return Ok(CallPlan::Reject(problem));
@@ -146,7 +130,7 @@ impl CallingRun<'_> {
         }
         let detail =
             format!("{callee} would be call {depth} of the chain; call_depth = {depth_max}");
-        Err(Problem::new(Code::CallDepth, detail).with_execution(Execution::NotRun))
+        Err(not_run(Code::CallDepth, detail))
     }
 
     /// Whether the callee's object is in the chain of callers. It would wait for itself.
@@ -163,8 +147,6 @@ impl CallingRun<'_> {
     }
 
     fn outgoing(&self, callee: Callee, class: &Class, readonly: bool) -> OutgoingCall {
-        let json =
-            callee.payload.is_empty() || std::str::from_utf8(&callee.payload).is_ok_and(is_json);
         let mut chain = self.call.chain.clone();
         let object = self.object.map(|object| object.as_str().to_owned());
         chain.push(WaitingCaller {
@@ -185,17 +167,10 @@ impl CallingRun<'_> {
         });
         let invoke = Invoke {
             class: callee.class.as_str().to_owned(),
-            object: callee
-                .object
-                .as_ref()
-                .map(|object| object.as_str().to_owned()),
+            object: callee.object.as_ref().map(|id| id.as_str().to_owned()),
             method: callee.method.as_str().to_owned(),
             payload: callee.payload.clone(),
-            form: if json {
-                PayloadForm::Json
-            } else {
-                PayloadForm::Raw
-            } as i32,
+            form: payload_form(&callee.payload) as i32,
             result_form: PayloadForm::Raw as i32,
             invocation: self.invocation(),
             caller: self.call.caller.clone(),
@@ -273,17 +248,14 @@ pub(super) async fn send(
         Ok(Answer::Invoked(Invoked { payload, .. })) => {
             Ok(CallOutcome::Returned(payload.unwrap_or_default()))
         }
-        Ok(_) => Err(Problem::new(
-            Code::Internal,
-            "a host answered another operation than the call",
-        )),
-        // It changes nothing, so this is certain without a withdrawal.
+        Ok(_) => Err(unexpected_answer()),
+        // It changes nothing, so this is certain without a cancellation.
         Err(problem) if reads_only && problem.kind() == Code::Deadline => {
             if is_shortened {
                 let detail = format!("{subject} did not respond within the caller's deadline");
                 return Err(Problem::new(Code::Deadline, detail));
             }
-            Ok(CallOutcome::Failed(withdrawn(&subject)))
+            Ok(CallOutcome::Failed(cancelled(&subject)))
         }
         Err(problem) => failure(&subject, problem),
     }
@@ -305,11 +277,11 @@ async fn send_until_accepted(
     loop {
         let op = Op::Invoke(invoke.clone());
         let object = callee.object.as_ref();
-        match send_to_callee(client, &callee.class, object, op, until).await {
+        match client.send(&callee.class, object, op, until).await {
             Err(problem)
                 if problem.kind() == Code::Overloaded && Instant::now() + pause < until =>
             {
-                // An earlier attempt may still run. Then the caller cannot begin anew.
+                // An earlier attempt may still run. Then the caller cannot abort.
                 may_still_run |= problem.execution() != Execution::NotRun;
                 invoke.may_yield &= !may_still_run;
                 sleep(pause).await;
@@ -349,49 +321,38 @@ pub(super) fn failure(subject: &str, problem: Problem) -> Result<CallOutcome, Pr
 /// Whether the calling guest gets this failure as the outcome of its call.
 pub(super) fn is_visible_to_guest(problem: &Problem) -> bool {
     match problem.kind() {
-        Code::FunctionError
-        | Code::Trap
-        | Code::CpuLimit
-        | Code::MemoryLimit
-        | Code::WriteLimit
-        | Code::WallLimit
-        | Code::PayloadTooLarge
-        | Code::ObjectTooLarge
+        Code::ObjectTooLarge
         | Code::ReentrantCall
         | Code::CallDepth
         | Code::NotFound
         | Code::Invalid
         | Code::Unauthenticated
         | Code::Denied
-        | Code::Conflict
         | Code::Suspended => true,
         Code::DiskFull => problem.execution() == Execution::NotRun,
-        _ => false,
+        _ => is_outcome(problem),
     }
 }
 
 /// The failure of a call that gave no answer in time, and never takes effect.
-pub(super) fn withdrawn(subject: &str) -> Problem {
-    Problem::new(
+pub(super) fn cancelled(subject: &str) -> Problem {
+    not_run(
         Code::CallTimeout,
         format!("{subject} gave no answer in time, and was withdrawn"),
     )
-    .with_execution(Execution::NotRun)
 }
 
 fn is_readonly(class: &Class, method: &MethodName) -> bool {
     // sorted by the manifest's parser
-    class
-        .settings
-        .readonly
-        .binary_search_by(|name| name.as_str().cmp(method.as_str()))
-        .is_ok()
+    let names = &class.settings.readonly;
+    let found = names.binary_search_by(|name| name.as_str().cmp(method.as_str()));
+    found.is_ok()
 }
 
 fn reentrant(callee: &Callee) -> Problem {
     let detail =
         format!("{callee} cannot be called from here: its object waits for this very call");
-    Problem::new(Code::ReentrantCall, detail).with_execution(Execution::NotRun)
+    not_run(Code::ReentrantCall, detail)
 }
 
 /// Keeps arguments off the mesh that no version of the class accepts.
@@ -407,12 +368,7 @@ fn check_size(callee: &Callee, class: &Class) -> Result<(), Problem> {
     let detail = format!(
         "the request for {callee} has {bytes} bytes; the limit of the class is {bytes_max}"
     );
-    Err(Problem::new(Code::PayloadTooLarge, detail).with_execution(Execution::NotRun))
-}
-
-fn no_class(class: &ClassName) -> Problem {
-    Problem::new(Code::NotFound, format!("class {class} is not deployed"))
-        .with_execution(Execution::NotRun)
+    Err(not_run(Code::PayloadTooLarge, detail))
 }
 
 fn not_readonly(callee: &Callee) -> Problem {

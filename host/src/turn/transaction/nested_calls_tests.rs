@@ -6,10 +6,11 @@ use crate::tests::support::call as sample;
 use bytes::Bytes;
 use oprc_types::access::{ClassPattern, ClassPatterns, ClassReach};
 use oprc_types::catalog::{Canary, ClassAccess, ClassSettings};
+use oprc_types::id::ClassName;
 use oprc_types::wire::Header;
 
 use super::*;
-use crate::turn::run_outcome::is_undecided;
+use crate::turn::problems::is_undecided;
 
 fn object(id: &str) -> ObjectId {
     ObjectId::parse(id).unwrap()
@@ -300,7 +301,7 @@ fn call_has_the_same_id_in_each_run_and_no_other_call_has_it() {
 #[test]
 fn turns_with_the_same_key_make_different_calls() {
     let call = call_with_callers(0);
-    let id = |seed| {
+    let id = |seed: Option<[u8; 32]>| {
         let from = CallingRun {
             call: &call,
             object: None,
@@ -308,10 +309,13 @@ fn turns_with_the_same_key_make_different_calls() {
             is_atomic: false,
             number: 0,
         };
-        let Ok(CallPlan::Send(outgoing)) = from.plan(callee(Some("b"), "m"), &catalog()) else {
+        let Ok(CallPlan::Send(mut outgoing)) = from.plan(callee(Some("b"), "m"), &catalog()) else {
             panic!("the call was not sent")
         };
-        outgoing.of_turn(seed).invoke.invocation
+        if let Some(seed) = seed {
+            outgoing.salt_id(&seed);
+        }
+        outgoing.invoke.invocation
     };
     assert_eq!(id(Some([1; 32])), id(Some([1; 32])));
     assert!(id(Some([1; 32])) != id(Some([2; 32])) && id(Some([1; 32])) != id(None));
@@ -327,9 +331,10 @@ fn call_of_function(call: &CallContext) -> Invoke {
         number: 0,
     };
     let plan = from.plan(callee(Some("b"), "m"), &catalog()).unwrap();
-    let CallPlan::Send(outgoing) = plan.of_function(Some(arguments_digest(call))) else {
+    let CallPlan::Send(mut outgoing) = plan else {
         panic!("the call was not sent")
     };
+    outgoing.salt_id(&arguments_digest(call).to_le_bytes());
     outgoing.invoke
 }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use oprc_mesh::Mesh;
 use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Target};
 use oprc_mesh::listings::{ItemPage, PartialAnswer, find_page, merge_pages, partition_sets};
-use oprc_odgm::{Odgm, Reader};
+use oprc_odgm::Odgm;
 use oprc_telemetry::trace::in_current_span;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{CatalogView, Class, NodeState};
@@ -18,8 +18,8 @@ use oprc_types::id::{ClassName, FieldKey, NodeId, ObjectId};
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::wire::{
-    Answer, Consistency, FieldRead, ListObjects, ObjectEntry, ObjectPage, Op, QueryObjects,
-    QueryPage, ReadField,
+    Answer, Consistency, FieldRead, ListObjects, ObjectEntry, Op, QueryObjects, QueryPage,
+    ReadField,
 };
 use oprc_wasm::Runtime;
 use oprc_wasm::limits::ClassPool;
@@ -28,7 +28,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::metrics::Metrics;
 use crate::turn::atomic::undecided_reads::StoredObject;
-use crate::turn::problems::purged;
+use crate::turn::problems::{is_transient, purged};
 use crate::turn::read_consistency::confirm_object_read;
 
 /// Queries without an index that a host runs at the same time. A class gets one of them.
@@ -89,12 +89,10 @@ impl ObjectClient {
     /// The number of an object's class, if this host leads the partition of the object.
     pub(super) fn class_led_here(&self, name: &ClassName, object: &ObjectId) -> Option<u64> {
         let catalog = self.catalog();
-        let class = catalog
-            .class(name.as_str())?
-            .serving(CallTarget::Object(object));
-        let partition = self
-            .odgm
-            .partition(catalog.locate(class, name, object)?.group)?;
+        let class = catalog.class(name.as_str())?;
+        let class = class.serving(CallTarget::Object(object));
+        let group = catalog.locate(class, name, object)?.group;
+        let partition = self.odgm.partition(group)?;
         partition.leader_term().is_ok().then_some(class.id)
     }
 
@@ -106,11 +104,8 @@ impl ObjectClient {
     /// The group of an object's partition, also if the class was removed. `None` if it was purged.
     pub(super) fn stored_group(&self, name: &ClassName, object: &ObjectId) -> Option<u64> {
         let catalog = self.catalog();
-        let class = catalog
-            .classes
-            .get(name.as_str())
-            .cloned()
-            .or_else(|| self.stored_versions(name).pop())?;
+        let deployed = catalog.classes.get(name.as_str()).cloned();
+        let class = deployed.or_else(|| self.stored_versions(name).pop())?;
         Some(catalog.locate(&class, name, object)?.group)
     }
 
@@ -121,17 +116,20 @@ impl ObjectClient {
             .record_size(&self.catalog(), class.as_str(), bytes as u64);
     }
 
-    /// Sends an operation on an object to the leader of its partition, on this host or another.
+    /// Sends an operation on an object to the leader of its partition, on this host or another. This host runs a function itself.
     ///
     /// # Errors
     /// What the operation fails with.
-    pub(in crate::turn) async fn send_to_leader(
+    pub(in crate::turn) async fn send(
         &self,
         class: &ClassName,
-        object: &ObjectId,
+        object: Option<&ObjectId>,
         op: Op,
         until: Instant,
     ) -> Result<Answer, Problem> {
+        let Some(object) = object else {
+            return self.mesh.call(self.odgm.node_id(), op, until).await;
+        };
         let idempotency = match &op {
             Op::Transaction(_) => Idempotency::None,
             _ => Idempotency::Deduplicated,
@@ -180,56 +178,6 @@ impl ObjectClient {
         })
     }
 
-    /// Sends an operation to this host. Any host can run a function.
-    ///
-    /// # Errors
-    /// What the operation fails with.
-    pub(super) async fn send_to_this_host(
-        &self,
-        op: Op,
-        until: Instant,
-    ) -> Result<Answer, Problem> {
-        self.mesh.call(self.odgm.node_id(), op, until).await
-    }
-
-    /// A reader of the partition if this host leads it. The reader is taken after leadership was confirmed, so it sees
-    /// everything that was acknowledged before. `object` is the one to be read, after the number of its class.
-    async fn local_reader(
-        &self,
-        group: u64,
-        object: Option<(u64, &ObjectId)>,
-        until: Instant,
-    ) -> Result<Option<Reader>, Problem> {
-        let Some(partition) = self.odgm.partition(group) else {
-            return Ok(None);
-        };
-        let confirmed = match object {
-            Some((class, object)) => {
-                let stored = StoredObject {
-                    partition: &partition,
-                    class,
-                    id: object,
-                };
-                confirm_object_read(stored, Consistency::Lease, until)
-                    .await
-                    .map(drop)
-            }
-            None => partition
-                .confirm_leadership(Consistency::Lease)
-                .await
-                .map(drop),
-        };
-        match confirmed {
-            Ok(()) => match object {
-                Some((class, object)) => Ok(Some(partition.object_snapshot(class, object)?)),
-                None => Ok(Some(partition.snapshot())),
-            },
-            Err(problem) if matches!(problem.kind(), Code::NotLeader | Code::NoQuorum) => Ok(None),
-            Err(problem) if problem.kind() == Code::Overloaded => Err(read_failure(problem)),
-            Err(problem) => Err(problem),
-        }
-    }
-
     /// The committed value of a field. `None` if the object or field does not exist.
     ///
     /// # Errors
@@ -248,20 +196,20 @@ impl ObjectClient {
         let group = catalog.locate(known, class, object).map(|info| info.group);
         let group = group.ok_or_else(|| no_partition(class))?;
         drop(catalog);
-        let local = self.local_reader(group, Some((class_id, object)), until);
-        if let Some(reader) = local.await?
-            && let Some(partition) = self.odgm.partition(group)
-        {
-            return match reader.head(class_id, object)? {
-                Some(head) => Ok(reader.live_field(
-                    class_id,
-                    object,
-                    &head,
-                    key.as_str(),
-                    partition.now_ms(),
-                )?),
-                None => Ok(None),
+        if let Some(partition) = self.odgm.partition(group) {
+            let stored = StoredObject {
+                partition: &partition,
+                class: class_id,
+                id: object,
             };
+            if is_confirmed(confirm_object_read(stored, Consistency::Lease, until).await)? {
+                let reader = partition.object_snapshot(class_id, object)?;
+                let Some(head) = reader.head(class_id, object)? else {
+                    return Ok(None);
+                };
+                let now_ms = partition.now_ms();
+                return Ok(reader.live_field(class_id, object, &head, key.as_str(), now_ms)?);
+            }
         }
         let read = Op::ReadField(ReadField {
             class: class.as_str().to_owned(),
@@ -311,16 +259,11 @@ impl ObjectClient {
                 revision,
                 class_id,
             };
-            let page = self.list_partition(list, until);
-            let ObjectPage {
-                items,
-                more,
-                stale_ms,
-            } = page.await?;
+            let (items, more) = self.list_partition(list, until).await?;
             let answer = ItemPage {
                 items,
                 more,
-                stale_ms,
+                stale_ms: None,
             };
             Ok::<_, Problem>(vec![PartialAnswer { groups, answer }])
         };
@@ -338,26 +281,16 @@ impl ObjectClient {
         self: &Arc<Self>,
         list: ListObjects,
         until: Instant,
-    ) -> Result<ObjectPage, Problem> {
-        if let Some(reader) = self.local_reader(list.group, None, until).await? {
-            let (items, more) = reader.objects(
-                list.class_id,
-                &list.prefix,
-                &list.after,
-                list.limit as usize,
-            )?;
-            return Ok(ObjectPage {
-                items,
-                more,
-                stale_ms: None,
-            });
-        }
-        let target = ReadTarget::Group(list.group);
-        match self
-            .remote_read(target, Op::ListObjects(list), until)
-            .await?
+    ) -> Result<(Vec<ObjectEntry>, bool), Problem> {
+        if let Some(partition) = self.odgm.partition(list.group)
+            && is_confirmed(partition.confirm_leadership(Consistency::Lease).await)?
         {
-            Answer::Objects(page) => Ok(page),
+            let (reader, limit) = (partition.snapshot(), list.limit as usize);
+            return Ok(reader.objects(list.class_id, &list.prefix, &list.after, limit)?);
+        }
+        let (target, op) = (ReadTarget::Group(list.group), Op::ListObjects(list));
+        match self.remote_read(target, op, until).await? {
+            Answer::Objects(page) => Ok((page.items, page.more)),
             _ => Err(unexpected_answer()),
         }
     }
@@ -417,7 +350,7 @@ impl ObjectClient {
         let request = |_: &CatalogView| {
             let mut op = op.clone();
             if let Op::Invoke(invoke) = &mut op {
-                // An earlier attempt may still run. Then the caller cannot begin anew.
+                // An earlier attempt may still run. Then the caller cannot abort.
                 invoke.may_yield &= is_first.swap(false, Ordering::Relaxed);
             }
             ClusterRequest { op, idempotency }
@@ -429,17 +362,21 @@ impl ObjectClient {
 /// The failure of a remote read for the turn that reads. A problem of the other partition, such as `not-leader`, must not
 /// look like one of the turn's own: its caller would retry elsewhere.
 fn read_failure(problem: Problem) -> Problem {
-    match problem.kind() {
-        Code::NotLeader
-        | Code::StaleClass
-        | Code::NoQuorum
-        | Code::Unavailable
-        | Code::Overloaded
-        | Code::Deadline => {
-            let detail = format!("an object on another host could not be read: {problem}");
-            Problem::new(Code::CallTimeout, detail)
-        }
-        _ => problem,
+    if !is_transient(&problem) {
+        return problem;
+    }
+    let detail = format!("an object on another host could not be read: {problem}");
+    Problem::new(Code::CallTimeout, detail)
+}
+
+/// Whether this host has confirmed that it leads a partition. A snapshot that is taken afterwards has everything that was
+/// acknowledged before. Otherwise the read goes to the leader.
+fn is_confirmed<T>(confirmation: Result<T, Problem>) -> Result<bool, Problem> {
+    match confirmation {
+        Ok(_) => Ok(true),
+        Err(problem) if matches!(problem.kind(), Code::NotLeader | Code::NoQuorum) => Ok(false),
+        Err(problem) if problem.kind() == Code::Overloaded => Err(read_failure(problem)),
+        Err(problem) => Err(problem),
     }
 }
 
@@ -538,24 +475,8 @@ fn cannot_find(class: &ClassName, problem: Problem) -> Problem {
     Problem { detail, ..problem }
 }
 
-/// Sends `op` to the leader of `object`, or to this host for a function.
-///
-/// # Errors
-/// What the operation fails with.
-pub(super) async fn send_to_callee(
-    client: &ObjectClient,
-    class: &ClassName,
-    object: Option<&ObjectId>,
-    op: Op,
-    until: Instant,
-) -> Result<Answer, Problem> {
-    let Some(object) = object else {
-        return client.send_to_this_host(op, until).await;
-    };
-    client.send_to_leader(class, object, op, until).await
-}
-
-/// Starts `request` in a task, and returns its answer or error. Dropping the future cancels the task, and the callee's turn too unless
+/// A callee on this host must use neither the thread nor the processor time of its caller.
+/// So this starts `request` in a task, and returns its answer or error. Dropping the future cancels the task, and the callee's turn too unless
 /// its commit is proposed.
 pub(super) fn receive(
     request: impl Future<Output = Result<Answer, Problem>> + Send + 'static,

@@ -11,190 +11,50 @@ use oprc_types::limits::{PAGE_BYTES_MAX, PAGE_ITEMS_MAX};
 use oprc_types::wire::{Emitted, Field};
 use oprc_wasm::journal::Journal;
 use oprc_wasm::{
-    CallContext, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease, InstanceReuse,
-    ObjectAccess, OutgoingContext, RemoteObjects,
+    CallContext, CallOutcome, Callee, GuestMessage, InstanceLease, InstanceReuse, ObjectAccess,
+    OutgoingContext, RemoteObjects,
 };
 use tokio::time::Instant;
 
 use super::buffered_changes::{BufferedChanges, FieldExpirations};
-use super::external_access::ExternalAccess;
+use super::external_access::{ExternalAccess, RunMode};
 use super::object_client::ObjectClient;
-use super::write_buffer::{Lookup, MergedPage};
-use crate::turn::atomic::transaction_scope::TransactionScope;
-use crate::turn::durable::state_machine::{DurableTurn, TurnDurability};
+use super::write_buffer::Lookup;
+use crate::turn::durable::state_machine::LazyTurn;
 use crate::turn::output_gate::OutputGate;
-use crate::turn::run_outcome::ExternalEffects;
-use crate::turn::snapshot::{SnapshotPage, TurnSnapshot};
+use crate::turn::snapshot::TurnSnapshot;
 
 /// A method's run on its object.
 pub(crate) struct TurnTransaction {
-    snapshot: TurnSnapshot,
-    mode: RunMode,
-    /// The run upgrades the state of its object, before its method.
-    is_upgrading: bool,
-    changes: BufferedChanges,
-    external: ExternalAccess,
-    lease: Option<InstanceLease>,
-}
-
-/// What becomes of the changes and calls of a run.
-enum RunMode {
-    /// It is a run of a read-only method: a write is an error.
-    ReadOnly,
-    /// It commits alone. What it calls commits before, so the turn is finished whatever happens.
-    Durable(TurnDurability),
-    /// It commits with everything that its transaction calls.
-    Atomic {
-        scope: Arc<TransactionScope>,
-        reads_only: bool,
-    },
-}
-
-/// A transaction after its run.
-pub(crate) struct EndedTransaction {
     /// The object as the run found it.
     pub(crate) snapshot: TurnSnapshot,
     pub(crate) changes: BufferedChanges,
-    /// The lease of the instance, if it may run further turns.
+    pub(crate) external: ExternalAccess,
+    /// The lease of the instance after the run, if it may run further turns.
     pub(crate) lease: Option<InstanceLease>,
-    pub(crate) effects: ExternalEffects,
-    /// `None` if the turn did nothing outside its object.
-    pub(crate) hold: Option<Arc<DurableTurn>>,
-    /// The transaction that the run belongs to, if it is one of an atomic method.
-    pub(crate) scope: Option<Arc<TransactionScope>>,
+    /// The run upgrades the state of its object, before its method.
+    is_upgrading: bool,
 }
 
 impl TurnTransaction {
-    /// A method that writes. `durability` finishes its turn whatever happens.
+    /// A run without changes so far. With `reads_only`, a write is an error.
     pub(crate) fn new(
         client: Arc<ObjectClient>,
-        mut snapshot: TurnSnapshot,
-        durability: TurnDurability,
-    ) -> Self {
-        if durability.is_resumed() {
-            // A replay must see the fields that the first run saw, also if they have expired since.
-            snapshot.start_ms = durability.journal().start_ms(snapshot.start_ms);
-        }
-        let external = ExternalAccess::new(client, EffectPermission::All);
-        let mode = RunMode::Durable(durability);
-        Self {
-            snapshot,
-            mode,
-            changes: BufferedChanges::default(),
-            external,
-            is_upgrading: false,
-            lease: None,
-        }
-    }
-
-    /// A method that belongs to the transaction of an atomic method, or is the atomic method itself. `changes` are those of
-    /// earlier calls of the object.
-    pub(crate) fn in_transaction(
-        client: Arc<ObjectClient>,
         snapshot: TurnSnapshot,
-        changes: BufferedChanges,
-        scope: Arc<TransactionScope>,
+        mode: RunMode,
         reads_only: bool,
     ) -> Self {
-        let permission = if reads_only {
-            EffectPermission::ReadOnlyMethod
-        } else {
-            EffectPermission::AtomicMethod
-        };
-        let external = ExternalAccess::new(client, permission);
         Self {
             snapshot,
-            mode: RunMode::Atomic { scope, reads_only },
-            changes,
-            external,
-            is_upgrading: false,
+            changes: BufferedChanges::default(),
+            external: ExternalAccess::new(client, mode, reads_only),
             lease: None,
-        }
-    }
-
-    /// A method that only reads.
-    pub(crate) fn read_only(client: Arc<ObjectClient>, snapshot: TurnSnapshot) -> Self {
-        let external = ExternalAccess::new(client, EffectPermission::ReadOnlyMethod);
-        let changes = BufferedChanges::default();
-        Self {
-            snapshot,
-            mode: RunMode::ReadOnly,
-            changes,
-            external,
             is_upgrading: false,
-            lease: None,
         }
-    }
-
-    /// Whether the run finishes a held turn.
-    pub(crate) fn is_replay(&self) -> bool {
-        matches!(&self.mode, RunMode::Durable(durability) if durability.is_resumed())
-    }
-
-    /// Whether the run holds its object, or has had effects.
-    pub(crate) fn is_held(&self) -> bool {
-        matches!(&self.mode, RunMode::Durable(durability) if durability.is_held())
-    }
-
-    pub(crate) fn end(self) -> EndedTransaction {
-        let Self {
-            snapshot,
-            mode,
-            changes,
-            external,
-            lease,
-            ..
-        } = self;
-        let effects = external.effects();
-        let ended = EndedTransaction {
-            snapshot,
-            changes,
-            lease,
-            effects,
-            hold: None,
-            scope: None,
-        };
-        match mode {
-            RunMode::ReadOnly => ended,
-            RunMode::Durable(durability) => EndedTransaction {
-                hold: durability.into_hold(),
-                ..ended
-            },
-            // What it called has not taken effect.
-            RunMode::Atomic { scope, .. } => EndedTransaction {
-                effects: ExternalEffects::default(),
-                scope: Some(scope),
-                ..ended
-            },
-        }
-    }
-
-    fn durability(&self) -> Option<&TurnDurability> {
-        match &self.mode {
-            RunMode::Durable(durability) => Some(durability),
-            RunMode::ReadOnly | RunMode::Atomic { .. } => None,
-        }
-    }
-
-    /// How the run of `call` holds its object before it does something outside. `None` for a read-only method, which
-    /// sees only committed state.
-    fn hold(&self, call: &CallContext) -> Option<Arc<DurableTurn>> {
-        let durability = self.durability()?;
-        durability.journal().start_ms(self.snapshot.start_ms);
-        Some(durability.hold(&self.snapshot, call))
     }
 
     fn check_writable(&self, operation: &str) -> Result<(), Problem> {
-        if self.is_upgrading
-            || !matches!(
-                self.mode,
-                RunMode::ReadOnly
-                    | RunMode::Atomic {
-                        reads_only: true,
-                        ..
-                    }
-            )
-        {
+        if self.is_upgrading || !self.external.reads_only {
             return Ok(());
         }
         Err(
@@ -218,31 +78,21 @@ impl TurnTransaction {
             tokio::task::coop::consume_budget().await; // the run may have deleted many pages of fields
             // one more than requested: only then it is certain that a field follows which this run has not deleted
             let missing = limit + 1 - found.len();
-            let page = if self.changes.fields.shows_committed() {
+            let (page, more) = if self.changes.fields.shows_committed() {
                 self.snapshot.live_fields(prefix, &after, missing)?
             } else {
-                SnapshotPage {
-                    items: Vec::new(),
-                    more: false,
-                }
+                (Vec::new(), false)
             };
-            let MergedPage {
-                items,
-                more,
-                resume,
-            } = self
-                .changes
-                .fields
-                .merge(&page.items, page.more, prefix, &after, missing);
-            bytes += items
-                .iter()
-                .map(|field| field.key.len() + field.value.len())
-                .sum::<usize>();
-            found.extend(items);
-            match resume {
+            let written = &self.changes.fields;
+            let merged = written.merge(&page, more, prefix, &after, missing);
+            for field in merged.items {
+                bytes += field.key.len() + field.value.len();
+                found.push(field);
+            }
+            match merged.resume {
                 Some(key) if found.is_empty() || bytes < PAGE_BYTES_MAX => after = key,
                 _ => {
-                    let more = more || found.len() > limit;
+                    let more = merged.more || found.len() > limit;
                     found.truncate(limit);
                     return Ok((found, more));
                 }
@@ -344,8 +194,8 @@ impl ObjectAccess for TurnTransaction {
             has_timer = self.snapshot.has_timer(key.as_str())?;
             Ok(has_timer)
         })?;
-        if has_timer && let Some(durability) = self.durability() {
-            durability.journal().add_found_timer(key.as_str());
+        if has_timer && let Some(journal) = self.journal() {
+            journal.add_found_timer(key.as_str());
         }
         Ok(is_cancelled)
     }
@@ -356,25 +206,16 @@ impl ObjectAccess for TurnTransaction {
         callee: Callee,
         until: Instant,
     ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
-        let hold = self.hold(call);
-        let object = Some(&self.snapshot.object);
-        if let RunMode::Atomic { scope, .. } = &self.mode {
-            return self
-                .external
-                .call_in_transaction(call, object, callee, until, scope.clone());
-        }
-        self.external.call(call, object, callee, until, hold)
+        self.external
+            .call(call, Some(&self.snapshot), callee, until)
     }
 
     fn outgoing_http(&self, call: &CallContext) -> OutgoingContext {
-        if let RunMode::Atomic { .. } = &self.mode {
-            return self.external.outgoing_reads(OutputGate::of(&self.snapshot));
-        }
-        self.external.outgoing_http(call, self.hold(call))
+        self.external.outgoing_http(call, Some(&self.snapshot))
     }
 
     fn journal(&self) -> Option<Arc<Journal>> {
-        self.durability().map(TurnDurability::journal)
+        self.external.mode.durable().map(LazyTurn::journal)
     }
 
     fn wait_committed(&self, until: Instant) -> BoxFuture<'static, Result<(), Problem>> {
@@ -386,28 +227,25 @@ impl ObjectAccess for TurnTransaction {
     }
 
     fn buffered_bytes(&self) -> usize {
-        self.changes.memory_bytes() + self.durability().map_or(0, TurnDurability::journal_bytes)
+        let durable = self.external.mode.durable();
+        let journal = durable.and_then(|turn| turn.journal.get());
+        self.changes.memory_bytes() + journal.map_or(0, |journal| journal.bytes())
     }
 
     fn instance_reuse(&self) -> InstanceReuse {
-        match &self.mode {
-            RunMode::ReadOnly => InstanceReuse::Always,
-            RunMode::Durable(durability) if !durability.is_resumed() => InstanceReuse::UntilEffect,
-            // A replay must do the same as the first run. A transaction can be rolled back long after the run.
-            RunMode::Durable(_) | RunMode::Atomic { .. } => InstanceReuse::Never,
-        }
+        self.external.mode.instance_reuse()
     }
 
     fn restart(&mut self) {
         self.changes = BufferedChanges::default();
         self.is_upgrading = false;
-        if let RunMode::Durable(durability) = &mut self.mode {
-            durability.restart();
+        if let RunMode::Durable(turn) = &mut self.external.mode {
+            turn.restart();
         }
     }
 
     fn keep_instance(&mut self, lease: InstanceLease) {
-        if matches!(self.mode, RunMode::ReadOnly) {
+        if matches!(self.external.mode, RunMode::Plain) {
             lease.release();
         } else {
             self.lease = Some(lease);
@@ -415,10 +253,10 @@ impl ObjectAccess for TurnTransaction {
     }
 
     fn record_memory(&self, class: &ClassName, bytes: usize) {
-        self.external.record_memory(class, bytes);
+        self.external.client.record_memory(class, bytes);
     }
 
     fn remote_objects(&self, call: &CallContext) -> Arc<dyn RemoteObjects> {
-        self.external.remote_objects(call, self.journal())
+        self.external.remote_objects(call)
     }
 }

@@ -47,13 +47,6 @@ impl ObjectChange {
             writes: Vec::new(),
         }
     }
-
-    /// Size of the keys and values, in bytes.
-    pub(crate) fn bytes(&self) -> usize {
-        let field =
-            |write: &FieldWrite| write.key.len() + write.value.as_ref().map_or(0, Bytes::len);
-        self.writes.iter().map(field).sum()
-    }
 }
 
 impl WriteBuffer {
@@ -96,13 +89,7 @@ impl WriteBuffer {
         value: Bytes,
         limits: &ClassLimits,
     ) -> Result<(), Problem> {
-        if value.len() > FIELD_VALUE_BYTES_MAX {
-            let bytes = value.len();
-            let detail = format!(
-                "{key}: a value of {bytes} bytes; a field may have {FIELD_VALUE_BYTES_MAX}"
-            );
-            return Err(Problem::new(Code::PayloadTooLarge, detail));
-        }
+        check_value(key.as_str(), &value)?;
         self.put(key, Some(value), limits)
     }
 
@@ -175,11 +162,7 @@ impl WriteBuffer {
         after: &str,
         limit: usize,
     ) -> MergedPage {
-        let horizon = if more {
-            page.last().map(|field| field.key.as_str())
-        } else {
-            None
-        };
+        let horizon = page.last().filter(|_| more).map(|field| field.key.as_str());
         let mut merged: BTreeMap<&str, Bytes> = BTreeMap::new();
         if !self.cleared {
             merged.extend(
@@ -200,19 +183,15 @@ impl WriteBuffer {
         }
         let found = merged.len();
         let mut bytes = 0;
-        let items: Vec<Field> = merged
-            .into_iter()
-            .take(limit)
-            .enumerate()
-            .take_while(|(at, (key, value))| {
-                bytes += key.len() + value.len();
-                *at == 0 || bytes <= PAGE_BYTES_MAX
-            })
-            .map(|(_, (key, value))| Field {
-                key: key.to_owned(),
-                value,
-            })
-            .collect();
+        let mut items = Vec::new();
+        for (key, value) in merged.into_iter().take(limit) {
+            bytes += key.len() + value.len();
+            if bytes > PAGE_BYTES_MAX && !items.is_empty() {
+                break;
+            }
+            let key = key.to_owned();
+            items.push(Field { key, value });
+        }
         let whole = items.len() == found;
         let resume = horizon
             .filter(|_| whole && items.len() < limit)
@@ -269,6 +248,26 @@ pub(crate) struct MergedPage {
     pub(crate) more: bool,
     /// Set if deletions made the page shorter than `limit`: its rest is found after this key.
     pub(crate) resume: Option<String>,
+}
+
+/// Size of the keys and values, in bytes.
+pub(crate) fn writes_bytes(writes: &[FieldWrite]) -> usize {
+    let field = |write: &FieldWrite| write.key.len() + write.value.as_ref().map_or(0, Bytes::len);
+    writes.iter().map(field).sum()
+}
+
+/// Checks the size of the value of a field.
+///
+/// # Errors
+/// `payload-too-large`
+pub(crate) fn check_value(key: &str, value: &[u8]) -> Result<(), Problem> {
+    let bytes = value.len();
+    if bytes <= FIELD_VALUE_BYTES_MAX {
+        return Ok(());
+    }
+    let detail =
+        format!("{key}: a value of {bytes} bytes; a field may have {FIELD_VALUE_BYTES_MAX}");
+    Err(Problem::new(Code::PayloadTooLarge, detail))
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@
 //! A commit with [`HoldChange::Begin`] holds the object before the first effect leaves the turn. From then on
 //! `apply` rejects every other commit to the object, until the turn's own commit ends the hold. The partition's
 //! next leader runs a held turn again with the same inputs: the stored ones, and the object, which cannot
-//! change meanwhile. The host decides what the inputs are (`host/src/turn/hold`); here they are bytes.
+//! change meanwhile. The host decides what the inputs are (`host/src/turn/durable`); here they are bytes.
 
 mod fence;
 mod held_turns;

@@ -75,6 +75,16 @@ fn call_whose_callee_never_answers_becomes_a_dead_letter_at_the_deadline() {
 
 #[test]
 fn message_whose_run_kills_the_host_becomes_a_dead_letter() {
+    kill_host_during_each_run("GET", "internal");
+}
+
+#[test]
+fn message_that_kills_the_host_after_an_effect_becomes_a_dead_letter() {
+    kill_host_during_each_run("POST", "conflict");
+}
+
+/// Each message sends an HTTP request with `method`. The dead letter of the fatal one must have the problem `code`.
+fn kill_host_during_each_run(method: &str, code: &str) {
     /// The first run, and five that are counted.
     const RUNS: usize = 6;
     run(async {
@@ -87,7 +97,7 @@ fn message_whose_run_kills_the_host_becomes_a_dead_letter() {
             .await
             .object("s");
         let send = async |to: &Object, path: &str| {
-            let payload = request("GET", origin.url() + path).to_string();
+            let payload = request(method, origin.url() + path).to_string();
             let message = json!([class.name, to.id, "fetch-and-count", payload, 0, null]);
             sender.invoke("post", message).await.expect(204);
         };
@@ -120,7 +130,7 @@ fn message_whose_run_kills_the_host_becomes_a_dead_letter() {
         }
         let letter = dead_letter(&class).await;
         assert_eq!(letter["object"], "fatal");
-        assert_eq!(letter["problem"]["code"], "internal");
+        assert_eq!(letter["problem"]["code"], code);
         assert_eq!(retry_all(&server, &class).await, 0);
         assert_eq!(origin.received("/stalls").len(), RUNS);
         neighbour.assert_unharmed().await;

@@ -147,7 +147,7 @@ async fn run(cli: Cli) -> Result<(), Failure> {
         Command::Watch(args) => commands::watch::run(args).await,
         Command::Logs(args) => commands::logs::run(args).await,
         Command::DeadLetters(args) => commands::dead_letters::run(args).await,
-        Command::Held(args) => commands::held_turns::run(args).await,
+        Command::Locks(args) => commands::object_locks::run(args).await,
         Command::Timers(args) => commands::timers::run(args).await,
         Command::Calls(args) => commands::call_listings::run(args).await,
         Command::Status(args) => commands::status::run(args).await,

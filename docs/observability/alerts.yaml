@@ -165,12 +165,12 @@ groups:
           description: "`oprc dead-letters ls CLASS` lists them with their last errors."
 
       - alert: OprcTurnNotFinished
-        expr: max by (instance) (oprc_odgm_held_turns_oldest_seconds) > 120
+        expr: max by (instance) (oprc_odgm_object_locks_oldest_seconds) > 120
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "A turn on {{ $labels.instance }} has held its object for more than two minutes"
-          description: "Later calls of the object wait or fail. `oprc held ls CLASS` shows why the turn is not finished."
+          description: "Later calls of the object wait or fail. `oprc locks ls CLASS` shows why the turn is not finished."
 
 
       - alert: OprcTlsNotReloaded

@@ -4,7 +4,7 @@ import { get, path, send } from './api.js';
 import { inbox } from './calls.js';
 import { deployForm } from './deploy.js';
 import { badge, button, confirmed, facts, h, link, notify, pages, time } from './dom.js';
-import { deadLetters, heldTurns } from './failures.js';
+import { deadLetters, objectLocks } from './failures.js';
 import { indexes } from './indexes.js';
 import { logs } from './logs.js';
 import { methodForms } from './methods.js';
@@ -32,7 +32,7 @@ const PARTS = [
   ['settings', 'Settings', settings],
   ['inbox', 'Inbox', inbox],
   ['dead-letters', 'Dead letters', deadLetters],
-  ['held', 'Held turns', heldTurns],
+  ['held', 'Durable turns', objectLocks],
 ];
 
 /** The page of a class. `part` is one of `PARTS`. */

@@ -1,4 +1,4 @@
-// Dead letters and held turns: what needs an operator.
+// Dead letters and durable turns: what needs an operator.
 
 import { get, parse, path, send } from './api.js';
 import { badge, button, confirmed, count, facts, failure, h, json, link, notify, pages, time } from './dom.js';
@@ -6,7 +6,7 @@ import { badge, button, confirmed, count, facts, failure, h, json, link, notify,
 /** Larger numbers are shown as `100+`. */
 const COUNT_MAX = 100;
 
-/** The page with all classes that have dead letters or held turns. Classes that the user may not read are left out. */
+/** The page with all classes that have dead letters or durable turns. Classes that the user may not read are left out. */
 export function failures({ signal }) {
   const found = h('ul', { class: 'list' });
   const state = h('p', { role: 'status', 'aria-busy': 'true' }, 'Searching…');
@@ -23,7 +23,7 @@ export function failures({ signal }) {
       }
       cursor = next;
     } while (cursor);
-    const result = found.childElementCount ? 'These classes have dead letters or held turns. Searched' : 'There are no dead letters and no held turns in';
+    const result = found.childElementCount ? 'These classes have dead letters or durable turns. Searched' : 'There are no dead letters and no durable turns in';
     state.removeAttribute('aria-busy');
     state.textContent = `${result} ${count(searched, 'class', 'classes')}.`;
   };
@@ -31,12 +31,12 @@ export function failures({ signal }) {
   return [h('h1', {}, 'Failures'), state, found];
 }
 
-/** The first dead letters and held turns of a class, or null if the user may not read them or the class was removed. */
+/** The first dead letters and durable turns of a class, or null if the user may not read them or the class was removed. */
 async function failuresOf(name, signal) {
   // Not `get`: its parser fails at a deeply nested payload, with which one class would hide the failures of all others.
   const read = async (listing) => (await send('GET', path(['classes', name, listing], { limit: COUNT_MAX }), { signal })).json();
   try {
-    return await Promise.all([read('dead-letters'), read('held')]);
+    return await Promise.all([read('dead-letters'), read('locks')]);
   } catch (error) {
     if (error.status === 403 || error.status === 404) return null;
     throw error;
@@ -48,7 +48,7 @@ function classItem(name, [letters, turns]) {
   return h('li', {},
     h('strong', {}, link(name, 'classes', name)),
     letters.items.length > 0 && link(number(letters, 'dead letter'), 'classes', name, 'dead-letters'),
-    turns.items.length > 0 && link(number(turns, 'held turn'), 'classes', name, 'held'));
+    turns.items.length > 0 && link(number(turns, 'durable turn'), 'classes', name, 'locks'));
 }
 
 /** The dead letters of a class. */
@@ -97,18 +97,18 @@ function letterDetails(name, letter) {
   ];
 }
 
-/** The held turns of a class. */
-export function heldTurns({ name, signal, reload }) {
-  const load = (cursor) => get(path(['classes', name, 'held'], { cursor }), signal);
-  const row = (turn) => h('li', {}, heldTurn(name, turn, reload));
+/** The durable turns of a class. */
+export function objectLocks({ name, signal, reload }) {
+  const load = (cursor) => get(path(['classes', name, 'locks'], { cursor }), signal);
+  const row = (turn) => h('li', {}, objectLock(name, turn, reload));
   return pages(load, row, { list: h('ul', { class: 'cards' }), empty: 'No turn holds an object of this class.' });
 }
 
 /** A turn that holds an object. `changed` runs after it was retried or released. */
-export function heldTurn(name, turn, changed) {
+export function objectLock(name, turn, changed) {
   const { object, method, state, failed_runs: failed, problem, held_since_ms: since, called_by: caller } = turn;
   const change = async (action, query) => {
-    await send('POST', path(['classes', name, 'held', object, action], query));
+    await send('POST', path(['classes', name, 'locks', object, action], query));
     await changed();
   };
   const release = async () => {

@@ -3,7 +3,7 @@
 import { follow, get, path, send } from './api.js';
 import { storedOutcomes, waitingCalls } from './calls.js';
 import { button, confirmed, failure, h, href, link, sequential, time } from './dom.js';
-import { heldTurn } from './failures.js';
+import { objectLock } from './failures.js';
 import { FieldTable } from './fields.js';
 import { methodForms } from './methods.js';
 
@@ -19,7 +19,7 @@ export async function object({ name, id, signal }) {
   const pending = h('div');
   const refresh = sequential(async () => {
     await fields.refresh();
-    pending.replaceChildren(...(await heldTurnOf(name, id, signal, refresh)), ...(await timers(names, signal, refresh)));
+    pending.replaceChildren(...(await objectLockOf(name, id, signal, refresh)), ...(await timers(names, signal, refresh)));
   });
   const changed = () => refresh().catch(() => {}); // the next event causes another read
   await refresh();
@@ -46,10 +46,10 @@ export async function object({ name, id, signal }) {
   ];
 }
 
-async function heldTurnOf(name, id, signal, changed) {
+async function objectLockOf(name, id, signal, changed) {
   try {
-    const turn = await get(path(['classes', name, 'held', id]), signal);
-    return [h('div', { class: 'answer warning' }, heldTurn(name, turn, changed))];
+    const turn = await get(path(['classes', name, 'locks', id]), signal);
+    return [h('div', { class: 'answer warning' }, objectLock(name, turn, changed))];
   } catch (error) {
     if (error.status === 404) return [];
     throw error;

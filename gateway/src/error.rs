@@ -407,7 +407,7 @@ const fn default_hint(code: Code) -> &'static str {
         }
         Code::DiskFull => "delete data, give the host more space, or add a host",
         Code::Suspended => "retry when an administrator has ended this",
-        Code::NondeterministicRerun => {
+        Code::NondeterministicReplay => {
             "let a method's calls depend only on its arguments and the object's state, not on time or random numbers"
         }
     }

@@ -85,7 +85,7 @@ async fn each_code_has_its_documented_status() {
         ("wall-limit", 504),
         ("call-timeout", 504),
         ("call-depth", 500),
-        ("nondeterministic-rerun", 500),
+        ("nondeterministic-replay", 500),
         ("disk-full", 507),
         ("suspended", 503),
     ];

@@ -22,7 +22,7 @@ use crate::error::{ApiError, Result};
 
 /// Administrative requests in progress. They have their own limit, so they succeed however many calls there are.
 const ADMIN_REQUESTS_MAX: usize = 256;
-/// Callers, and classes, whose use of their limits is remembered. Beyond that, those that were not used lately begin anew.
+/// Callers, and classes, whose use of their limits is remembered. Beyond that, those that were not used lately restart.
 const LIMITERS_MAX: usize = 10_000;
 
 /// Units of a [`Pool`], which are returned when this is dropped.
@@ -197,7 +197,7 @@ struct Limiter {
     owner: (String, &'static str),
 }
 
-/// The limiter of `name`. It begins anew if the limits have changed.
+/// The limiter of `name`. It restarts if the limits have changed.
 fn limiter(
     limiters: &Cache<String, Arc<Limiter>>,
     name: &str,

@@ -122,7 +122,7 @@ impl Metrics {
             Rejection::Base { .. } => 1,
             Rejection::Revision { .. } => 2,
             Rejection::Settled => 3,
-            Rejection::Held | Rejection::HoldEnded | Rejection::TooManyHolds => 4,
+            Rejection::Locked | Rejection::LockEnded | Rejection::TooManyLocks => 4,
         };
         self.retries[cause].increment();
     }

@@ -59,17 +59,17 @@ impl HostMetrics {
         let retries = labeled(RETRY_CAUSES, &metrics.retries, "cause");
         let help = "Turns that ran again, by what had changed since their start.";
         out.counters("oprc_host_turns_retried", help, retries)?;
-        let help = "Turns that began anew, because they and another turn waited for each other.";
+        let help = "Turns that restarted, because they and another turn waited for each other.";
         out.counter("oprc_host_turns_yielded", help, metrics.yields.get())?;
-        let help = "Holds of objects that began because their turns call others.";
-        out.counter("oprc_host_holds", help, metrics.holds.get())?;
-        let help = "Holds that ended without an effect, because their turns began anew.";
+        let help = "Locks of objects that began because their turns call others.";
+        out.counter("oprc_host_locks", help, metrics.holds.get())?;
+        let help = "Locks that ended without an effect, because their turns restarted.";
         out.counter(
-            "oprc_host_holds_given_up",
+            "oprc_host_locks_given_up",
             help,
             metrics.holds_given_up.get(),
         )?;
-        let help = "Held turns whose run was lost, and that are to be finished.";
+        let help = "Durable turns whose run was lost, and that are to be finished.";
         out.gauge(
             "oprc_host_unfinished_turns",
             help,

@@ -32,7 +32,7 @@ use crate::requests::read_object::{list_fields, list_objects, read_field, read_o
 use crate::requests::response_streams::ResponseStreams;
 use crate::requests::uploads::Uploads;
 use crate::requests::write_object::write_object;
-use crate::requests::{call_listings, dead_letters, held_turns, timers};
+use crate::requests::{call_listings, dead_letters, object_locks, timers};
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::participant::run_step;
 use crate::turn::durable::reservation::await_object;
@@ -162,12 +162,14 @@ impl Server {
             }
             Op::ReadResponse(read) => Answer::ResponseRead(streams.read(read.stream).await?),
             Op::ReadLogs(read) => Answer::Logs(self.read_logs(read, deadline).await?),
-            Op::WithdrawCall(request) => {
-                Answer::CallWithdrawn(cancel_call(turns, request, deadline).await?)
+            Op::CancelCall(request) => {
+                Answer::CallCancelled(cancel_call(turns, request, deadline).await?)
             }
-            Op::ListHeldTurns(list) => Answer::HeldTurns(held_turns::list(turns, &list).await?),
-            Op::ChangeHeldTurn(change) => Answer::HeldTurnChanged(Box::new(
-                held_turns::change(turns, &change, deadline).await?,
+            Op::ListObjectLocks(list) => {
+                Answer::ObjectLocks(object_locks::list(turns, &list).await?)
+            }
+            Op::ChangeObjectLock(change) => Answer::ObjectLockChanged(Box::new(
+                object_locks::change(turns, &change, deadline).await?,
             )),
             Op::ListCalls(list) => {
                 Answer::Calls(call_listings::list(turns, running, &list, deadline).await?)
@@ -279,7 +281,7 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::WriteUpload(_) => ("write", "an upload".to_owned()),
         Op::ReadResponse(_) => ("read", "the response of an HTTP handler".to_owned()),
         Op::AwaitObject(request) => ("wait for", object(&request.class, &request.object)),
-        Op::WithdrawCall(call) => ("withdraw a call of", object(&call.class, &call.object)),
+        Op::CancelCall(call) => ("withdraw a call of", object(&call.class, &call.object)),
         Op::ReadInvocation(read) => ("read invocation", read.invocation.clone()),
         Op::ReadObject(address) => ("get", object(&address.class, &address.object)),
         Op::WriteObject(write) => ("write", object(&write.class, &write.object)),
@@ -312,9 +314,9 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::ListDeadLetters(list) => ("list dead letters of", list.class.clone()),
         Op::PurgeInbox(purge) => ("purge the inbox of", purge.class.clone()),
         Op::ChangeDeadLetters(change) => ("change dead letters of", change.class.clone()),
-        Op::ListHeldTurns(list) => ("list held turns of", list.class.clone()),
-        Op::ChangeHeldTurn(change) => (
-            "change the held turn of",
+        Op::ListObjectLocks(list) => ("list durable turns of", list.class.clone()),
+        Op::ChangeObjectLock(change) => (
+            "change the durable turn of",
             object(&change.class, &change.object),
         ),
         Op::ListCalls(ListCalls {

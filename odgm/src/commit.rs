@@ -5,7 +5,7 @@ use oprc_types::error::Problem;
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{Emitted, FieldWrite, Invoked, Tag, Written};
 
-use crate::state_machine::holds::HoldChange;
+use crate::state_machine::locks::LockChange;
 use crate::state_machine::messaging::MessageEffects;
 
 /// Maximum number of commits in one Raft entry. A new object's incarnation consists of the entry's position in the
@@ -39,8 +39,8 @@ pub struct Commit {
     pub emitted: Vec<Emitted>,
     /// Messages to send, timers to cancel, and the message that the turn has processed.
     pub messages: MessageEffects,
-    /// Begins or ends the hold of the object.
-    pub hold: Option<HoldChange>,
+    /// Begins or ends the lock of the object.
+    pub hold: Option<LockChange>,
 }
 
 /// The outcome of a call, stored under its invocation id and returned to retries.
@@ -138,11 +138,11 @@ pub enum Rejection {
     /// Another turn has settled the message. This turn must not be repeated.
     Settled,
     /// Another turn holds the object, or the message. It must be finished first.
-    Held,
-    /// The hold of this turn has ended: another run has finished the turn, or an operator has released it.
-    HoldEnded,
-    /// The class has no room for another held turn in the partition.
-    TooManyHolds,
+    Locked,
+    /// The lock of this turn has ended: another run has finished the turn, or an operator has released it.
+    LockEnded,
+    /// The class has no room for another durable turn in the partition.
+    TooManyLocks,
 }
 
 /// An object's version, and where its fields are stored.

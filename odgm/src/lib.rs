@@ -54,15 +54,15 @@ pub use error::OdgmError;
 #[doc(hidden)]
 pub use node::Odgm;
 pub use partition::handle::Partition;
-pub use partition::held_turns::Withdrawal;
+pub use partition::object_locks::Cancellation;
 pub use partition::submission::{CommitEnd, OtherCommit, PendingCommit};
 pub use quorum_loss_recovery::SurvivingHost;
 pub use raft::{AwakeGuard, BackupObjects, ObjectPart, ReplayedLogs, RestoredLog};
 pub use restored_cluster::RestoredCluster;
 pub use startup::OpenedDataDir;
 pub use state_machine::ObjectWrite;
-pub use state_machine::holds::{
-    BeginHold, HeldTurn, HoldChange, HoldTotals, NewInputs, PlannedOutcome, ReplaceTurn,
+pub use state_machine::locks::{
+    BeginLock, LockChange, LockTotals, NewInputs, ObjectLock, PlannedOutcome, ReplaceTurn,
 };
 pub use state_machine::messaging::{
     AsyncInvocation, ChangeDeadLetters, DeadLetterAction, DeadLetterKey, DeadLetterRecord,
@@ -72,7 +72,7 @@ pub use state_machine::messaging::{
 };
 pub use storage::log_writer::LogStats;
 pub use storage::{
-    DataDirReport, EventFilter, EventWaiter, FieldRange, FreeSpace, HeldObject, HostIdentity,
-    ListedOutcome, NamedTimer, PageRange, PendingInvocation, QueryReader, Reader, ReadyEntry,
+    DataDirReport, EventFilter, EventWaiter, FieldRange, FreeSpace, HostIdentity, ListedOutcome,
+    LockedObject, NamedTimer, PageRange, PendingInvocation, QueryReader, Reader, ReadyEntry,
     ReadyMessage, RecordPage, bytes_read, is_time_record, time_record,
 };

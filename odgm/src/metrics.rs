@@ -40,7 +40,7 @@ impl MetricSource for Odgm {
             encoder,
         )?;
         self.encode_messages(encoder)?;
-        self.encode_held_turns(encoder)?;
+        self.encode_object_locks(encoder)?;
         self.encode_verifications(encoder)
     }
 }
@@ -274,9 +274,9 @@ impl Odgm {
         )
     }
 
-    /// The held turns of the partitions that this host leads.
+    /// The durable turns of the partitions that this host leads.
     #[allow(clippy::cast_precision_loss, reason = "nothing is held for 2^52 ms")]
-    fn encode_held_turns(&self, encoder: &mut Encoder<'_>) -> fmt::Result {
+    fn encode_object_locks(&self, encoder: &mut Encoder<'_>) -> fmt::Result {
         let mut turns = 0;
         let mut oldest_ms = 0;
         for partition in self
@@ -284,19 +284,19 @@ impl Odgm {
             .iter()
             .filter(|partition| partition.leader_term().is_ok())
         {
-            turns += partition.hold_totals().turns;
+            turns += partition.lock_totals().turns;
             let age_ms = partition
-                .oldest_hold_ms()
+                .oldest_lock_ms()
                 .map(|ms| partition.now_ms().saturating_sub(ms));
             oldest_ms = oldest_ms.max(age_ms.unwrap_or_default());
         }
         encoder.gauge(
-            "oprc_odgm_held_turns",
+            "oprc_odgm_object_locks",
             "Turns that hold their objects because they call others, in partitions that this host leads.",
             turns,
         )?;
         encoder.gauge(
-            "oprc_odgm_held_turns_oldest_seconds",
+            "oprc_odgm_object_locks_oldest_seconds",
             "Age of the oldest of them.",
             oldest_ms as f64 / 1_000.0,
         )

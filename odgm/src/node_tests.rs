@@ -13,7 +13,7 @@ use super::*;
 use crate::commit::{Change, Commit, CommitReply};
 use crate::config::OdgmConfig;
 use crate::partition::group_command::run_command;
-use crate::state_machine::holds::{BeginHold, HoldChange};
+use crate::state_machine::locks::{BeginLock, LockChange};
 use crate::state_machine::messaging::{AcceptMessages, Message, MessageEffects};
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::{SharedOperation, SplitLog};
@@ -107,7 +107,7 @@ async fn crash_after_a_purge_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn full_disk_rejects_a_large_end_of_a_hold_unless_it_was_prepared() {
+async fn full_disk_rejects_a_large_end_of_a_lock_unless_it_was_prepared() {
     let temp = tempfile::tempdir().unwrap();
     let odgm = open(temp.path(), u64::MAX).await;
     let partition = odgm.partitions().remove(0);
@@ -115,9 +115,9 @@ async fn full_disk_rejects_a_large_end_of_a_hold_unless_it_was_prepared() {
     let begin = Commit {
         change: Change::Keep,
         writes: Vec::new(),
-        hold: Some(HoldChange::Begin(BeginHold {
+        hold: Some(LockChange::Begin(BeginLock {
             id: 7,
-            ..BeginHold::default()
+            ..BeginLock::default()
         })),
         ..set(&partition, "a", Tag::default(), 0)
     };
@@ -134,11 +134,11 @@ async fn full_disk_rejects_a_large_end_of_a_hold_unless_it_was_prepared() {
     let mut partitions = odgm.partitions().into_iter();
     let partition = partitions.find(|found| found.group() == group).unwrap();
     let mut end = set(&partition, "a", Tag::default(), 0);
-    end.hold = Some(HoldChange::End(7));
+    end.hold = Some(LockChange::End(7));
     end.writes[0].value = Some(vec![0; 8 * 1024].into());
     let problem = partition.commit(end.clone()).await.unwrap_err();
     assert_eq!(problem.kind(), Code::DiskFull);
-    assert!(partition.held_turn(1, &id("a")).unwrap().is_some());
+    assert!(partition.object_lock(1, &id("a")).unwrap().is_some());
     let pending = partition.submit_prepared(end, Vec::new()).await.unwrap();
     let reply = pending.reply().await.unwrap();
     assert!(

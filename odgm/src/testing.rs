@@ -164,7 +164,7 @@ impl MessageStore for NoMessages {
         Ok(None)
     }
 
-    fn is_object_held(&self, _: u64, _: &str) -> Result<bool, OdgmError> {
+    fn is_object_locked(&self, _: u64, _: &str) -> Result<bool, OdgmError> {
         Ok(false)
     }
 }

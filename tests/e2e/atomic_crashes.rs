@@ -61,7 +61,7 @@ async fn transfer_survives(accounts: Accounts, place: &str) {
     eventually("nothing is held", || async {
         let held = server
             .http()
-            .get(format!("{}/held", class.path()))
+            .get(format!("{}/locks", class.path()))
             .send()
             .await
             .expect(200)

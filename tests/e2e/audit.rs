@@ -71,7 +71,7 @@ async fn operations_are_recorded_with_their_initiators(kind: Kind) {
         .await
         .expect(200);
     administrator
-        .post(format!("{path}/held/o/release"))
+        .post(format!("{path}/locks/o/release"))
         .send()
         .await
         .problem(Code::NotFound);
@@ -109,7 +109,7 @@ async fn operations_are_recorded_with_their_initiators(kind: Kind) {
         [&by_ci, "promote-canary", name],
         [&by_ci, "roll-back", name],
         [&by_operator, "purge-dead-letters", name],
-        [&by_operator, "release-held-turn", &object],
+        [&by_operator, "release-lock", &object],
         [&by_operator, "verify-replicas", ""],
         [&by_operator, "rotate-key", &ci],
         [&by_operator, "purge-class", name],

@@ -57,8 +57,8 @@ fn operations(http: &Http, class: &str) -> Vec<(Call, &'static str)> {
         (http.get(at("/objects/o/inbox")), "read"),
         (http.get(at("/objects/o/mailbox")), "read"),
         (http.get(at("/objects/o/outcomes")), "read"),
-        (http.get(at("/held")), "read"),
-        (http.get(at("/held/o")), "read"),
+        (http.get(at("/locks")), "read"),
+        (http.get(at("/locks/o")), "read"),
         (
             http.post(at("/objects/o/invoke/increment")).json(&by),
             "call",
@@ -100,7 +100,7 @@ fn operations(http: &Http, class: &str) -> Vec<(Call, &'static str)> {
         ),
         (http.post(at("/inbox/purge")), "admin"),
         (http.post(at("/dead-letters/purge")), "admin"),
-        (http.post(at("/held/o/release")), "admin"),
+        (http.post(at("/locks/o/release")), "admin"),
         (http.delete(at("")), "deploy"),
     ]
 }

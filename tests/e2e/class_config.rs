@@ -147,7 +147,7 @@ fn later_run_of_a_turn_reads_the_same_configuration() {
         drop(call("first").send().await);
         let held = || async {
             server
-                .cli(&["held", "ls", &class.name, "--output", "json"])
+                .cli(&["locks", "ls", &class.name, "--output", "json"])
                 .await
                 .json()
         };
@@ -164,7 +164,7 @@ fn later_run_of_a_turn_reads_the_same_configuration() {
             .await
             .expect(201);
         server
-            .cli(&["held", "retry", &format!("{}/a", class.name), "--latest"])
+            .cli(&["locks", "retry", &format!("{}/a", class.name), "--latest"])
             .await
             .ok();
         eventually("the turn is finished", || async {

@@ -50,7 +50,7 @@ async fn begin_to_wait(
 
 /// The chain `first` -> `second` -> `last` waits for an older turn at `last`, which then calls `first`.
 #[test]
-fn chain_gives_way_to_an_older_turn_as_a_whole() {
+fn chain_aborts_for_an_older_turn_as_a_whole() {
     run(async {
         let (server, class) = start_callers().await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -119,7 +119,7 @@ fn call_reaches_an_object_whose_turns_always_call_several_others() {
     });
 }
 
-/// A call costs three commits, and two more for each time that its turn held its object and had to give way.
+/// A call costs three commits, and two more for each time that its turn held its object and had to abort.
 #[test]
 fn two_objects_that_call_each_other_cost_few_commits() {
     const LANES: usize = 16;
@@ -161,11 +161,11 @@ fn two_objects_that_call_each_other_cost_few_commits() {
         let metrics = Metrics::of_host(&server).await;
         let [commits, holds, yields] = [
             "oprc_odgm_commits_total",
-            "oprc_host_holds_total",
+            "oprc_host_locks_total",
             "oprc_host_turns_yielded_total",
         ]
         .map(|name| metrics.sum(name, &[]));
-        println!("{commits} commits, {holds} holds, {yields} turns gave way");
+        println!("{commits} commits, {holds} holds, {yields} turns aborted");
         assert!(holds >= (LANES * CALLS) as u64);
         assert!(commits <= COMMITS_MAX, "{commits} commits");
     });

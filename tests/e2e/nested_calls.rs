@@ -325,7 +325,7 @@ async fn crossing_chains_do_not_deadlock(server: Server) {
     let class = deploy(&server, "[class.limits]\nwall_ms = 4000").await;
     let a = class.object("a");
     let b = class.object("b");
-    // Each waits for the other once it has called a third. So neither can begin anew.
+    // Each waits for the other once it has called a third. So neither can restart.
     let mut calls = JoinSet::new();
     for (from, to) in [(&a, &b), (&b, &a)] {
         let third = format!("third-of-{}", from.id);
@@ -334,12 +334,12 @@ async fn crossing_chains_do_not_deadlock(server: Server) {
         calls.spawn(async move { from.invoke("ask-after", arguments).await.expect(200).json() });
     }
     let replies = calls.join_all().await;
-    let withdrawn = replies
+    let cancelled = replies
         .iter()
         .filter(|reply| **reply == "call-timeout")
         .count();
-    assert!(withdrawn > 0, "{replies:?}");
-    // Both are free again, and a call that was withdrawn has not been made.
+    assert!(cancelled > 0, "{replies:?}");
+    // Both are free again, and a call that was cancelled has not been made.
     let mut sum = 0;
     for object in [&a, &b] {
         sum += object
@@ -350,7 +350,7 @@ async fn crossing_chains_do_not_deadlock(server: Server) {
             .as_u64()
             .unwrap();
     }
-    assert_eq!(sum as usize, 2 + replies.len() - withdrawn, "{replies:?}");
+    assert_eq!(sum as usize, 2 + replies.len() - cancelled, "{replies:?}");
 }
 
 async fn readonly_method_calls_only_readonly_methods(server: Server) {

@@ -250,10 +250,10 @@ async fn class_management(class: &Class) -> Vec<Reply> {
             .send()
             .await
             .expect(200),
-        http.get(at("/held?limit=1")).send().await.expect(200),
-        http.get(at("/held/o")).send().await.expect(404),
-        post("/held/o/retry?latest=true").send().await.expect(404),
-        post("/held/o/release").send().await.expect(404),
+        http.get(at("/locks?limit=1")).send().await.expect(200),
+        http.get(at("/locks/o")).send().await.expect(404),
+        post("/locks/o/retry?latest=true").send().await.expect(404),
+        post("/locks/o/release").send().await.expect(404),
     ]
 }
 

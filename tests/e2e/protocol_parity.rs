@@ -52,7 +52,7 @@ const REASONS: [(Code, &str); 12] = [
         Code::Suspended,
         "an administrator must suspend the class: see `suspended`",
     ),
-    (Code::Yield, "only a calling turn gets it, and begins anew"),
+    (Code::Yield, "only a calling turn gets it, and restarts"),
 ];
 
 /// Codes that have a test in `same_rejection`.
@@ -195,7 +195,7 @@ fn reads() -> [Case; 3] {
 fn nested() -> [Case; 3] {
     let other = |id: &str, method: &str, payload: &Value| json!({ "class": "slow", "id": id, "method": method, "payload": payload.to_string() });
     [
-        // The call of a method is withdrawn, and the method goes on.
+        // The call of a method is cancelled, and the method goes on.
         Case {
             class: "hasty",
             ..gives(
@@ -219,7 +219,7 @@ fn nested() -> [Case; 3] {
             keyed: true,
             before: Some(rolled),
             ..of(
-                Code::NondeterministicRerun,
+                Code::NondeterministicReplay,
                 "roll",
                 json!({ "class": "slow", "id": "other" }),
             )

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::async_invocations::{accepted, decided, later};
 use crate::authorization::{closed, key};
-use crate::held_turns::dead_letter;
+use crate::object_locks::dead_letter;
 use crate::outgoing_http::request;
 use crate::queries::{built, index};
 use crate::tenant_isolation::team_key;

@@ -325,7 +325,7 @@ impl Bank {
             let reply = self
                 .class
                 .http
-                .get(format!("{}/held", self.class.path()))
+                .get(format!("{}/locks", self.class.path()))
                 .try_send()
                 .await
                 .ok()?;

@@ -10,8 +10,9 @@ use crate::error::{Code, Execution, Problem};
 use crate::id::NodeId;
 use crate::limits::AUDIT_DETAILS_BYTES_MAX;
 use crate::wire::{
-    AuditedOperation, BackupRequest, BackupStep, ChangeConfig, ChangeDeadLetters, ChangeHeldTurn,
-    ChangeSuspension, Deploy, HeldTurnAction, Initiator, Op, RemoveClass, SetHost, TrustedReplica,
+    AuditedOperation, BackupRequest, BackupStep, ChangeConfig, ChangeDeadLetters, ChangeObjectLock,
+    ChangeSuspension, Deploy, Initiator, ObjectLockAction, Op, RemoveClass, SetHost,
+    TrustedReplica,
 };
 
 /// Describes an operation. Returns `None` if the audit log does not record it, because it reads, or calls or writes
@@ -69,7 +70,7 @@ pub fn describe(op: &Op, initiator: Initiator) -> Option<AuditedOperation> {
             of_class(name, class, json!({ "count": letters.len() }))
         }
         Op::PurgeInbox(purge) => of_class("purge-inbox", &purge.class, json!({})),
-        Op::ChangeHeldTurn(change) => of_held_turn(change),
+        Op::ChangeObjectLock(change) => of_object_lock(change),
         Op::ReadInvocation(read) if read.cancel => AuditedOperation {
             object: read.object.clone().unwrap_or_default(),
             ..of_class(
@@ -238,13 +239,13 @@ fn of_suspension(change: &ChangeSuspension) -> AuditedOperation {
     of_class(name, &change.class, json!({ "method": change.method }))
 }
 
-fn of_held_turn(change: &ChangeHeldTurn) -> AuditedOperation {
+fn of_object_lock(change: &ChangeObjectLock) -> AuditedOperation {
     let name = match change.action() {
-        HeldTurnAction::Retry | HeldTurnAction::RetryLatest => "retry-held-turn",
-        HeldTurnAction::Release => "release-held-turn",
+        ObjectLockAction::Retry | ObjectLockAction::RetryLatest => "retry-lock",
+        ObjectLockAction::Release => "release-lock",
     };
     let details = json!({
-        "latest": change.action() == HeldTurnAction::RetryLatest,
+        "latest": change.action() == ObjectLockAction::RetryLatest,
         "repeat_calls": change.repeats_calls,
     });
     AuditedOperation {

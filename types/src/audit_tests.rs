@@ -107,10 +107,10 @@ fn repairs_and_host_changes() -> Vec<Case> {
         purge: true,
         ..ChangeDeadLetters::default()
     };
-    let held = ChangeHeldTurn {
+    let held = ChangeObjectLock {
         class: "A".into(),
         object: "b".into(),
-        action: HeldTurnAction::RetryLatest as i32,
+        action: ObjectLockAction::RetryLatest as i32,
         repeats_calls: false,
     };
     let trusted = Some(TrustedReplica {
@@ -135,8 +135,8 @@ fn repairs_and_host_changes() -> Vec<Case> {
             "",
         ),
         (
-            Op::ChangeHeldTurn(held),
-            "retry-held-turn",
+            Op::ChangeObjectLock(held),
+            "retry-lock",
             "A/b",
             r#"{"latest":true}"#,
         ),

@@ -105,8 +105,8 @@ codes! {
     /// A chain of nested calls exceeds the limit of its class.
     CallDepth = 26, "call-depth", 500, 8, "the chain of calls is too deep";
     /// A replay of a turn made another nested call than the first run.
-    NondeterministicRerun = 27, "nondeterministic-rerun", 500, 9, "run again, the function called something else";
-    /// Only within the mesh: the called object waits for the caller, which must give way and run again.
+    NondeterministicReplay = 27, "nondeterministic-replay", 500, 9, "run again, the function called something else";
+    /// Only within the mesh: the called object waits for the caller, which must abort and run again.
     Yield = 28, "yield", 503, 14, "another turn goes first";
     /// The host has too little disk space for new data, or the class has reached its storage quota. The host accepts only deletions.
     DiskFull = 32, "disk-full", 507, 8, "the disk is full";

@@ -396,7 +396,7 @@ pub const STORED_RESULT_BYTES_MAX: usize = MIB;
 /// Largest result of a nested call to a writing method; more is `payload-too-large`, and nothing is written.
 pub const NESTED_RESULT_BYTES_MAX: usize = STORED_RESULT_BYTES_MAX - KIB;
 
-/// Effects that are listed for a held or released turn. With one more, the list is incomplete.
+/// Effects that are listed for a durable turn. With one more, the list is incomplete.
 pub const LISTED_EFFECTS_MAX: usize = 64;
 /// Length of the target of a listed effect, and of its id; longer ones are cut.
 pub const LISTED_EFFECT_TEXT_BYTES_MAX: usize = 512;

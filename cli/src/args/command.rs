@@ -18,9 +18,9 @@ use super::dead_letters::DeadLettersArgs;
 use super::deployment::{ClassArgs, DeployArgs, PromoteArgs, RollbackArgs};
 use super::dev::DevArgs;
 use super::doctor::DoctorArgs;
-use super::held_turns::HeldArgs;
 use super::invoke::{InvocationArgs, InvokeArgs};
 use super::logs::LogsArgs;
+use super::object_locks::LocksArgs;
 use super::objects::{GetArgs, LsArgs, RmArgs, SetArgs};
 use super::project::{CompletionsArgs, ManArgs, NewArgs};
 use super::recover::RecoverArgs;
@@ -175,7 +175,7 @@ pub(crate) enum Command {
     /// List, retry or delete messages that could not be delivered
     DeadLetters(DeadLettersArgs),
     /// List, retry or release turns that are not finished and hold their objects
-    Held(HeldArgs),
+    Locks(LocksArgs),
     /// List or cancel the timers of an object
     Timers(TimersArgs),
     /// List the calls and messages that wait for an object or a class, or the stored outcomes of an object
@@ -259,7 +259,7 @@ impl Command {
             Self::Partition(args) => Some(&args.client),
             Self::Node(args) => Some(&args.client),
             Self::DeadLetters(args) => Some(&args.client),
-            Self::Held(args) => Some(&args.client),
+            Self::Locks(args) => Some(&args.client),
             Self::Timers(args) => Some(&args.client),
             Self::Calls(args) => Some(&args.client),
             Self::Key(args) => args.action.client(),

@@ -1,4 +1,4 @@
-//! Prints the effects of a held or released turn.
+//! Prints the effects of a durable turn.
 
 use serde::Deserialize;
 

@@ -23,7 +23,7 @@ fn path() -> impl Strategy<Value = String> {
         "events",
         "functions",
         "http",
-        "held",
+        "locks",
         "retry",
         "keys",
         "cluster",

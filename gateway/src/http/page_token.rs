@@ -18,7 +18,7 @@ pub(crate) enum ListingKind {
     Field = 3,
     Version = 4,
     DeadLetter = 5,
-    HeldTurn = 6,
+    ObjectLock = 6,
     AuditRecord = 7,
     Timer = 8,
     /// Objects that a query has found. The cursor has a position in an index in place of a name.

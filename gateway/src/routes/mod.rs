@@ -14,7 +14,7 @@ use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
 use utoipa_axum::routes;
 
 use self::table::{AppState, Table};
-use crate::admin::backlog::{calls, dead_letters, held_turns};
+use crate::admin::backlog::{calls, dead_letters, object_locks};
 use crate::admin::classes::{catalog, config, statistics, suspension};
 use crate::admin::cluster::{archive, backup, hosts, resize, status, verify};
 use crate::admin::deploy::{self, versions};
@@ -170,10 +170,10 @@ fn backlog(table: Table) -> Table {
         .route("list dead letters", READ, routes!(dead_letters::list))
         .route("change dead letters", Admin, routes!(dead_letters::retry))
         .route("change dead letters", Admin, routes!(dead_letters::purge))
-        .route("list held turns", READ, routes!(held_turns::list))
-        .route("read held turn", READ, routes!(held_turns::show))
-        .route("change held turn", Admin, routes!(held_turns::retry))
-        .route("change held turn", Admin, routes!(held_turns::release))
+        .route("list durable turns", READ, routes!(object_locks::list))
+        .route("read durable turn", READ, routes!(object_locks::show))
+        .route("change durable turn", Admin, routes!(object_locks::retry))
+        .route("change durable turn", Admin, routes!(object_locks::release))
 }
 
 fn cluster(table: Table) -> Table {

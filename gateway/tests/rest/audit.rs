@@ -66,7 +66,7 @@ async fn request_is_recorded_once_for_all_partitions_and_hosts() {
         200,
     )
     .await;
-    json(server.post("/classes/Counter/held/a/release", ""), 200).await;
+    json(server.post("/classes/Counter/locks/a/release", ""), 200).await;
     json(server.post("/cluster/verify", ""), 202).await;
     let audited = server.host.audited();
     let names: Vec<&str> = audited
@@ -75,7 +75,7 @@ async fn request_is_recorded_once_for_all_partitions_and_hosts() {
         .collect();
     assert_eq!(
         names,
-        ["purge-dead-letters", "release-held-turn", "verify-replicas"]
+        ["purge-dead-letters", "release-lock", "verify-replicas"]
     );
     assert_eq!(audited[0].details, r#"{"count":2}"#);
     assert_eq!(audited[1].object, "a");

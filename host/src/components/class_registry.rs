@@ -184,7 +184,7 @@ impl ClassRegistry {
         })
     }
 
-    /// Returns the class of a held turn exactly as given. It may be older than the deployed one.
+    /// Returns the class of a durable turn exactly as given. It may be older than the deployed one.
     ///
     /// Code that was replaced must not get later secrets, so it gets only those with `secret_ids`.
     ///

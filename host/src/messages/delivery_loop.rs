@@ -115,7 +115,7 @@ enum TaskEnd {
 /// A message that can only run after an unfinished turn. That can take long, so the message gives up its delivery slot.
 struct BlockedMessage {
     turn: Arc<UnfinishedTurn>,
-    /// `None` for the turn's own message, which cannot be postponed. The backlog of held turns limits their number.
+    /// `None` for the turn's own message, which cannot be postponed. The backlog of durable turns limits their number.
     slot: Option<Reservation>,
 }
 

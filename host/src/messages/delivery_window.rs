@@ -20,7 +20,7 @@ const LAST_KEY: ReadyKey = ReadyKey {
 #[derive(Debug)]
 pub(super) struct DeliveryWindow {
     slots: ClassPool,
-    /// A delivery has no slot while it waits for a held turn.
+    /// A delivery has no slot while it waits for a durable turn.
     delivering: BTreeMap<ReadyKey, Option<Reservation>>,
     /// The messages that are still ready after their delivery, with their classes. They get slots before the other messages of
     /// their class, so their number is limited like that of its slots and blocked messages.

@@ -1,10 +1,10 @@
 //! Cancels a nested call that its caller no longer waits for.
 
-use oprc_odgm::{CommitOutcome, StoredResult, Withdrawal};
+use oprc_odgm::{Cancellation, CommitOutcome, StoredResult};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::limits::NESTED_CALL_RETENTION_MS;
-use oprc_types::wire::{WithdrawCall, WithdrawnCall, WithdrawnState};
+use oprc_types::wire::{CancelCall, CancelledCall, CancelledState};
 use tokio::time::Instant;
 
 use super::checks::known_class;
@@ -18,9 +18,9 @@ use crate::turn::idempotency::{TurnOutcome, key_mismatch};
 /// `not-leader`, `no-quorum` or `unavailable`: the outcome is not known.
 pub(crate) async fn cancel_call(
     turns: &TurnExecutor,
-    request: WithdrawCall,
+    request: CancelCall,
     deadline: Instant,
-) -> Result<WithdrawnCall, Problem> {
+) -> Result<CancelledCall, Problem> {
     let object = ObjectId::parse(&request.object)?;
     let name = known_class(turns, &request.class, request.revision, deadline).await?;
     let location = turns.locator.locate_stored(&name, &object)?;
@@ -31,31 +31,31 @@ pub(crate) async fn cancel_call(
         is_nested: true,
     };
     let partition = &location.partition;
-    let withdrawal = partition
-        .withdraw_call(location.class, &object, &request.invocation, outcome)
+    let cancellation = partition
+        .cancel_call(location.class, &object, &request.invocation, outcome)
         .await?;
-    let mut reply = WithdrawnCall::default();
-    reply.set_state(WithdrawnState::Done);
-    match withdrawal {
-        Withdrawal::Withdrawn => reply.set_state(WithdrawnState::Never),
-        Withdrawal::Unfinished => {
+    let mut reply = CancelledCall::default();
+    reply.set_state(CancelledState::Done);
+    match cancellation {
+        Cancellation::Cancelled => reply.set_state(CancelledState::Never),
+        Cancellation::Unfinished => {
             turns.durable.unfinished.finish(LockKey {
                 group: partition.group(),
                 class: location.class,
                 name,
                 object,
             });
-            reply.set_state(WithdrawnState::Unfinished);
+            reply.set_state(CancelledState::Unfinished);
         }
-        Withdrawal::TookEffect(stored) if stored.outcome.fingerprint != request.fingerprint => {
+        Cancellation::TookEffect(stored) if stored.outcome.fingerprint != request.fingerprint => {
             reply.problem = Some(key_mismatch(&request.invocation));
         }
-        Withdrawal::TookEffect(stored) => {
+        Cancellation::TookEffect(stored) => {
             match TurnOutcome::replay(*stored).and_then(TurnOutcome::into_invoked) {
                 Ok(invoked) => reply.invoked = Some(invoked),
                 // It was cancelled before.
                 Err(problem) if problem.kind() == Code::CallTimeout => {
-                    reply.set_state(WithdrawnState::Never);
+                    reply.set_state(CancelledState::Never);
                 }
                 Err(problem) => reply.problem = Some(problem),
             }
@@ -65,6 +65,6 @@ pub(crate) async fn cancel_call(
 }
 
 fn cancelled() -> Problem {
-    Problem::new(Code::CallTimeout, "the caller has withdrawn the call")
+    Problem::new(Code::CallTimeout, "the caller has cancelled the call")
         .with_execution(Execution::NotRun)
 }

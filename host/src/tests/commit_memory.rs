@@ -16,7 +16,7 @@ use oprc_types::triggers::TRIGGERS_MAX;
 use oprc_types::wire::{Answer, FieldWrite, Invoke, Op, PayloadForm, WriteMode, WriteObject};
 use tokio::time::Instant;
 
-use super::held_turns::partition_of;
+use super::object_locks::partition_of;
 use super::test_host::{TestHost, deploy_revision, deploy_with, new_revision, soon};
 use crate::requests::invoke::invoke;
 use crate::requests::write_object::write_object;

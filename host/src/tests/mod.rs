@@ -3,13 +3,13 @@
 mod commit_memory;
 mod function_replays;
 mod grid_drain;
-mod held_turn_recovery;
-mod held_turns;
 mod instance_reuse;
 mod large_reads;
 mod loaded_classes;
 mod lost_answers;
 mod nested_calls;
+mod object_lock_recovery;
+mod object_locks;
 mod old_values;
 mod output_gate;
 mod purged_classes;

@@ -15,7 +15,7 @@ use oprc_types::wire::{
 };
 use oprc_wasm::{BucketRead, BucketWrite, CallContext, Callee, ObjectAccess as _};
 
-use super::held_turns::partition_of;
+use super::object_locks::partition_of;
 use super::test_host::{TestHost, deploy, soon};
 use crate::invocations::RunningInvocations;
 use crate::requests::call_listings;
@@ -190,7 +190,7 @@ async fn turn_that_waits_during_a_purge_does_not_run_in_the_next_class() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn held_turn_of_a_purged_class_is_not_loaded_with_the_next_configuration() {
+async fn object_lock_of_a_purged_class_is_not_loaded_with_the_next_configuration() {
     let host = TestHost::new().await;
     let old = replace_class(&host).await;
     let loaded = host.classes.load_revision(&name(), &old, &[]).await;

@@ -13,7 +13,7 @@ use oprc_odgm::NewRevision;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::WALL_MS;
 use oprc_types::manifest::Manifest;
-use oprc_types::wire::{Answer, Invoke, Invoked, Op, WithdrawnCall, WithdrawnState};
+use oprc_types::wire::{Answer, CancelledCall, CancelledState, Invoke, Invoked, Op};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -33,10 +33,10 @@ impl OperationHandler for RefusingCallee {
             (Op::Invoke(_), true) => {
                 Err(Problem::new(Code::Denied, "not loaded").with_execution(Execution::NotRun))
             }
-            (Op::WithdrawCall(_), true) => Ok(Answer::CallWithdrawn(WithdrawnCall {
-                state: WithdrawnState::Done as i32,
+            (Op::CancelCall(_), true) => Ok(Answer::CallCancelled(CancelledCall {
+                state: CancelledState::Done as i32,
                 invoked: Some(Invoked::default()),
-                ..WithdrawnCall::default()
+                ..CancelledCall::default()
             })),
             _ => Err(Problem::new(Code::CallTimeout, "no answer")),
         };
@@ -47,18 +47,18 @@ impl OperationHandler for RefusingCallee {
 /// Has no space. Before it says so, it can fail one attempt that may still run.
 struct FullCallee {
     uncertain_failure: Mutex<Option<Code>>,
-    withdrawals: AtomicUsize,
+    cancellations: AtomicUsize,
 }
 
 impl OperationHandler for FullCallee {
     fn handle(&self, op: Op, _: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
-        if let Op::WithdrawCall(_) = op {
-            self.withdrawals.fetch_add(1, Ordering::AcqRel);
-            let never = WithdrawnCall {
-                state: WithdrawnState::Never as i32,
-                ..WithdrawnCall::default()
+        if let Op::CancelCall(_) = op {
+            self.cancellations.fetch_add(1, Ordering::AcqRel);
+            let never = CancelledCall {
+                state: CancelledState::Never as i32,
+                ..CancelledCall::default()
             };
-            return ready(Ok(Answer::CallWithdrawn(never))).boxed();
+            return ready(Ok(Answer::CallCancelled(never))).boxed();
         }
         let problem = match self.uncertain_failure.lock().take() {
             Some(code) => Problem::new(code, "lost").with_execution(Execution::Unknown),
@@ -91,19 +91,19 @@ async fn calling_turn(host: &TestHost) -> Invoke {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn call_without_space_is_withdrawn_only_if_an_attempt_may_still_run() {
+async fn call_without_space_is_cancelled_only_if_an_attempt_may_still_run() {
     for failure in [None, Some(Code::Unavailable), Some(Code::Overloaded)] {
         let host = TestHost::new().await;
         let callee = Arc::new(FullCallee {
             uncertain_failure: Mutex::new(failure),
-            withdrawals: AtomicUsize::new(0),
+            cancellations: AtomicUsize::new(0),
         });
         host.mesh.serve(callee.clone()).await.unwrap();
         let call = calling_turn(&host).await;
         let problem = invoke(&host.turns, call, soon()).await.unwrap_err();
         assert_eq!(problem.kind(), Code::FunctionError, "{problem}");
-        let withdrawals = callee.withdrawals.load(Ordering::Acquire);
-        assert_eq!(withdrawals, usize::from(failure.is_some()), "{failure:?}");
+        let cancellations = callee.cancellations.load(Ordering::Acquire);
+        assert_eq!(cancellations, usize::from(failure.is_some()), "{failure:?}");
         host.odgm.shutdown().await;
     }
 }

@@ -21,7 +21,7 @@ use super::test_host::{TestHost, deploy_revision, deploy_with, new_revision, soo
 use crate::requests::invoke::invoke;
 use crate::tests::guest;
 
-/// Answers only the method `echo` and the object `ok`, and no withdrawal.
+/// Answers only the method `echo` and the object `ok`, and no cancellation.
 struct SilentCallee;
 
 impl OperationHandler for SilentCallee {
@@ -90,7 +90,7 @@ async fn failure_of(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn run_without_a_hold_times_out() {
+async fn run_without_a_lock_times_out() {
     for (atomic, object) in [
         (&[][..], Some("o")),
         (&[], None),

@@ -108,7 +108,7 @@ fn aborted_pipeline_is_not_built_on_until_all_its_commits_are_decided() {
         "the next turn starts from the committed state"
     );
     assert_eq!(dependent.last.succeeded().now_or_never(), Some(false));
-    // and then it begins anew
+    // and then it restarts
     pipeline.push(4, Some(head(2)), set("f0", "new"), "");
     assert_eq!(pipeline.ready().now_or_never().unwrap().unwrap().term, 4);
 }

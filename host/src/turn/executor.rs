@@ -317,7 +317,7 @@ impl TurnExecutor {
             calling_turn.wait_behind(age, unfinished.done()).await??;
             // The recovery also ends without finishing the turn: if this host no longer leads, or stops.
             self.locator.partition(partition.group())?.leader_term()?;
-            if partition.has_hold_on(location.class, request.object) {
+            if partition.has_lock_on(location.class, request.object) {
                 sleep(TERM_PAUSE).await;
             }
             Ok(())
@@ -541,7 +541,7 @@ impl TurnExecutor {
         if ticket.yields().is_some() {
             return Err(problem);
         }
-        Span::current().event("give way", || []);
+        Span::current().event("abort", || []);
         ticket.release_turn();
         self.metrics.yields.increment();
         if let Some(busy) = problem.busy {
@@ -591,9 +591,9 @@ impl TurnExecutor {
                 Ok(())
             }
             // The next attempt waits for the turn that has locked the object.
-            Rejection::Base { .. } | Rejection::Held | Rejection::HoldEnded => Ok(()),
+            Rejection::Base { .. } | Rejection::Locked | Rejection::LockEnded => Ok(()),
             // Of the commits that end a turn, only the decision of a transaction begins a lock.
-            Rejection::TooManyHolds => Err(too_many_transactions()),
+            Rejection::TooManyLocks => Err(too_many_transactions()),
             Rejection::Settled => Err(already_settled()),
         }
     }

@@ -310,7 +310,7 @@ impl TurnOutcome {
     ///
     /// # Errors
     /// The problem that the call failed with; `payload-too-large` if its result is not stored, or
-    /// `nondeterministic-rerun` if a turn needs it.
+    /// `nondeterministic-replay` if a turn needs it.
     pub(crate) fn replay(stored: StoredOutcome) -> Result<Self, Problem> {
         let reply = match stored.outcome.result {
             Some(StoredResult::Invoked(invoked)) => TurnReply::Invoked(invoked),
@@ -382,7 +382,7 @@ fn no_result(bytes: u64, reason: &str) -> Problem {
 fn lost_answer(bytes: u64) -> Problem {
     let detail =
         format!("the call took effect before, and its answer of {bytes} bytes is no longer stored");
-    Problem::new(Code::NondeterministicRerun, detail)
+    Problem::new(Code::NondeterministicReplay, detail)
 }
 
 fn unexpected_kind() -> Problem {

@@ -153,7 +153,7 @@ pub(crate) fn still_locked() -> Problem {
 
 /// The partition cannot store the decision of another transaction.
 pub(super) fn too_many_transactions() -> Problem {
-    let detail = "the class or its team has too many held turns and unfinished transactions in the partition";
+    let detail = "the class or its team has too many durable turns and unfinished transactions in the partition";
     not_run(Code::Overloaded, detail).retry_after_ms(1_000)
 }
 

@@ -165,7 +165,7 @@ pub(crate) fn decide_retry(
             })
         }
         // another attempt would repeat nested calls that took effect
-        Code::NondeterministicRerun => Some(dead()),
+        Code::NondeterministicReplay => Some(dead()),
         _ if policy.is_last_attempt(attempts) => Some(dead()),
         _ => Some(retry(SettleAction::Retry, backoff_ms(attempts))),
     }
@@ -190,7 +190,7 @@ pub(crate) fn is_final(problem: &Problem, source: TurnSource) -> bool {
         | Code::Denied => true,
         // The call is not at fault, or its outcome is unknown.
         _ if is_transient(problem) => false,
-        Code::Suspended | Code::Yield | Code::Internal | Code::NondeterministicRerun => false,
+        Code::Suspended | Code::Yield | Code::Internal | Code::NondeterministicReplay => false,
         Code::CallTimeout => is_from_outside && problem.counts_as_attempt,
         _ => is_from_outside,
     }
@@ -290,7 +290,7 @@ mod tests {
         };
         assert_eq!([0, 2].map(after), [SettleAction::Retry, SettleAction::Dead]);
         assert_eq!(
-            action(Code::NondeterministicRerun, 0),
+            action(Code::NondeterministicReplay, 0),
             Some(SettleAction::Dead)
         );
         // the outcome of an asynchronous invocation is not retried

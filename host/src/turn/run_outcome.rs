@@ -94,7 +94,7 @@ impl RunOutcome {
                     return Self::Yield(problem.clone(), Some(turn.clone()));
                 }
                 // A turn with effects cannot abort. Its next attempt waits for the replay.
-                let cause = Rejection::Held;
+                let cause = Rejection::Locked;
                 return Self::Retry { cause, has_effects };
             }
             let stays_locked = match cause {

@@ -200,9 +200,9 @@ mod tests {
         turn.set(1, age(7), false);
         assert!(
             !waits(&turn, Some(age(5))),
-            "it cannot begin anew, so the call must"
+            "it cannot restart, so the call must"
         );
-        assert!(waits(&turn, None), "neither can begin anew");
+        assert!(waits(&turn, None), "neither can restart");
         turn.clear();
         assert!(waits(&turn, Some(age(9))));
     }

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use oprc_odgm::{
-    Change, CommitOutcome, Head, HoldChange, Message, MessageEffects, OutgoingMessage,
+    Change, CommitOutcome, Head, LockChange, Message, MessageEffects, OutgoingMessage,
     ReleasedCall, SettleAction, SettleMessage, StoredResult, TimerTotals, is_time_record,
     shortened_problem,
 };
@@ -35,7 +35,7 @@ pub(super) struct WriteSet {
     /// The outcome to store for repetitions of the call.
     pub(super) outcome: Option<CommitOutcome>,
     /// Ends the lock of the object.
-    pub(super) hold: Option<HoldChange>,
+    pub(super) hold: Option<LockChange>,
 }
 
 /// Makes the write sets of one turn. Each includes the messages that the triggers of the class send for it.
@@ -228,7 +228,7 @@ impl WriteSet {
     /// Ends the lock with this id. After a `failure` with effects that stand, the message that the turn was run for is not
     /// retried: a new attempt would repeat the effects.
     pub(super) fn unlock(&mut self, id: u64, failure: Option<&Problem>) {
-        self.hold = Some(HoldChange::End(id));
+        self.hold = Some(LockChange::End(id));
         if let (Some(settle), Some(problem)) = (&mut self.messages.settle, failure)
             && let SettleAction::Retry | SettleAction::Postpone = settle.action()
         {
@@ -300,7 +300,7 @@ impl WriteSet {
     pub(super) fn next_head(&self, head: Option<Head>) -> Option<Head> {
         let mut head = head?;
         // The log has the end of a lock before the next turn's commits.
-        let stays_locked = !matches!(self.hold, None | Some(HoldChange::End(_)));
+        let stays_locked = !matches!(self.hold, None | Some(LockChange::End(_)));
         match self.change.change {
             _ if self.changes_timers() || stays_locked => None,
             Change::Merge => {

@@ -98,18 +98,18 @@ fn messages_of_an_object_that_are_not_due_yet_are_limited() {
 }
 
 #[test]
-fn next_turn_builds_on_the_end_of_a_hold_but_not_on_its_continuation() {
+fn next_turn_builds_on_the_end_of_a_lock_but_not_on_its_continuation() {
     let with = |hold| WriteSet {
         hold: Some(hold),
         ..changing(Change::Keep)
     };
-    assert_eq!(with(HoldChange::End(1)).next_head(Some(HEAD)), Some(HEAD));
+    assert_eq!(with(LockChange::End(1)).next_head(Some(HEAD)), Some(HEAD));
     let replace = ReplaceTurn {
         id: 1,
         turn: bytes::Bytes::new(),
     };
     assert_eq!(
-        with(HoldChange::Replace(replace)).next_head(Some(HEAD)),
+        with(LockChange::Replace(replace)).next_head(Some(HEAD)),
         None
     );
 }

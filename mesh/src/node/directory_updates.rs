@@ -13,18 +13,18 @@ use prost::Message as _;
 use tokio::runtime::Handle;
 use zenoh::sample::{Sample, SampleKind};
 
-use super::failure_detector::{FailureDetector, repair_split_links};
+use super::failure_detector::{FailureDetector, repair_half_open_links};
 use super::mesh_node::{MeshNode, connection_lost};
 use super::peer_processes::{LivenessChange, PeerProcesses};
 use crate::error::MeshError;
 use crate::routing::peer_routes::PeerRoute;
+use crate::transport::half_open_links::HalfOpenLinkDetector;
 use crate::transport::key_expressions::{
     ALIVE_TOKENS, CATALOG_ANNOUNCEMENTS, LEADER_ANNOUNCEMENTS, ROUTER_ALIVE_TOKENS,
     ROUTER_CATALOG_ANNOUNCEMENTS, ROUTER_LEADER_ANNOUNCEMENTS, inbox_in_key, node_in_key,
     parse_router_alive_key,
 };
 use crate::transport::session::{Declaration, MeshSession};
-use crate::transport::split_links::SplitLinkDetector;
 use oprc_types::id::NodeId;
 use oprc_types::wire::{LeaderAnnouncement, Revision};
 
@@ -69,8 +69,8 @@ pub(crate) async fn start(node: &Arc<MeshNode>, session: &MeshSession) -> Result
         };
         watch.subscribe(session, tokens).await?;
     }
-    let detector = SplitLinkDetector::start(session).await?;
-    let repair = repair_split_links(Arc::downgrade(node), detector);
+    let detector = HalfOpenLinkDetector::start(session).await?;
+    let repair = repair_half_open_links(Arc::downgrade(node), detector);
     node.tasks
         .spawn(node.shutdown.clone().run_until_cancelled_owned(repair));
     Ok(())

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::mesh_node::{CatalogSource, MeshNode};
 use super::peer_processes::PeerProcesses;
 use crate::routing::peer_routes::PeerRoute;
-use crate::transport::split_links::{CHECK_INTERVAL, SplitLinkDetector};
+use crate::transport::half_open_links::{CHECK_INTERVAL, HalfOpenLinkDetector};
 use oprc_types::id::NodeId;
 
 /// How long the first ping waits for its answer. The time doubles with each failure ...
@@ -190,8 +190,11 @@ impl FailureDetector {
     }
 }
 
-/// Replaces the session whenever `detector` finds a split link.
-pub(super) async fn repair_split_links(own: Weak<MeshNode>, mut detector: SplitLinkDetector) {
+/// Replaces the session whenever `detector` finds a half-open link.
+pub(super) async fn repair_half_open_links(
+    own: Weak<MeshNode>,
+    mut detector: HalfOpenLinkDetector,
+) {
     loop {
         sleep(CHECK_INTERVAL).await;
         let Some(own) = own.upgrade() else { return };

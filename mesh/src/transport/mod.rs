@@ -3,10 +3,10 @@
 mod derived_certificates;
 pub(crate) mod endpoint;
 pub(crate) mod frame;
+pub(crate) mod half_open_links;
 pub(crate) mod key_expressions;
 pub(crate) mod open_endpoints;
 pub(crate) mod send_queue;
 pub(crate) mod session;
-pub(crate) mod split_links;
 pub(crate) mod traffic_class;
 pub(crate) mod zenoh_config;

@@ -62,7 +62,7 @@ struct Declarations {
     declare_fns: Vec<Box<DeclareFn>>,
     /// Dropping an element undeclares it.
     active: Vec<Declaration>,
-    /// The [token of the session](super::split_links). It must outlast the links, or others would take them for split.
+    /// The [token of the session](super::half_open_links). It must outlast the links, or others would take them for split.
     token: Option<LivelinessToken>,
 }
 

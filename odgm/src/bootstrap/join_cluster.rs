@@ -9,12 +9,12 @@ use futures::future::join_all;
 use oprc_types::catalog::{CLUSTER_VERSION, Founding, Node};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{FounderPledge, Greeting, PeerOperation, PeerResult};
+use oprc_types::wire::{BootstrapVote, Greeting, PeerOperation, PeerResult};
 use tokio::time::Instant;
 
 use super::decision::{BootstrapDecision, Pledge, decide};
 use crate::catalog::client::Catalog;
-use crate::catalog::{is_old_copy, old_copy};
+use crate::catalog::{is_rolled_back, old_copy};
 use crate::error::OdgmError;
 use crate::peers::peer_client::{PeerClient, unexpected_reply};
 use crate::raft::{Group, RaftRpc};
@@ -63,7 +63,7 @@ pub(crate) async fn join_cluster(bootstrap: &Bootstrap) -> Result<(), OdgmError>
         && problem.kind() == Code::Conflict
     {
         // A host that is rejected for its version has all its writes, and may have sent a higher count.
-        if is_old_copy(problem) {
+        if is_rolled_back(problem) {
             bootstrap.identity.pin_writes()?;
         }
         bootstrap.identity.revoke_start()?;
@@ -306,7 +306,7 @@ impl Bootstrap {
     /// Requests or withdraws pledges to this host.
     async fn send_pledges(&self, pledges: impl Iterator<Item = Pledge>, withdraw: bool) {
         let requests = pledges.map(|Pledge { host, attempt }| {
-            let pledge = PeerOperation::Pledge(FounderPledge { attempt, withdraw });
+            let pledge = PeerOperation::Pledge(BootstrapVote { attempt, withdraw });
             self.request_greeting(NodeId(host), pledge)
         });
         join_all(requests).await;
@@ -395,7 +395,7 @@ impl Bootstrap {
 
     /// Fails if another host knows of writes that the log of this one lacks.
     fn check_writes(&self) -> Result<(), Problem> {
-        if self.rpc.old_copies().is_old_copy() {
+        if self.rpc.old_copies().is_rolled_back() {
             return Err(old_copy(self.identity.node()));
         }
         Ok(())

@@ -49,7 +49,7 @@ pub(crate) mod test_catalog;
 mod voter_changes;
 
 pub(crate) use self::change_set::CatalogReply;
-pub(crate) use self::old_copies::{check_start, is_old_copy, old_copy};
+pub(crate) use self::old_copies::{check_start, is_rolled_back, old_copy};
 pub(crate) use self::record_keys::{CatalogKey, CatalogWrite};
 pub(crate) use self::shared_catalog::{CatalogContent, SharedCatalog};
 pub(crate) use self::state::CATALOG_GROUP;

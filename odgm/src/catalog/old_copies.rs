@@ -33,7 +33,7 @@ pub(crate) fn old_copy(node: NodeId) -> Problem {
 }
 
 /// Whether `problem` is an error of [`old_copy`].
-pub(crate) fn is_old_copy(problem: &Problem) -> bool {
+pub(crate) fn is_rolled_back(problem: &Problem) -> bool {
     problem.detail.contains(OLD_COPY)
 }
 
@@ -43,8 +43,8 @@ mod tests {
 
     #[test]
     fn other_conflict_is_no_old_copy() {
-        assert!(is_old_copy(&old_copy(NodeId(1))));
+        assert!(is_rolled_back(&old_copy(NodeId(1))));
         let detail = "host 1 was removed from this cluster";
-        assert!(!is_old_copy(&Problem::new(Code::Conflict, detail)));
+        assert!(!is_rolled_back(&Problem::new(Code::Conflict, detail)));
     }
 }

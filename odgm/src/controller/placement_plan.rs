@@ -119,10 +119,10 @@ fn has_lost_replica(view: &CatalogView, info: &PartitionInfo) -> bool {
 /// not delay others.
 fn can_move(view: &CatalogView, info: &PartitionInfo) -> bool {
     let is_available = |id: &&u64| {
-        let can_hold = |node: &Node| matches!(node.state(), NodeState::Live | NodeState::Draining);
+        let can_lock = |node: &Node| matches!(node.state(), NodeState::Live | NodeState::Draining);
         view.nodes
             .iter()
-            .any(|node| node.id == **id && can_hold(node))
+            .any(|node| node.id == **id && can_lock(node))
     };
     info.current_nodes.iter().filter(is_available).count() * 2 > info.current_nodes.len()
 }

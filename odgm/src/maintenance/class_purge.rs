@@ -26,9 +26,9 @@ const INTERVAL: Duration = Duration::from_mins(1);
 const RETRY: Duration = Duration::from_secs(1);
 /// Timers that are examined for one entry.
 const TIMERS_PER_ENTRY: usize = 1_024;
-/// Held turns that one entry gives up. It also sends the messages that have waited for them.
+/// Durable turns that one entry gives up. It also sends the messages that have waited for them.
 const HELD_PER_ENTRY: usize = 4;
-/// Size of these timers or held turns. A single one may be larger.
+/// Size of these timers or durable turns. A single one may be larger.
 const BYTES_PER_ENTRY: usize = MIB;
 /// Asynchronous calls that are examined at once.
 const INVOCATIONS_PER_STEP: usize = 1_024;
@@ -142,7 +142,7 @@ async fn purge_all(partition: &Partition, catalog: &SharedCatalog) -> Result<(),
     }
     begin_purges(partition, &classes, &view).await?;
     for &class in &classes {
-        end_holds(partition, class, &view).await?;
+        end_locks(partition, class, &view).await?;
     }
     // Without holds no commit takes effect, so no timer is added during the search.
     let classes = Arc::new(classes);
@@ -196,11 +196,11 @@ fn empty_step(class: u64, view: &CatalogView) -> PurgeClass {
     }
 }
 
-/// Gives up the held turns of a purged class, which sends their parked timers.
-async fn end_holds(partition: &Partition, class: u64, view: &CatalogView) -> Result<(), Problem> {
+/// Gives up the durable turns of a purged class, which sends their parked timers.
+async fn end_locks(partition: &Partition, class: u64, view: &CatalogView) -> Result<(), Problem> {
     let state = partition.state();
     loop {
-        let held = state.held_objects(class, HELD_PER_ENTRY, BYTES_PER_ENTRY)?;
+        let held = state.locked_objects(class, HELD_PER_ENTRY, BYTES_PER_ENTRY)?;
         if held.is_empty() {
             return Ok(());
         }

@@ -10,9 +10,9 @@
 //! | stored outcomes | calls under a new key of a client | `overloaded` |
 //!
 //! No limit of a class refuses a commit that makes its object smaller, or the outcome of a call that was accepted before. Nor does
-//! one refuse a turn that holds its object, because that turn may have had effects. The limits apply when its hold begins.
+//! one refuse a turn that holds its object, because that turn may have had effects. The limits apply when its lock begins.
 //!
-//! Messages must be able to drain. So a turn is credited with the message that it consumes. What a held turn will add is not known
+//! Messages must be able to drain. So a turn is credited with the message that it consumes. What a durable turn will add is not known
 //! at its start: that of a message begins up to twice the quota of bytes, and at a low rate with any backlog.
 
 use std::time::Instant;
@@ -26,7 +26,7 @@ use super::handle::Partition;
 use crate::catalog::SharedCatalog;
 use crate::error::OdgmError;
 use crate::state_machine::events::OLD_VALUES_BYTES_MAX;
-use crate::state_machine::holds::HoldChange;
+use crate::state_machine::locks::LockChange;
 use crate::state_machine::{
     ClassUsage, CommittedState as _, is_under_client_key, object_bytes_after, outcome_usage,
 };
@@ -42,7 +42,7 @@ const AVAILABLE_SPACE_FACTOR: u64 = 4;
 /// The turns of messages and nested calls can send until the backlog is this many times its limit. Otherwise clients could fill
 /// the backlog with messages that never run, because each of them sends others.
 const MESSAGE_BACKLOG_FACTOR: u64 = 2;
-/// The turn of a message can begin a hold until its class stores this many times its quota.
+/// The turn of a message can begin a lock until its class stores this many times its quota.
 const MESSAGE_BYTES_FACTOR: u64 = 2;
 /// When a refused call or message should be tried again.
 const RETRY_AFTER_MS: u64 = 5_000;
@@ -144,7 +144,7 @@ impl Partition {
             limit: backlog_max,
         } = storage.backlog;
         let messages_may_send = backlog < MESSAGE_BACKLOG_FACTOR * backlog_max;
-        if let Some(HoldChange::Begin(begin)) = &commit.hold {
+        if let Some(LockChange::Begin(begin)) = &commit.hold {
             let is_of_client =
                 begin.message.is_none() && begin.outcome.is_some_and(|planned| !planned.is_nested);
             let has_key = begin.outcome.is_some_and(|planned| {
@@ -162,7 +162,7 @@ impl Partition {
                     let throttles = &self.state().db().throttles;
                     is_of_client
                         || !(messages_may_send
-                            || throttles.admit_hold(commit.class, Instant::now()))
+                            || throttles.admit_lock(commit.class, Instant::now()))
                 }
                 StorageLimit::Outcomes => is_of_client && has_key,
             });

@@ -161,7 +161,7 @@ impl Partition {
                 // A new revision of the class was committed since it was read.
                 CommitReply::Rejected(Rejection::Base { .. } | Rejection::Revision { .. }) => {}
                 CommitReply::Rejected(
-                    Rejection::Held | Rejection::HoldEnded | Rejection::TooManyHolds,
+                    Rejection::Locked | Rejection::LockEnded | Rejection::TooManyLocks,
                 ) => {
                     return Err(held());
                 }

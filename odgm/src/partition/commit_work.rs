@@ -8,7 +8,7 @@ use oprc_types::wire::Tag;
 use super::bytes_in_flight::SMALL_COMMIT_BYTES_MAX;
 use crate::commit::Change;
 use crate::error::OdgmError;
-use crate::state_machine::holds::{HeldTurns as _, HoldChange};
+use crate::state_machine::locks::{LockChange, ObjectLocks as _};
 use crate::state_machine::{CommittedState as _, ObjectWrite, index_work};
 use crate::storage::records::CommitRecord;
 use crate::storage::{GroupState, Reader};
@@ -35,7 +35,7 @@ impl CommitWork<'_> {
             if let Some(settle) = &commit.settle {
                 bytes += unless_small(self.state.settled_bytes(settle)?);
             }
-            bytes += self.held_turn_bytes(commit);
+            bytes += self.object_lock_bytes(commit);
             let write = ObjectWrite {
                 class: commit.class,
                 object: &commit.object,
@@ -106,20 +106,20 @@ impl CommitWork<'_> {
         Ok(bytes)
     }
 
-    /// Size of the held turn that a commit changes or ends, with the arguments of its call. Replicas read it, and store it again
+    /// Size of the durable turn that a commit changes or ends, with the arguments of its call. Replicas read it, and store it again
     /// when the commit adds inputs. For other commits they need only its header.
-    fn held_turn_bytes(&self, commit: &CommitRecord) -> usize {
+    fn object_lock_bytes(&self, commit: &CommitRecord) -> usize {
         if commit
             .hold
             .as_ref()
-            .and_then(HoldChange::continued)
+            .and_then(LockChange::continued)
             .is_none()
         {
             return 0;
         }
-        let held = self.state.hold_header(commit.class, &commit.object);
+        let held = self.state.lock_header(commit.class, &commit.object);
         let bytes = held.map_or(0, |held| held.turn_bytes);
-        let is_stored_again = matches!(commit.hold, Some(HoldChange::AddInputs(_)));
+        let is_stored_again = matches!(commit.hold, Some(LockChange::AddInputs(_)));
         if is_stored_again {
             bytes
         } else {

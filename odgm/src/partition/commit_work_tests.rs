@@ -5,7 +5,7 @@
 use std::slice::from_ref;
 
 use super::*;
-use crate::state_machine::holds::BeginHold;
+use crate::state_machine::locks::BeginLock;
 use crate::state_machine::messaging::{
     OutgoingMessage, ReadyKey, SettleAction, SettleMessage, send,
 };
@@ -47,7 +47,7 @@ fn commit_counts_with_the_timers_that_it_removes() {
         ..changing(Change::Keep)
     };
     let end = CommitRecord {
-        hold: Some(HoldChange::End(1)),
+        hold: Some(LockChange::End(1)),
         ..changing(Change::Keep)
     };
     let commits = [
@@ -140,25 +140,25 @@ fn settlement_counts_with_the_message_that_replicas_read() {
 }
 
 #[test]
-fn commit_counts_with_the_held_turn_of_its_object() {
+fn commit_counts_with_the_object_lock_of_its_object() {
     const BYTES: usize = SMALL_COMMIT_BYTES_MAX + 1;
     let dir = TestDataDir::new();
     let group = dir.group(1);
-    let with_hold = |hold| CommitRecord {
+    let with_lock = |hold| CommitRecord {
         hold,
         ..commit("o", Tag::default(), Change::Keep, &[])
     };
-    let begin = BeginHold {
+    let begin = BeginLock {
         id: 1,
         turn: vec![0; BYTES].into(),
-        ..BeginHold::default()
+        ..BeginLock::default()
     };
-    applied(&group, 1, with_hold(Some(HoldChange::Begin(begin))));
+    applied(&group, 1, with_lock(Some(LockChange::Begin(begin))));
     let beside = CommitRecord {
         ignores_version: true,
-        ..with_hold(None)
+        ..with_lock(None)
     };
-    let end = with_hold(Some(HoldChange::End(1)));
+    let end = with_lock(Some(LockChange::End(1)));
     assert_eq!(work_bytes(&group, &beside), 0);
     assert_eq!(work_bytes(&group, &end), BYTES);
 }

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::group_command::{COMMAND_MAX, run_command, run_holding};
 use super::handle::Partition;
-use super::held_turns::ATTEMPTS_MAX;
+use super::object_locks::ATTEMPTS_MAX;
 use super::problems::{not_leader, stopped_while_pending, unconfirmed};
 use crate::commit::{Change, CommitReply, Rejection};
 use crate::error::OdgmError;
@@ -186,7 +186,7 @@ impl Partition {
                 // the timer does not exist
                 CommitReply::Rejected(Rejection::Base { .. }) => return Ok(false),
                 CommitReply::Rejected(Rejection::Term { .. }) => return Err(not_leader(None)),
-                CommitReply::Rejected(Rejection::Held) => {
+                CommitReply::Rejected(Rejection::Locked) => {
                     let problem = Problem::new(
                         Code::Unavailable,
                         "a turn that called others holds the object",
@@ -251,7 +251,7 @@ impl Partition {
         Ok(total)
     }
 
-    /// Deletes the messages and asynchronous calls that wait for a class, except for those of held objects. Returns their number.
+    /// Deletes the messages and asynchronous calls that wait for a class, except for those of locked objects. Returns their number.
     /// This ends only when it finds no more, so the caller needs a deadline.
     ///
     /// # Errors

@@ -17,7 +17,7 @@ use super::problems::{no_quorum, stopped_while_pending};
 use crate::commit::{Commit, CommitReply, ENTRY_COMMITS_MAX};
 use crate::error::OdgmError;
 use crate::state_machine::ObjectWrite;
-use crate::state_machine::holds::HoldChange;
+use crate::state_machine::locks::LockChange;
 use crate::storage::class_throttles::WaitingCommit;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::CommitRecord;
@@ -71,7 +71,7 @@ fn checked_positions(commits: &[CommitRecord], others: &[OtherPart]) -> Result<u
     Err(Problem::new(Code::WriteLimit, detail).with_execution(Execution::NotRun))
 }
 
-/// A submitted commit. If it is dropped before the commit is proposed, the commit is withdrawn.
+/// A submitted commit. If it is dropped before the commit is proposed, the commit is cancelled.
 pub struct PendingCommit {
     reply: oneshot::Receiver<CommitResult>,
     end: oneshot::Receiver<()>,
@@ -97,7 +97,7 @@ impl PendingCommit {
         self.wait().await
     }
 
-    /// Like [`Self::reply`]. If the future is dropped, the commit is not withdrawn, and this can be called
+    /// Like [`Self::reply`]. If the future is dropped, the commit is not cancelled, and this can be called
     /// again. There is only one reply.
     ///
     /// # Errors
@@ -124,7 +124,7 @@ enum Space {
 
 impl Partition {
     /// Commits the result of a turn. Returns when it is durable and applied, or rejected. If the future is
-    /// dropped before the commit is proposed, the commit is withdrawn.
+    /// dropped before the commit is proposed, the commit is cancelled.
     ///
     /// # Errors
     /// `disk-full` or `overloaded` at a limit of the class; `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
@@ -271,7 +271,7 @@ impl Partition {
     /// Counts the memory of a large commit while it waits.
     ///
     /// # Errors
-    /// `overloaded` if too many bytes of its class wait. A held turn is then replayed.
+    /// `overloaded` if too many bytes of its class wait. A durable turn is then replayed.
     fn begin_wait(
         &self,
         first: &CommitRecord,
@@ -279,7 +279,7 @@ impl Partition {
         space: Space,
     ) -> Result<Option<WaitingCommit<'_>>, Problem> {
         // A replay could not get these inputs again.
-        let has_inputs = matches!(first.hold, Some(HoldChange::AddInputs(_)));
+        let has_inputs = matches!(first.hold, Some(LockChange::AddInputs(_)));
         if bytes <= SMALL_COMMIT_BYTES_MAX || space == Space::Granted || has_inputs {
             return Ok(None);
         }

@@ -7,7 +7,7 @@ use oprc_types::catalog::NodeState;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{
-    ChecksumRead, FounderPledge, LeaveGroup, PeerOperation, PeerRequest, PeerResponse, PeerResult,
+    BootstrapVote, ChecksumRead, LeaveGroup, PeerOperation, PeerRequest, PeerResponse, PeerResult,
     ReadChecksum, SendState,
 };
 use tokio::time::{Instant, timeout_at};
@@ -45,7 +45,7 @@ impl PeerRequests {
     ) -> Result<PeerResponse, Problem> {
         self.check_cluster(&request)?;
         self.check_removed(request.from)?;
-        self.check_old_copy(&request)?;
+        self.check_rollback(&request)?;
         let unknown = || {
             Problem::new(
                 Code::Invalid,
@@ -55,11 +55,11 @@ impl PeerRequests {
         };
         let result = match request.operation.ok_or_else(unknown)? {
             PeerOperation::Hello(_) => PeerResult::Greeting(self.identity.greeting()),
-            PeerOperation::Pledge(FounderPledge {
+            PeerOperation::Pledge(BootstrapVote {
                 attempt,
                 withdraw: false,
             }) => PeerResult::Greeting(self.identity.pledge(request.from, attempt)?),
-            PeerOperation::Pledge(FounderPledge {
+            PeerOperation::Pledge(BootstrapVote {
                 attempt,
                 withdraw: true,
             }) => PeerResult::Greeting(self.identity.withdraw_pledge(request.from, attempt)?),
@@ -118,7 +118,7 @@ impl PeerRequests {
     }
 
     /// Rejects hosts that have started from an old copy: by their starts in the catalog, and by their write counts.
-    fn check_old_copy(&self, request: &PeerRequest) -> Result<(), Problem> {
+    fn check_rollback(&self, request: &PeerRequest) -> Result<(), Problem> {
         let from = NodeId(request.from);
         let detector = self.rpc.old_copies();
         let checked = match (request.start, request.writes_at_start) {

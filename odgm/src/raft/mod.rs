@@ -40,7 +40,6 @@ mod log_sizes;
 mod log_store;
 mod membership;
 mod network;
-mod old_copy_detector;
 #[cfg(test)]
 mod openraft_suite_tests;
 mod partition_applier;
@@ -53,6 +52,7 @@ mod replica_verifier;
 mod replication_tests;
 mod request_handler;
 mod restored_log;
+mod rollback_detector;
 mod rpc;
 mod rpc_client;
 mod rpc_conversion;

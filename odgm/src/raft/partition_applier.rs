@@ -9,7 +9,7 @@ use super::types::LogId;
 use crate::commit::CommitReply;
 use crate::error::OdgmError;
 use crate::state_machine::events::BoundsRecord;
-use crate::state_machine::holds::HeldTurns as _;
+use crate::state_machine::locks::ObjectLocks as _;
 use crate::state_machine::messaging::{
     MessageCommand, MessageReply, MessageTransaction, Wakeups, apply_command, purge_schedules,
     purge_timers, send_parked_timers, settle_purged,
@@ -122,7 +122,7 @@ impl PartitionApplier {
         for object in &purge.held {
             send_parked_timers(&mut messages, purge.class, object)?;
             if let Some(message) = state
-                .hold_header(purge.class, object)
+                .lock_header(purge.class, object)
                 .and_then(|held| held.message)
             {
                 settle_purged(&mut messages, message)?;

@@ -20,7 +20,7 @@ use super::snapshot::{SnapshotData, SnapshotTarget, split_key};
 use super::snapshot_receiver::SnapshotReceiver;
 use super::types::{Membership, SnapshotMeta, StoredMembership};
 use crate::error::OdgmError;
-use crate::state_machine::holds::HeldTurn;
+use crate::state_machine::locks::ObjectLock;
 use crate::storage::GroupState;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::records::LogIdRecord;
@@ -99,7 +99,7 @@ impl RestoredLog {
     }
 }
 
-/// Lets an outcome expire later. A held turn can run again as long as the outcomes of its calls are stored with their results,
+/// Lets an outcome expire later. A durable turn can run again as long as the outcomes of its calls are stored with their results,
 /// so all of these must seem younger by the same time. The order of the keys remains.
 fn extend_retention(mut record: Pair, by_ms: u64) -> Result<Pair, OdgmError> {
     let (_, key) = split_key(&record.key);
@@ -113,9 +113,9 @@ fn extend_retention(mut record: Pair, by_ms: u64) -> Result<Pair, OdgmError> {
             let expiry = space.outcome_expiry(at_ms.saturating_add(by_ms), number);
             record.key = [partition, &expiry[space.prefix().len()..]].concat().into();
         }
-        Some(StateKey::HeldTurn { .. }) => {
-            let mut held = HeldTurn::decode(record.value)
-                .map_err(|error| OdgmError::corrupt("a held turn of the backup", error))?;
+        Some(StateKey::ObjectLock { .. }) => {
+            let mut held = ObjectLock::decode(record.value)
+                .map_err(|error| OdgmError::corrupt("a durable turn of the backup", error))?;
             held.begun_ms = held.begun_ms.saturating_add(by_ms);
             record.value = held.encode_to_vec().into();
         }
@@ -130,17 +130,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn outcomes_and_held_turns_get_the_age_of_the_backup() {
+    fn outcomes_and_object_locks_get_the_age_of_the_backup() {
         let space = KeySpace {
             group: 0,
             generation: 0,
         };
         let relative = |key: Vec<u8>| key[space.prefix().len()..].to_vec();
         let held = |begun_ms| {
-            HeldTurn {
+            ObjectLock {
                 id: 3,
                 begun_ms,
-                ..HeldTurn::default()
+                ..ObjectLock::default()
             }
             .encode_to_vec()
         };
@@ -156,8 +156,8 @@ mod tests {
                     record(space.outcome_expiry(1_600, 5), b"x".to_vec()),
                 ),
                 (
-                    record(space.held_turn(1, "a"), held(1_000)),
-                    record(space.held_turn(1, "a"), held(1_600)),
+                    record(space.object_lock(1, "a"), held(1_000)),
+                    record(space.object_lock(1, "a"), held(1_600)),
                 ),
                 (
                     record(space.head(1, "a"), held(1_000)),

@@ -19,8 +19,8 @@ use tokio_util::task::TaskTracker;
 use super::append_flow_control::AppendFlowControl;
 use super::archive_pin::ArchivePin;
 use super::config::lease;
-use super::old_copy_detector::OldCopyDetector;
 use super::request_handler::RequestHandler;
+use super::rollback_detector::RollbackDetector;
 use super::rpc_client::{Destination, HELD_BACK, RpcClient};
 use super::rpc_messages::{Body, GroupMessage, Refused, UNKNOWN_REQUEST};
 use super::snapshot_sender::SnapshotSenders;
@@ -84,7 +84,7 @@ impl RaftRpc {
         self.client.hold_back(false);
     }
 
-    pub(crate) fn old_copies(&self) -> &OldCopyDetector {
+    pub(crate) fn old_copies(&self) -> &RollbackDetector {
         self.client.old_copies()
     }
 
@@ -94,9 +94,9 @@ impl RaftRpc {
         let Some(report) = message.writes.filter(|_| is_own_cluster) else {
             return true;
         };
-        let was_old_copy = self.old_copies().is_old_copy();
+        let was_rolled_back = self.old_copies().is_rolled_back();
         let is_accepted = self.old_copies().accept(from.0, report);
-        if !was_old_copy && self.old_copies().is_old_copy() {
+        if !was_rolled_back && self.old_copies().is_rolled_back() {
             // So the sender can name the reason, even if this process ends before its next heartbeat.
             self.send_heartbeat(from);
         }

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::host_heartbeats::HostHeartbeats;
-use super::old_copy_detector::OldCopyDetector;
+use super::rollback_detector::RollbackDetector;
 use super::rpc_messages::{Body, GroupMessage, Refused};
 
 /// Why a host that is [held back](RpcClient::hold_back) rejects requests.
@@ -29,7 +29,7 @@ pub(crate) struct RpcClient {
     next_number: AtomicU64,
     pending: Mutex<HashMap<u64, oneshot::Sender<Body>>>,
     heartbeats: Arc<HostHeartbeats>,
-    old_copies: OldCopyDetector,
+    old_copies: RollbackDetector,
 }
 
 /// A request that waits for its reply. Dropping it cancels the wait.
@@ -56,7 +56,7 @@ impl RpcClient {
             next_number: AtomicU64::new(1),
             pending: Mutex::default(),
             heartbeats: Arc::new(HostHeartbeats::new()),
-            old_copies: OldCopyDetector::default(),
+            old_copies: RollbackDetector::default(),
         }
     }
 
@@ -68,7 +68,7 @@ impl RpcClient {
         &self.heartbeats
     }
 
-    pub(super) fn old_copies(&self) -> &OldCopyDetector {
+    pub(super) fn old_copies(&self) -> &RollbackDetector {
         &self.old_copies
     }
 
@@ -86,7 +86,7 @@ impl RpcClient {
     }
 
     pub(super) fn is_held_back(&self) -> bool {
-        self.is_held_back.load(Ordering::Acquire) || self.old_copies.is_old_copy()
+        self.is_held_back.load(Ordering::Acquire) || self.old_copies.is_rolled_back()
     }
 
     /// Returns a number that this process has not used before.

@@ -38,7 +38,7 @@ pub(super) struct GroupMessage {
     pub(super) body: Option<Body>,
 }
 
-/// The write counts of the sender and the receiver of a message (see `old_copy_detector.rs`).
+/// The write counts of the sender and the receiver of a message (see `rollback_detector.rs`).
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub(super) struct WriteReport {
     /// The number of the sender's start.
@@ -55,7 +55,7 @@ pub(super) struct WriteReport {
     pub(super) of_receiver: u64,
     /// The sender has found out that its own data is an old copy.
     #[prost(bool, tag = "5")]
-    pub(super) is_old_copy: bool,
+    pub(super) is_rolled_back: bool,
 }
 
 /// The content of a message. Requests have tags below 20, replies from 20 on.

@@ -6,8 +6,8 @@
 //!    comes first, because nothing that has happened since can undo the call.
 //! 2. **Term.** The commit was computed in the term in which its entry was appended. Otherwise its leader may
 //!    have missed commits of a later leader.
-//! 3. **Hold.** No other turn holds the object or the message, and the class has room for another hold (see
-//!    [`super::holds`]).
+//! 3. **Hold.** No other turn holds the object or the message, and the class has room for another lock (see
+//!    [`super::locks`]).
 //! 4. **Message.** The message that the turn has processed is still ready. Otherwise another turn has settled
 //!    it.
 //! 5. **Revision.** No newer revision of the class has committed. Otherwise old code would follow new code. A
@@ -24,8 +24,8 @@ use oprc_types::wire::Tag;
 use super::class_usage::{ClassUsage, object_bytes_after};
 use super::committed_state::CommittedState;
 use super::events::{AppliedCommit, commit_event};
-use super::holds::{HeldTurn, HeldTurns, HoldChange, check_hold};
 use super::index_rows::write_index_rows;
+use super::locks::{LockChange, ObjectLock, ObjectLocks, check_lock};
 use super::messaging::{self, MessageTransaction, ReadyKey};
 use super::state_write::StateWrite;
 use crate::commit::{Change, CommitReply, Head, Rejection};
@@ -36,7 +36,7 @@ use crate::storage::records::CommitRecord;
 /// values that it may still read. `new_number` was never used before in this partition; a new object takes it as its
 /// incarnation.
 pub(super) fn apply_to<'a>(
-    state: &(impl CommittedState + HeldTurns),
+    state: &(impl CommittedState + ObjectLocks),
     messages: &mut MessageTransaction<'_>,
     commit: &'a CommitRecord,
     target: Target,
@@ -59,7 +59,7 @@ pub(super) fn apply_to<'a>(
         messaging::cancel_all_timers(messages, commit.class, &commit.object)?;
     }
     apply_messages(messages, commit)?;
-    apply_hold(state, messages, commit, writes)?;
+    apply_lock(state, messages, commit, writes)?;
     // The size and the event read the same old values, so these count once.
     let mut left_for_size = *old_values_bytes;
     let bytes = object_bytes_after(state, commit, before, &mut left_for_size)?;
@@ -106,13 +106,13 @@ pub(super) struct Target {
 
 /// Checks the fences of a commit.
 pub(super) fn check_commit(
-    state: &(impl CommittedState + HeldTurns),
+    state: &(impl CommittedState + ObjectLocks),
     messages: &MessageTransaction<'_>,
     commit: &CommitRecord,
     term: u64,
 ) -> Result<Fences, OdgmError> {
-    let begins_hold = matches!(commit.hold, Some(HoldChange::Begin(_)));
-    if (commit.outcome.is_some() || begins_hold)
+    let begins_lock = matches!(commit.hold, Some(LockChange::Begin(_)));
+    if (commit.outcome.is_some() || begins_lock)
         && let Some(stored) =
             state.stored_outcome(commit.class, &commit.object, &commit.invocation)?
     {
@@ -123,7 +123,7 @@ pub(super) fn check_commit(
     if commit.term != term {
         return rejected(Rejection::Term { current: term });
     }
-    if let Some(rejection) = check_hold(state, commit) {
+    if let Some(rejection) = check_lock(state, commit) {
         return rejected(rejection);
     }
     if let Some(key) = message_of(commit)
@@ -132,8 +132,8 @@ pub(super) fn check_commit(
         return rejected(Rejection::Settled);
     }
     let revision = state.class_revision(commit.class)?;
-    let continues_hold = commit.hold.is_some() && !begins_hold;
-    if commit.revision < revision && !continues_hold {
+    let continues_lock = commit.hold.is_some() && !begins_lock;
+    if commit.revision < revision && !continues_lock {
         return rejected(Rejection::Revision { current: revision });
     }
     let head = state.head(commit.class, &commit.object)?;
@@ -171,7 +171,7 @@ pub(super) fn target(
 fn message_of(commit: &CommitRecord) -> Option<ReadyKey> {
     match (&commit.settle, &commit.hold) {
         (Some(settle), _) => Some(settle.key),
-        (None, Some(HoldChange::Begin(begin))) => begin.message,
+        (None, Some(LockChange::Begin(begin))) => begin.message,
         (None, _) => None,
     }
 }
@@ -194,13 +194,13 @@ fn apply_messages(
     messages: &mut MessageTransaction<'_>,
     commit: &CommitRecord,
 ) -> Result<(), OdgmError> {
-    // A commit that begins a hold only checks that the timers exist. Its turn cancels them when it ends.
-    let begins_hold = matches!(commit.hold, Some(HoldChange::Begin(_)));
-    for name in commit.cancels.iter().filter(|_| !begins_hold) {
+    // A commit that begins a lock only checks that the timers exist. Its turn cancels them when it ends.
+    let begins_lock = matches!(commit.hold, Some(LockChange::Begin(_)));
+    for name in commit.cancels.iter().filter(|_| !begins_lock) {
         messaging::cancel_timer(messages, commit.class, &commit.object, name)?;
     }
-    if matches!(commit.hold, Some(HoldChange::End(_))) {
-        // A timer that the turn replaces must not fire, although it became due during the hold.
+    if matches!(commit.hold, Some(LockChange::End(_))) {
+        // A timer that the turn replaces must not fire, although it became due during the lock.
         for name in commit
             .sends
             .iter()
@@ -225,9 +225,9 @@ fn apply_messages(
     }
 }
 
-/// Begins, continues or ends the hold of the object. [`check_hold`] has permitted it.
-fn apply_hold<'a>(
-    state: &impl HeldTurns,
+/// Begins, continues or ends the lock of the object. [`check_lock`] has permitted it.
+fn apply_lock<'a>(
+    state: &impl ObjectLocks,
     messages: &mut MessageTransaction<'_>,
     commit: &'a CommitRecord,
     writes: &mut Vec<StateWrite<'a>>,
@@ -237,24 +237,24 @@ fn apply_hold<'a>(
     let Some(change) = &commit.hold else {
         return Ok(());
     };
-    let before = state.held_turn(class, object)?;
+    let before = state.object_lock(class, object)?;
     match (change, before) {
-        (HoldChange::Begin(begin), before) => {
-            let held = HeldTurn::new(begin, &commit.invocation, messages.now_ms()?);
+        (LockChange::Begin(begin), before) => {
+            let held = ObjectLock::new(begin, &commit.invocation, messages.now_ms()?);
             writes.push(StateWrite::AddTurnInputs {
                 class,
                 object,
                 number: 0,
                 inputs: &begin.inputs,
             });
-            writes.push(StateWrite::SetHeldTurn {
+            writes.push(StateWrite::SetObjectLock {
                 class,
                 object,
                 before,
                 held,
             });
         }
-        (HoldChange::AddInputs(new), Some(held)) => {
+        (LockChange::AddInputs(new), Some(held)) => {
             let number = held.inputs;
             writes.push(StateWrite::AddTurnInputs {
                 class,
@@ -264,31 +264,31 @@ fn apply_hold<'a>(
             });
             let before = Some(held.clone());
             let held = held.with_inputs(&new.inputs);
-            writes.push(StateWrite::SetHeldTurn {
+            writes.push(StateWrite::SetObjectLock {
                 class,
                 object,
                 before,
                 held,
             });
         }
-        (HoldChange::Replace(new), Some(held)) => {
+        (LockChange::Replace(new), Some(held)) => {
             let before = Some(held.clone());
-            writes.push(StateWrite::SetHeldTurn {
+            writes.push(StateWrite::SetObjectLock {
                 class,
                 object,
                 before,
                 held: held.with_turn(&new.turn),
             });
         }
-        (HoldChange::End(_), Some(held)) => writes.push(StateWrite::DeleteHeldTurn {
+        (LockChange::End(_), Some(held)) => writes.push(StateWrite::DeleteObjectLock {
             class,
             object,
             held,
         }),
-        (HoldChange::AddInputs(_) | HoldChange::Replace(_) | HoldChange::End(_), None) => {
+        (LockChange::AddInputs(_) | LockChange::Replace(_) | LockChange::End(_), None) => {
             return Err(OdgmError::corrupt(
                 "a commit in the log",
-                "it continues a hold that does not exist",
+                "it continues a lock that does not exist",
             ));
         }
     }

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use super::apply::{Fences, apply_to, check_commit};
 use super::batch_applier::apply_batch;
 use super::events::OLD_VALUES_BYTES_MAX;
-use super::holds::{BeginHold, HoldChange, NewInputs};
+use super::locks::{BeginLock, LockChange, NewInputs};
 use super::messaging::MessageTransaction;
 use super::state_write::StateWrite;
 use super::test_model::Model;
@@ -278,7 +278,7 @@ pub(super) fn any_commit() -> impl Strategy<Value = CommitRecord> {
         Just(Change::Recreate)
     ];
     let writes = proptest::collection::vec(("[xyz]", proptest::option::of("[0-9]")), 0..3);
-    let hold = prop_oneof![3 => Just(None), 2 => any_hold_change().prop_map(Some)];
+    let hold = prop_oneof![3 => Just(None), 2 => any_lock_change().prop_map(Some)];
     ("[ab]", tag, change, writes, 1..3_u64, 0..3_u64, hold).prop_map(
         |(object, base, change, writes, term, revision, hold)| {
             let writes: Vec<_> = writes
@@ -295,9 +295,9 @@ pub(super) fn any_commit() -> impl Strategy<Value = CommitRecord> {
     )
 }
 
-fn any_hold_change() -> impl Strategy<Value = HoldChange> {
+fn any_lock_change() -> impl Strategy<Value = LockChange> {
     let inputs = Bytes::from_static(b"inputs");
-    let begin = BeginHold {
+    let begin = BeginLock {
         id: 0,
         message: None,
         turn: Bytes::new(),
@@ -305,15 +305,15 @@ fn any_hold_change() -> impl Strategy<Value = HoldChange> {
         outcome: None,
     };
     prop_oneof![
-        (1..3_u64).prop_map(move |id| HoldChange::Begin(BeginHold {
+        (1..3_u64).prop_map(move |id| LockChange::Begin(BeginLock {
             id,
             ..begin.clone()
         })),
-        (1..3_u64).prop_map(move |id| HoldChange::AddInputs(NewInputs {
+        (1..3_u64).prop_map(move |id| LockChange::AddInputs(NewInputs {
             id,
             inputs: inputs.clone()
         })),
-        (1..3_u64).prop_map(HoldChange::End),
+        (1..3_u64).prop_map(LockChange::End),
     ]
 }
 

@@ -4,7 +4,7 @@ use super::apply::{Fences, Target, apply_to, check_commit, target};
 use super::committed_state::CommittedState;
 use super::entry_state::EntryState;
 use super::events::OLD_VALUES_BYTES_MAX;
-use super::holds::HeldTurns;
+use super::locks::ObjectLocks;
 use super::messaging::MessageTransaction;
 use super::outcome_retention::{RetainedOutcomes, expire_outcomes, store_outcome};
 use super::state_write::StateWrite;
@@ -16,7 +16,7 @@ use crate::storage::records::{CommitBatch, CommitRecord};
 /// `messages`.
 #[cfg(test)]
 pub(crate) fn apply_batch<'a>(
-    committed: &(impl CommittedState + RetainedOutcomes + HeldTurns),
+    committed: &(impl CommittedState + RetainedOutcomes + ObjectLocks),
     messages: &mut MessageTransaction<'_>,
     batch: &'a CommitBatch,
     term: u64,
@@ -44,7 +44,7 @@ pub(crate) struct BatchApplier<'s, 'a, S> {
     new_number: u64,
 }
 
-impl<'s, 'a, S: CommittedState + RetainedOutcomes + HeldTurns> BatchApplier<'s, 'a, S> {
+impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s, 'a, S> {
     /// Begins the batch of the entry with this term and log position.
     pub(crate) fn new(
         committed: &'s S,

@@ -1,7 +1,7 @@
 //! What each class stores in a partition. `apply` keeps these counters, so they are part of the replicated state.
 //!
 //! `apply` only counts. The leader compares the counters with the limits of the class before it proposes a commit
-//! (`partition/admission.rs`). Events and held turns have fixed bounds of their own and do not count; neither do index rows.
+//! (`partition/admission.rs`). Events and durable turns have fixed bounds of their own and do not count; neither do index rows.
 
 use std::collections::BTreeSet;
 

@@ -8,7 +8,7 @@ use super::apply::Fences;
 use super::batch_applier::BatchApplier;
 use super::committed_state::CommittedState;
 use super::events::OLD_VALUES_BYTES_MAX;
-use super::holds::HeldTurns;
+use super::locks::ObjectLocks;
 use super::messaging::MessageTransaction;
 use super::outcome_retention::RetainedOutcomes;
 use crate::commit::CommitReply;
@@ -28,7 +28,7 @@ pub(crate) struct PartitionBatch<'s, 'a, S> {
 ///
 /// # Errors
 /// Those of [`BatchApplier`]; a part does not exist, or is out of order.
-pub(crate) fn apply_cross_partition<S: CommittedState + RetainedOutcomes + HeldTurns>(
+pub(crate) fn apply_cross_partition<S: CommittedState + RetainedOutcomes + ObjectLocks>(
     batches: &mut [Option<PartitionBatch<'_, '_, S>>],
     commit: &CrossPartitionCommit,
     moved: &CommitReply,

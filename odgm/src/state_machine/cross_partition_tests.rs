@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use oprc_types::wire::Tag;
 use proptest::prelude::*;
 
-use super::holds::{BeginHold, HoldChange};
+use super::locks::{BeginLock, LockChange};
 use super::test_model::Model;
 use crate::commit::{Change, CommitReply, Rejection};
 use crate::storage::records::{CommitBatch, CommitRecord};
@@ -76,20 +76,20 @@ fn one_outdated_object_rejects_all() {
 #[test]
 fn held_object_rejects_all() {
     let mut model = Model::default();
-    let begin = BeginHold {
+    let begin = BeginLock {
         id: 7,
         turn: "turn".into(),
-        ..BeginHold::default()
+        ..BeginLock::default()
     };
     let hold = CommitRecord {
-        hold: Some(HoldChange::Begin(begin)),
+        hold: Some(LockChange::Begin(begin)),
         invocation: "holder".into(),
         ..commit("b", ABSENT, Change::Keep, &[])
     };
     model.apply_together(&[set("c", ABSENT, "1"), hold], 1);
     assert_eq!(model.held.len(), 1, "a later commit can begin a hold");
     let reply = model.apply_together(&[set("a", ABSENT, "2"), set("b", ABSENT, "2")], 2);
-    assert_eq!(reply, CommitReply::Rejected(Rejection::Held));
+    assert_eq!(reply, CommitReply::Rejected(Rejection::Locked));
     assert_eq!(model.tag("a"), ABSENT);
 }
 

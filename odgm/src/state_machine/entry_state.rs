@@ -7,7 +7,7 @@ use std::sync::Arc;
 use oprc_types::wire::Tag;
 
 use super::committed_state::CommittedState;
-use super::holds::{HeldTurn, HeldTurns, HoldHeader, HoldTotals};
+use super::locks::{LockHeader, LockTotals, ObjectLock, ObjectLocks};
 use super::messaging::ReadyKey;
 use super::state_write::StateWrite;
 use crate::commit::{CommitOutcome, Head, StoredOutcome};
@@ -25,19 +25,19 @@ pub(super) struct EntryState<'s, 'a, S> {
     /// Caches reads. Commits do not change indexes.
     indexes: RefCell<HashMap<u64, Arc<ClassIndexes>>>,
     outcomes: HashMap<(u64, &'a str, &'a str), EntryOutcome<'a>>,
-    holds: EntryHolds<'a>,
+    holds: EntryLocks<'a>,
 }
 
-/// The holds that the entry has changed.
+/// The locks that the entry has changed.
 #[derive(Default)]
-struct EntryHolds<'a> {
-    by_object: HashMap<(u64, &'a str), Option<HeldTurn>>,
+struct EntryLocks<'a> {
+    by_object: HashMap<(u64, &'a str), Option<ObjectLock>>,
     /// Whether a message is held.
     messages: HashMap<ReadyKey, bool>,
     /// `None` if the entry has changed none.
-    totals: Option<HoldTotals>,
+    totals: Option<LockTotals>,
     /// The totals of the classes whose holds the entry has changed.
-    class_totals: HashMap<u64, HoldTotals>,
+    class_totals: HashMap<u64, LockTotals>,
 }
 
 struct EntryOutcome<'a> {
@@ -45,7 +45,7 @@ struct EntryOutcome<'a> {
     tag: Option<Tag>,
 }
 
-impl<'s, 'a, S: CommittedState + HeldTurns> EntryState<'s, 'a, S> {
+impl<'s, 'a, S: CommittedState + ObjectLocks> EntryState<'s, 'a, S> {
     pub(super) fn new(committed: &'s S) -> Self {
         Self {
             committed,
@@ -54,7 +54,7 @@ impl<'s, 'a, S: CommittedState + HeldTurns> EntryState<'s, 'a, S> {
             class_revisions: RefCell::default(),
             indexes: RefCell::default(),
             outcomes: HashMap::new(),
-            holds: EntryHolds::default(),
+            holds: EntryLocks::default(),
         }
     }
 
@@ -101,20 +101,20 @@ impl<'s, 'a, S: CommittedState + HeldTurns> EntryState<'s, 'a, S> {
                     let stored = EntryOutcome { outcome, tag: *tag };
                     self.outcomes.insert((*class, *object, *invocation), stored);
                 }
-                StateWrite::SetHeldTurn {
+                StateWrite::SetObjectLock {
                     class,
                     object,
                     before,
                     held,
                 } => {
-                    self.replace_hold((*class, object), before.as_ref(), Some(held));
+                    self.replace_lock((*class, object), before.as_ref(), Some(held));
                 }
-                StateWrite::DeleteHeldTurn {
+                StateWrite::DeleteObjectLock {
                     class,
                     object,
                     held,
                 } => {
-                    self.replace_hold((*class, object), Some(held), None);
+                    self.replace_lock((*class, object), Some(held), None);
                 }
                 StateWrite::OrphanFields { .. }
                 | StateWrite::AddTurnInputs { .. }
@@ -128,21 +128,21 @@ impl<'s, 'a, S: CommittedState + HeldTurns> EntryState<'s, 'a, S> {
         }
     }
 
-    fn replace_hold(
+    fn replace_lock(
         &mut self,
         object: (u64, &'a str),
-        before: Option<&HeldTurn>,
-        after: Option<&HeldTurn>,
+        before: Option<&ObjectLock>,
+        after: Option<&ObjectLock>,
     ) {
         let totals = self
             .holds
             .totals
-            .get_or_insert_with(|| self.committed.hold_totals());
+            .get_or_insert_with(|| self.committed.lock_totals());
         totals.replace(before, after);
         let (class, _) = object;
         let of_class = self.holds.class_totals.entry(class);
         of_class
-            .or_insert_with(|| self.committed.class_hold_totals(class))
+            .or_insert_with(|| self.committed.class_lock_totals(class))
             .replace(before, after);
         for (turn, is_held) in [(before, false), (after, true)] {
             if let Some(message) = turn.and_then(|turn| turn.message) {
@@ -153,37 +153,37 @@ impl<'s, 'a, S: CommittedState + HeldTurns> EntryState<'s, 'a, S> {
     }
 }
 
-impl<S: HeldTurns> HeldTurns for EntryState<'_, '_, S> {
-    fn held_turn(&self, class: u64, object: &str) -> Result<Option<HeldTurn>, OdgmError> {
+impl<S: ObjectLocks> ObjectLocks for EntryState<'_, '_, S> {
+    fn object_lock(&self, class: u64, object: &str) -> Result<Option<ObjectLock>, OdgmError> {
         match self.holds.by_object.get(&(class, object)) {
             Some(held) => Ok(held.clone()),
-            None => self.committed.held_turn(class, object),
+            None => self.committed.object_lock(class, object),
         }
     }
 
-    fn hold_header(&self, class: u64, object: &str) -> Option<HoldHeader> {
+    fn lock_header(&self, class: u64, object: &str) -> Option<LockHeader> {
         match self.holds.by_object.get(&(class, object)) {
-            Some(held) => held.as_ref().map(HoldHeader::of),
-            None => self.committed.hold_header(class, object),
+            Some(held) => held.as_ref().map(LockHeader::of),
+            None => self.committed.lock_header(class, object),
         }
     }
 
-    fn is_message_held(&self, key: ReadyKey) -> bool {
+    fn is_message_locked(&self, key: ReadyKey) -> bool {
         match self.holds.messages.get(&key) {
             Some(is_held) => *is_held,
-            None => self.committed.is_message_held(key),
+            None => self.committed.is_message_locked(key),
         }
     }
 
-    fn hold_totals(&self) -> HoldTotals {
+    fn lock_totals(&self) -> LockTotals {
         self.holds
             .totals
-            .unwrap_or_else(|| self.committed.hold_totals())
+            .unwrap_or_else(|| self.committed.lock_totals())
     }
 
-    fn class_hold_totals(&self, class: u64) -> HoldTotals {
+    fn class_lock_totals(&self, class: u64) -> LockTotals {
         let changed = self.holds.class_totals.get(&class).copied();
-        changed.unwrap_or_else(|| self.committed.class_hold_totals(class))
+        changed.unwrap_or_else(|| self.committed.class_lock_totals(class))
     }
 }
 

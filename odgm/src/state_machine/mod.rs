@@ -3,7 +3,7 @@
 //!
 //! Replicas must reach the same state from the same log. So everything in this folder is a pure function of
 //! the log entry and the stored state, without clock, randomness, I/O or `await`. It reads the state through
-//! the traits [`CommittedState`], [`RetainedOutcomes`], [`holds::HeldTurns`] and [`messaging::MessageStore`], and returns the
+//! the traits [`CommittedState`], [`RetainedOutcomes`], [`holds::ObjectLocks`] and [`messaging::MessageStore`], and returns the
 //! writes that `storage` then stores together with the index of the entry.
 //!
 //! There are two kinds of entries: commits of turns ([`BatchApplier`]), and commands that change messages
@@ -25,11 +25,11 @@ mod cross_partition_tests;
 mod entry_numbers;
 mod entry_state;
 pub(crate) mod events;
-pub(crate) mod holds;
 mod index_rows;
 #[cfg(test)]
 mod index_rows_tests;
 mod index_values;
+pub(crate) mod locks;
 pub(crate) mod messaging;
 #[cfg(test)]
 mod model_checker;

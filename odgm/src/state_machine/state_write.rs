@@ -4,7 +4,7 @@ use oprc_types::wire::Tag;
 
 use super::class_usage::ClassUsage;
 use super::events::StoredEvent;
-use super::holds::HeldTurn;
+use super::locks::ObjectLock;
 use crate::commit::{CommitOutcome, Head};
 use crate::storage::records::{ExpiryRecord, RetentionRecord};
 
@@ -78,24 +78,24 @@ pub(crate) enum StateWrite<'a> {
     },
     SetRetention(RetentionRecord),
     /// Stores a turn that holds its object, in place of `before`.
-    SetHeldTurn {
+    SetObjectLock {
         class: u64,
         object: &'a str,
-        before: Option<HeldTurn>,
-        held: HeldTurn,
+        before: Option<ObjectLock>,
+        held: ObjectLock,
     },
-    /// Stores inputs of a held turn.
+    /// Stores inputs of a durable turn.
     AddTurnInputs {
         class: u64,
         object: &'a str,
         number: u32,
         inputs: &'a [u8],
     },
-    /// Deletes a held turn with its inputs.
-    DeleteHeldTurn {
+    /// Deletes a durable turn with its inputs.
+    DeleteObjectLock {
         class: u64,
         object: &'a str,
-        held: HeldTurn,
+        held: ObjectLock,
     },
     /// Appends an event to the event log, which assigns its number.
     AppendEvent(Box<StoredEvent>),

@@ -12,7 +12,7 @@ use super::class_usage::ClassUsage;
 use super::committed_state::CommittedState;
 use super::cross_partition::{PartitionBatch, apply_cross_partition};
 use super::events::StoredEvent;
-use super::holds::{HeldTurn, HeldTurns, HoldHeader, HoldTotals};
+use super::locks::{LockHeader, LockTotals, ObjectLock, ObjectLocks};
 use super::messaging::{MessageTransaction, ReadyKey};
 use super::outcome_retention::RetainedOutcomes;
 use super::state_write::{Expiry, StateWrite};
@@ -34,7 +34,7 @@ pub(super) struct Model {
     pub(super) calls: StoredCalls,
     pub(super) usage: BTreeMap<u64, ClassUsage>,
     events: Vec<StoredEvent>,
-    pub(super) held: BTreeMap<(u64, String), HeldTurn>,
+    pub(super) held: BTreeMap<(u64, String), ObjectLock>,
     pub(super) inputs: BTreeMap<(u64, String, u32), Vec<u8>>,
     /// Those of each class.
     pub(super) indexes: Arc<ClassIndexes>,
@@ -42,31 +42,31 @@ pub(super) struct Model {
     pub(super) index_rows: BTreeSet<(u64, Vec<u8>, String)>,
 }
 
-impl HeldTurns for Model {
-    fn held_turn(&self, class: u64, object: &str) -> Result<Option<HeldTurn>, OdgmError> {
+impl ObjectLocks for Model {
+    fn object_lock(&self, class: u64, object: &str) -> Result<Option<ObjectLock>, OdgmError> {
         Ok(self.held.get(&(class, object.to_owned())).cloned())
     }
 
-    fn hold_header(&self, class: u64, object: &str) -> Option<HoldHeader> {
+    fn lock_header(&self, class: u64, object: &str) -> Option<LockHeader> {
         self.held
             .get(&(class, object.to_owned()))
-            .map(HoldHeader::of)
+            .map(LockHeader::of)
     }
 
-    fn is_message_held(&self, key: ReadyKey) -> bool {
+    fn is_message_locked(&self, key: ReadyKey) -> bool {
         self.held.values().any(|held| held.message == Some(key))
     }
 
-    fn hold_totals(&self) -> HoldTotals {
-        let mut totals = HoldTotals::default();
+    fn lock_totals(&self) -> LockTotals {
+        let mut totals = LockTotals::default();
         self.held
             .values()
             .for_each(|held| totals.replace(None, Some(held)));
         totals
     }
 
-    fn class_hold_totals(&self, class: u64) -> HoldTotals {
-        let mut totals = HoldTotals::default();
+    fn class_lock_totals(&self, class: u64) -> LockTotals {
+        let mut totals = LockTotals::default();
         for (_, held) in self.held.iter().filter(|((of, _), _)| *of == class) {
             totals.replace(None, Some(held));
         }
@@ -238,7 +238,7 @@ impl Model {
                         key.to_owned(),
                     ));
                 }
-                StateWrite::SetHeldTurn {
+                StateWrite::SetObjectLock {
                     class,
                     object,
                     before,
@@ -256,7 +256,7 @@ impl Model {
                     self.inputs
                         .insert((class, object.to_owned(), number), inputs.to_vec());
                 }
-                StateWrite::DeleteHeldTurn {
+                StateWrite::DeleteObjectLock {
                     class,
                     object,
                     held,

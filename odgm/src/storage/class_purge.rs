@@ -15,7 +15,7 @@ use super::records::{ClassRevisionRecord, PurgeClass, PurgeState};
 use super::state_db::scan_through;
 use super::state_key::StateKey;
 use crate::error::OdgmError;
-use crate::state_machine::holds::HeldTurns as _;
+use crate::state_machine::locks::ObjectLocks as _;
 use crate::state_machine::messaging::{
     DeadLetterKey, DeadLetterRecord, InvocationRecord, MessageStore as _, ReadyKey, TimerTotals,
     message_keys,
@@ -64,7 +64,7 @@ impl GroupState {
         let class = purge.class;
         let key = space.class_revision(class);
         let before: ClassRevisionRecord = get(&self.db, &key, CLASS_REVISION)?.unwrap_or_default();
-        // The last entry deletes all objects once more, because a held turn may have ended since the first.
+        // The last entry deletes all objects once more, because a durable turn may have ended since the first.
         if before.purge() == PurgeState::None || purge.is_last {
             for prefix in [
                 space.class_prefix(class),
@@ -82,10 +82,10 @@ impl GroupState {
             self.usage.put(batch, space, [(class, objects.negated())]);
         }
         for object in &purge.held {
-            if let Some(held) = self.held_turn(class, object)? {
-                self.put_hold(
+            if let Some(held) = self.object_lock(class, object)? {
+                self.put_lock(
                     batch,
-                    &StateWrite::DeleteHeldTurn {
+                    &StateWrite::DeleteObjectLock {
                         class,
                         object,
                         held,
@@ -151,16 +151,16 @@ impl GroupState {
 
     /// The ids of up to `limit` objects of a class that are held by turns. The turns and the timers of these objects have up to
     /// `bytes` together, unless there is only one.
-    pub(crate) fn held_objects(
+    pub(crate) fn locked_objects(
         &self,
         class: u64,
         limit: usize,
         bytes: usize,
     ) -> Result<Vec<String>, OdgmError> {
-        let keys = self.keys(&self.space().class_held_turns_prefix(class), limit)?;
+        let keys = self.keys(&self.space().class_object_locks_prefix(class), limit)?;
         let objects = keys.iter().map(|key| match StateKey::parse(key) {
-            Some((_, StateKey::HeldTurn { object, .. })) => Ok(object),
-            _ => Err(OdgmError::corrupt("a held turn", "its key")),
+            Some((_, StateKey::ObjectLock { object, .. })) => Ok(object),
+            _ => Err(OdgmError::corrupt("a durable turn", "its key")),
         });
         let mut objects = objects.collect::<Result<Vec<_>, _>>()?;
         let count = count_within(&objects, bytes, |object| {

@@ -9,7 +9,7 @@ use oprc_types::wire::Tag;
 
 use super::*;
 use crate::commit::{Change, CommitReply, Rejection};
-use crate::state_machine::holds::{BeginHold, HoldChange};
+use crate::state_machine::locks::{BeginLock, LockChange};
 use crate::state_machine::messaging::{
     Message, MessageTransaction, OutgoingMessage, purge_timers, send,
 };
@@ -100,9 +100,9 @@ fn purged_class_is_empty_and_rejects_commits() {
 fn object_of_a_turn_that_ends_during_the_purge_is_deleted() {
     let dir = TestDataDir::new();
     let group = dir.group(1);
-    let hold = HoldChange::Begin(BeginHold {
+    let hold = LockChange::Begin(BeginLock {
         id: 7,
-        ..BeginHold::default()
+        ..BeginLock::default()
     });
     let begin = CommitRecord {
         class: 2,
@@ -116,12 +116,12 @@ fn object_of_a_turn_that_ends_during_the_purge_is_deleted() {
         ..PurgeClass::default()
     };
     purge(&group, 2, &step);
-    assert_eq!(group.held_objects(2, 9, usize::MAX).unwrap(), ["a"]);
+    assert_eq!(group.locked_objects(2, 9, usize::MAX).unwrap(), ["a"]);
     applied(
         &group,
         3,
         CommitRecord {
-            hold: Some(HoldChange::End(7)),
+            hold: Some(LockChange::End(7)),
             ..create(2, "a")
         },
     );
@@ -262,19 +262,19 @@ fn class_with_only_a_schedule_is_found() {
 }
 
 #[test]
-fn held_turns_of_one_entry_have_a_limited_size_with_their_timers() {
+fn object_locks_of_one_entry_have_a_limited_size_with_their_timers() {
     let dir = TestDataDir::new();
     let group = dir.group(1);
     for (id, object) in (1..).zip(["a", "b", "c"]) {
-        let hold = Some(HoldChange::Begin(BeginHold {
+        let hold = Some(LockChange::Begin(BeginLock {
             id,
             turn: vec![0; 100].into(),
-            ..BeginHold::default()
+            ..BeginLock::default()
         }));
         let unchanged = commit(object, Tag::default(), Change::Keep, &[]);
         applied(&group, id, CommitRecord { hold, ..unchanged });
     }
-    let count = |bytes| group.held_objects(1, 9, bytes).unwrap().len();
+    let count = |bytes| group.locked_objects(1, 9, bytes).unwrap().len();
     assert_eq!([300, 299, 1].map(count), [3, 2, 1]);
     message_entry(&group, 4, 1_000, |messages| {
         send(messages, 1, &OutgoingMessage::expiry("C", "c", 1, 9_000)).unwrap();

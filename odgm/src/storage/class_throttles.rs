@@ -17,7 +17,7 @@ const HOLD_PERIOD: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(crate) struct ClassThrottles {
     waiting_bytes: Mutex<BTreeMap<u64, usize>>,
-    /// The start of the current period, and the holds that were asked for in it.
+    /// The start of the current period, and the locks that were asked for in it.
     holds: Mutex<BTreeMap<u64, (Instant, u32)>>,
 }
 
@@ -44,8 +44,8 @@ impl ClassThrottles {
         })
     }
 
-    /// Counts a hold of a class with a full backlog, and returns whether it may begin.
-    pub(crate) fn admit_hold(&self, class: u64, now: Instant) -> bool {
+    /// Counts a lock of a class with a full backlog, and returns whether it may begin.
+    pub(crate) fn admit_lock(&self, class: u64, now: Instant) -> bool {
         let mut classes = self.holds.lock();
         classes.retain(|_, (start, _)| now < *start + HOLD_PERIOD);
         let (_, holds) = classes.entry(class).or_insert((now, 0));
@@ -82,8 +82,8 @@ mod tests {
     fn holds_are_limited_for_each_class_and_period() {
         let throttles = ClassThrottles::default();
         let now = Instant::now();
-        assert!((0..HOLDS_PER_PERIOD).all(|_| throttles.admit_hold(1, now)));
-        assert!(!throttles.admit_hold(1, now) && throttles.admit_hold(2, now));
-        assert!(throttles.admit_hold(1, now + HOLD_PERIOD));
+        assert!((0..HOLDS_PER_PERIOD).all(|_| throttles.admit_lock(1, now)));
+        assert!(!throttles.admit_lock(1, now) && throttles.admit_lock(2, now));
+        assert!(throttles.admit_lock(1, now + HOLD_PERIOD));
     }
 }

@@ -10,7 +10,7 @@ use oprc_types::id::NodeId;
 use oprc_types::wire::Greeting;
 use parking_lot::Mutex;
 
-use super::data_dir::FounderPledge;
+use super::data_dir::BootstrapVote;
 use super::store::Store;
 use crate::error::OdgmError;
 
@@ -29,7 +29,7 @@ pub(crate) struct ClusterIdentity {
 struct StoredIdentity {
     /// 0 before the host has one.
     cluster: u64,
-    pledge: Option<FounderPledge>,
+    pledge: Option<BootstrapVote>,
 }
 
 impl ClusterIdentity {
@@ -116,7 +116,7 @@ impl ClusterIdentity {
     /// greeting tells which founder it is pledged to now.
     pub(crate) fn pledge(&self, founder: u64, attempt: u64) -> Result<Greeting, OdgmError> {
         let mut stored = self.stored.lock();
-        let pledge = Some(FounderPledge { founder, attempt });
+        let pledge = Some(BootstrapVote { founder, attempt });
         let is_free = stored
             .pledge
             .is_none_or(|current| current.founder == founder);
@@ -134,7 +134,7 @@ impl ClusterIdentity {
         attempt: u64,
     ) -> Result<Greeting, OdgmError> {
         let mut stored = self.stored.lock();
-        if stored.cluster == 0 && stored.pledge == Some(FounderPledge { founder, attempt }) {
+        if stored.cluster == 0 && stored.pledge == Some(BootstrapVote { founder, attempt }) {
             self.store.dir().store_pledge(None)?;
             stored.pledge = None;
         }

@@ -8,7 +8,7 @@
 //! | deletes fields, timers or an object, or settles a message | a problem of [`SMALL_PROBLEM_BYTES_MAX`] |
 //! | deletes an object, or consumes a message | also an outcome with a result of [`SMALL_RESULT_BYTES_MAX`] |
 //! | cancels an asynchronous call | an outcome with a result of [`CANCELLATION_BYTES_MAX`] |
-//! | ends a held turn | [`HOLD_END_BYTES_MAX`], and a dead letter of [`RELEASE_BYTES_MAX`] |
+//! | ends a durable turn | [`LOCK_END_BYTES_MAX`], and a dead letter of [`RELEASE_BYTES_MAX`] |
 //!
 //! The end of a prepared transaction is not checked at all, because its changes were checked and stored before.
 
@@ -21,14 +21,14 @@ use prost::Message;
 
 use super::records::CommitRecord;
 use crate::commit::{Change, CommitOutcome, StoredResult};
-use crate::state_machine::holds::HoldChange;
+use crate::state_machine::locks::LockChange;
 use crate::state_machine::messaging::{ReleasedCall, SettleAction, SettleMessage};
 
 /// Size of a commit that only deletes. A larger one needs space for its log entry.
 const DELETION_BYTES_MAX: usize = 64 * KIB;
-/// Size of the values, messages, events, result and problem that the end of a held turn adds without space.
-const HOLD_END_BYTES_MAX: usize = 4 * KIB;
-/// Size of the call and the effects in the dead letter of a released turn. The hold has stored them before.
+/// Size of the values, messages, events, result and problem that the end of a durable turn adds without space.
+const LOCK_END_BYTES_MAX: usize = 4 * KIB;
+/// Size of the call and the effects in the dead letter of a released turn. The lock has stored them before.
 const RELEASE_BYTES_MAX: usize = 136 * KIB;
 /// Size of the failure that a cancellation stores. The host writes it, and not a guest.
 const CANCELLATION_BYTES_MAX: usize = KIB;
@@ -64,7 +64,7 @@ enum Deleted {
 
 /// What a commit does to the stored data. Sizes are encoded lengths.
 struct Contents<'c> {
-    hold: Option<&'c HoldChange>,
+    hold: Option<&'c LockChange>,
     creates_object: bool,
     deleted: Deleted,
     consumes_message: bool,
@@ -73,12 +73,12 @@ struct Contents<'c> {
     message_bytes: usize,
     /// `None` without an outcome.
     result_bytes: Option<usize>,
-    /// Whether the commit cancels an asynchronous call, which lets the partition delete it. The withdrawal of a nested call
+    /// Whether the commit cancels an asynchronous call, which lets the partition delete it. The cancellation of a nested call
     /// deletes nothing, and a guest can repeat it.
     cancels_call: bool,
     /// The problem that is stored with a dead letter or a waiting call.
     problem_bytes: usize,
-    /// The rest of the dead letter, if the commit releases a held turn.
+    /// The rest of the dead letter, if the commit releases a durable turn.
     release_bytes: Option<usize>,
 }
 
@@ -91,14 +91,14 @@ pub(crate) fn growth(commit: &CommitRecord) -> Option<Growth> {
     let contents = Contents::of(commit);
     match contents.hold {
         None => contents.growth(commit.bytes()),
-        Some(HoldChange::Begin(_) | HoldChange::AddInputs(_) | HoldChange::Replace(_)) => {
+        Some(LockChange::Begin(_) | LockChange::AddInputs(_) | LockChange::Replace(_)) => {
             Some(Growth::Data)
         }
-        Some(HoldChange::End(_)) => (!contents.is_small_end()).then_some(Growth::Data),
+        Some(LockChange::End(_)) => (!contents.is_small_end()).then_some(Growth::Data),
     }
 }
 
-/// Removes what a commit can do without, so that messages drain and held turns end without space. Returns whether the commit
+/// Removes what a commit can do without, so that messages drain and durable turns end without space. Returns whether the commit
 /// has changed.
 pub(crate) fn omit_details(commit: &mut CommitRecord) -> bool {
     let bytes = commit.bytes();
@@ -135,7 +135,7 @@ pub(crate) fn omit_details(commit: &mut CommitRecord) -> bool {
     commit.bytes() != bytes
 }
 
-/// Whether the commit fails a held turn by releasing it. A dead letter with `denied` only reports refused messages, and its
+/// Whether the commit fails a durable turn by releasing it. A dead letter with `denied` only reports refused messages, and its
 /// turn may have succeeded.
 fn is_release(commit: &CommitRecord) -> bool {
     let settle = commit.settle.as_ref();
@@ -255,7 +255,7 @@ impl<'c> Contents<'c> {
         *self.release_bytes.get_or_insert(0) += call.encoded_len() + effects.encoded_len();
     }
 
-    /// The growth of a commit of this size that changes no hold.
+    /// The growth of a commit of this size that changes no lock.
     fn growth(&self, commit_bytes: usize) -> Option<Growth> {
         let sends = self.message_bytes > 0;
         // The triggers of an object may send messages when it is deleted.
@@ -279,20 +279,20 @@ impl<'c> Contents<'c> {
         })
     }
 
-    /// Whether the end of a held turn is exempt. Otherwise objects would remain held on a full disk.
+    /// Whether the end of a durable turn is exempt. Otherwise objects would remain held on a full disk.
     fn is_small_end(&self) -> bool {
         let added_bytes = self.value_bytes
             + self.message_bytes
             + self.large_result_bytes()
             + self.large_problem_bytes();
-        added_bytes <= HOLD_END_BYTES_MAX && self.release_bytes.unwrap_or(0) <= RELEASE_BYTES_MAX
+        added_bytes <= LOCK_END_BYTES_MAX && self.release_bytes.unwrap_or(0) <= RELEASE_BYTES_MAX
     }
 
-    /// Whether the commit deletes an object, a message or a hold. That can happen only once.
+    /// Whether the commit deletes an object, a message or a lock. That can happen only once.
     fn ends_record(&self) -> bool {
         self.deleted == Deleted::Object
             || self.consumes_message
-            || matches!(self.hold, Some(HoldChange::End(_)))
+            || matches!(self.hold, Some(LockChange::End(_)))
     }
 
     /// The size of the result; 0 if it is small.

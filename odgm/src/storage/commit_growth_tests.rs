@@ -6,7 +6,7 @@ use bytes::Bytes;
 use oprc_types::wire::{Emitted, FieldWrite, Invoked, Tag, TurnEffects};
 
 use super::*;
-use crate::state_machine::holds::{BeginHold, NewInputs, ReplaceTurn};
+use crate::state_machine::locks::{BeginLock, NewInputs, ReplaceTurn};
 use crate::state_machine::messaging::OutgoingMessage;
 use crate::testing::commit;
 
@@ -51,7 +51,7 @@ fn deletion() -> CommitRecord {
 
 fn end() -> CommitRecord {
     CommitRecord {
-        hold: Some(HoldChange::End(1)),
+        hold: Some(LockChange::End(1)),
         ..unchanged()
     }
 }
@@ -168,7 +168,7 @@ fn large_result_needs_space_until_it_is_omitted() {
 
 #[test]
 fn result_is_kept_for_a_calling_turn_and_if_no_record_ends() {
-    let mut nested = storing(end(), result(2 * HOLD_END_BYTES_MAX));
+    let mut nested = storing(end(), result(2 * LOCK_END_BYTES_MAX));
     nested.outcome.as_mut().unwrap().is_nested = true;
     assert!(!omit_details(&mut nested));
     assert!(!omit_details(&mut storing(unchanged(), result(KIB))));
@@ -191,11 +191,11 @@ fn large_cancellation_needs_space() {
 }
 
 #[test]
-fn each_step_of_a_held_turn_needs_space() {
+fn each_step_of_a_object_lock_needs_space() {
     let steps = [
-        HoldChange::Begin(BeginHold::default()),
-        HoldChange::AddInputs(NewInputs::default()),
-        HoldChange::Replace(ReplaceTurn::default()),
+        LockChange::Begin(BeginLock::default()),
+        LockChange::AddInputs(NewInputs::default()),
+        LockChange::Replace(ReplaceTurn::default()),
     ];
     let growths = steps.map(|step| {
         growth(&CommitRecord {
@@ -206,7 +206,7 @@ fn each_step_of_a_held_turn_needs_space() {
     assert_eq!(growths, [DATA, DATA, DATA]);
 }
 
-/// Ends of a hold that add this many bytes: as a value, an event, a message, a result and a problem.
+/// Ends of a lock that add this many bytes: as a value, an event, a message, a result and a problem.
 fn ends_adding(bytes: usize) -> [CommitRecord; 5] {
     let write = |text: String| {
         vec![FieldWrite {
@@ -235,11 +235,11 @@ fn ends_adding(bytes: usize) -> [CommitRecord; 5] {
 }
 
 #[test]
-fn large_end_of_a_hold_needs_space() {
+fn large_end_of_a_lock_needs_space() {
     let growths = |bytes| ends_adding(bytes).map(|end| growth(&end));
-    assert_eq!(growths(HOLD_END_BYTES_MAX), [None; 5]);
-    assert_eq!(growths(HOLD_END_BYTES_MAX + 1), [DATA; 5]);
-    let omitted = ends_adding(HOLD_END_BYTES_MAX + 1).map(|mut end| {
+    assert_eq!(growths(LOCK_END_BYTES_MAX), [None; 5]);
+    assert_eq!(growths(LOCK_END_BYTES_MAX + 1), [DATA; 5]);
+    let omitted = ends_adding(LOCK_END_BYTES_MAX + 1).map(|mut end| {
         omit_details(&mut end);
         growth(&end)
     });
@@ -266,7 +266,7 @@ fn dead_letter_of_a_released_call_is_limited() {
 
 #[test]
 fn release_without_space_keeps_only_small_triggers() {
-    let large = problem(2 * HOLD_END_BYTES_MAX);
+    let large = problem(2 * LOCK_END_BYTES_MAX);
     let mut of_message = CommitRecord {
         hold: end().hold,
         ..settling(SettleAction::Dead, Some(large.clone()))
@@ -275,7 +275,7 @@ fn release_without_space_keeps_only_small_triggers() {
     let mut of_call = end();
     of_call.released.get_or_insert_default().problem = large;
     for release in [of_message, of_call] {
-        for (bytes, kept) in [(HOLD_END_BYTES_MAX, 1), (HOLD_END_BYTES_MAX + 1, 0)] {
+        for (bytes, kept) in [(LOCK_END_BYTES_MAX, 1), (LOCK_END_BYTES_MAX + 1, 0)] {
             let mut release = sending(release.clone(), bytes);
             assert!(omit_details(&mut release));
             assert_eq!(growth(&release), None);
@@ -286,7 +286,7 @@ fn release_without_space_keeps_only_small_triggers() {
 
 #[test]
 fn turn_with_refused_messages_keeps_the_others_without_space() {
-    let mut commit = sending(end(), HOLD_END_BYTES_MAX + 1);
+    let mut commit = sending(end(), LOCK_END_BYTES_MAX + 1);
     commit.released.get_or_insert_default().problem = Problem::new(Code::Denied, "refused");
     omit_details(&mut commit);
     assert_eq!(commit.sends.len(), 1);

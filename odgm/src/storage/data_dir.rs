@@ -72,7 +72,7 @@ impl DirLock {
 /// The founder that this host will found a cluster with. Until it is withdrawn, the host supports no other
 /// founder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FounderPledge {
+pub(crate) struct BootstrapVote {
     /// Node id of the founder.
     pub(crate) founder: u64,
     /// The founder chooses a new number each time that it starts to gather hosts.
@@ -120,7 +120,7 @@ impl DataDir {
     }
 
     /// The founder that this host is pledged to, if any.
-    pub(crate) fn pledge(&self) -> Result<Option<FounderPledge>, OdgmError> {
+    pub(crate) fn pledge(&self) -> Result<Option<BootstrapVote>, OdgmError> {
         let path = self.path.join(PLEDGE);
         let number = |text: Option<&str>| u64::from_str_radix(text.unwrap_or_default(), 16);
         let Some(text) = read(&path)? else {
@@ -128,7 +128,7 @@ impl DataDir {
         };
         let mut words = text.split_whitespace();
         match (number(words.next()), number(words.next())) {
-            (Ok(founder), Ok(attempt)) => Ok(Some(FounderPledge { founder, attempt })),
+            (Ok(founder), Ok(attempt)) => Ok(Some(BootstrapVote { founder, attempt })),
             _ => Err(OdgmError::corrupt(
                 path.display().to_string(),
                 "not a founder's id and its attempt",
@@ -137,8 +137,8 @@ impl DataDir {
     }
 
     /// Stores or deletes the pledge durably.
-    pub(crate) fn store_pledge(&self, pledge: Option<FounderPledge>) -> Result<(), OdgmError> {
-        if let Some(FounderPledge { founder, attempt }) = pledge {
+    pub(crate) fn store_pledge(&self, pledge: Option<BootstrapVote>) -> Result<(), OdgmError> {
+        if let Some(BootstrapVote { founder, attempt }) = pledge {
             return write_durably(
                 &self.path,
                 PLEDGE,

@@ -109,7 +109,7 @@ fn directory_is_rejected_after_an_interrupted_restore() {
 fn cluster_and_pledge_are_stored() {
     let temp = tempfile::tempdir().unwrap();
     let dir = DataDir::open(temp.path()).unwrap();
-    let pledge = FounderPledge {
+    let pledge = BootstrapVote {
         founder: u64::MAX,
         attempt: 3,
     };

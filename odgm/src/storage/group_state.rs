@@ -18,9 +18,9 @@ use tokio::sync::watch;
 use super::cached_state::CachedState;
 use super::database_snapshot::DatabaseSnapshot;
 use super::event_notify::EventNotify;
-use super::hold_index::HoldIndex;
 use super::key_encoding::prefix_end;
 use super::key_layout::KeySpace;
+use super::lock_index::LockIndex;
 use super::message_notify::MessageNotify;
 use super::records::{AppliedRecord, GenerationRecord, LogPartitions, NumberRecord};
 use super::state_db::{StateDb, scan_through, total_order};
@@ -48,7 +48,7 @@ pub(crate) struct GroupState {
     commit_rate: CommitRate,
     /// The last result of [`Self::sample_size`].
     pub(super) size_bytes: Mutex<Option<u64>>,
-    pub(super) holds: HoldIndex,
+    pub(super) holds: LockIndex,
     pub(super) usage: UsageIndex,
     pub(super) cached: CachedState,
     pub(super) unpurged: Mutex<UnpurgedClasses>,
@@ -84,7 +84,7 @@ impl GroupState {
             message_notify: MessageNotify::default(),
             commit_rate: CommitRate::default(),
             size_bytes: Mutex::new(None),
-            holds: HoldIndex::default(),
+            holds: LockIndex::default(),
             usage: UsageIndex::new(db.usage.clone()),
             cached: CachedState::new(&db.objects),
             unpurged: Mutex::default(),
@@ -92,7 +92,7 @@ impl GroupState {
         };
         state.delete_other_generations()?;
         state.load_usage()?;
-        state.load_holds()?;
+        state.load_locks()?;
         state.load_quarantine()?;
         state.publish_events(state.event_bounds()?.last, &[]);
         Ok(state)
@@ -285,7 +285,7 @@ impl GroupState {
         self.earliest_expiry_ms.store(0, Ordering::Release);
         self.load_quarantine()?; // The mark belongs to the generation that was replaced.
         self.load_usage()?;
-        self.load_holds()
+        self.load_locks()
     }
 
     /// Hands over a view whose content is durable, which spares the next snapshot a flush.

@@ -53,7 +53,7 @@ pub(super) const EVENT: u8 = 0x0c;
 pub(super) const EVENT_LOG: u8 = 0x0d;
 pub(super) const RETENTION: u8 = 0x0e;
 pub(super) const CATALOG: u8 = 0x10;
-pub(super) const HELD_TURN: u8 = 0x11;
+pub(super) const OBJECT_LOCK: u8 = 0x11;
 pub(super) const TURN_INPUTS: u8 = 0x12;
 pub(super) const CLASS_USAGE: u8 = 0x13;
 pub(super) const VERIFICATION: u8 = 0x15;
@@ -193,18 +193,18 @@ impl KeySpace {
     }
 
     /// The turns that hold objects, in all classes.
-    pub(crate) fn held_turns_prefix(self) -> Vec<u8> {
-        self.group_record(HELD_TURN)
+    pub(crate) fn object_locks_prefix(self) -> Vec<u8> {
+        self.group_record(OBJECT_LOCK)
     }
 
     /// The turns that hold objects of a class.
-    pub(crate) fn class_held_turns_prefix(self, class: u64) -> Vec<u8> {
-        self.group_record_of_class(HELD_TURN, class)
+    pub(crate) fn class_object_locks_prefix(self, class: u64) -> Vec<u8> {
+        self.group_record_of_class(OBJECT_LOCK, class)
     }
 
     /// The turn that holds an object.
-    pub(crate) fn held_turn(self, class: u64, object: &str) -> Vec<u8> {
-        let mut key = self.class_held_turns_prefix(class);
+    pub(crate) fn object_lock(self, class: u64, object: &str) -> Vec<u8> {
+        let mut key = self.class_object_locks_prefix(class);
         push_text(&mut key, object);
         key
     }

@@ -41,7 +41,7 @@ fn any_key() -> impl Strategy<Value = StateKey> {
             .prop_map(|(kind, rest)| StateKey::Message {
                 suffix: [vec![kind], rest].concat()
             }),
-        (any::<u64>(), ".{0,8}").prop_map(|(class, object)| StateKey::HeldTurn { class, object }),
+        (any::<u64>(), ".{0,8}").prop_map(|(class, object)| StateKey::ObjectLock { class, object }),
         (any::<u64>(), ".{0,8}", any::<u64>()).prop_map(|(class, object, number)| {
             StateKey::TurnInputs {
                 class,
@@ -101,7 +101,7 @@ fn build(space: KeySpace, key: &StateKey) -> Vec<u8> {
         StateKey::EventBlock { after } => space.event_block(*after),
         StateKey::Catalog { name } => [space.catalog_prefix(), name.clone()].concat(),
         StateKey::Message { suffix } => space.message_record(suffix),
-        StateKey::HeldTurn { class, object } => space.held_turn(*class, object),
+        StateKey::ObjectLock { class, object } => space.object_lock(*class, object),
         StateKey::TurnInputs {
             class,
             object,
@@ -245,7 +245,7 @@ fn assigned_bytes_never_change() {
         own.clone() + "0d" + "0000000000000007"
     );
     assert_eq!(
-        hex(space.held_turn(3, "a")),
+        hex(space.object_lock(3, "a")),
         own.clone() + "11" + "0000000000000003" + "610000"
     );
     assert_eq!(

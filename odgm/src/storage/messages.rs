@@ -65,8 +65,8 @@ impl MessageStore for GroupState {
             .map(|(key, value)| (key[skip..].to_vec(), value.to_vec())))
     }
 
-    fn is_object_held(&self, class: u64, object: &str) -> Result<bool, OdgmError> {
-        Ok(self.has_hold_on(class, object))
+    fn is_object_locked(&self, class: u64, object: &str) -> Result<bool, OdgmError> {
+        Ok(self.has_lock_on(class, object))
     }
 }
 

@@ -3,9 +3,9 @@
 use super::key_encoding::{take_byte, take_number, take_text};
 use super::key_layout::{
     APPLIED_STATE, AUDIT_LOG, CATALOG, CLASS_REVISION, CLASS_USAGE, CLOCK, EVENT, EVENT_LOG,
-    GROUP_RECORDS, HELD_TURN, INDEX_ROW, INDEXES, INSTALLED_SNAPSHOT, KeySpace, LOG_PARTITIONS,
-    MESSAGES_FIRST, MESSAGES_LAST, OBJECT_FIELD, OBJECT_HEAD, ORPHAN, OUTCOME_EXPIRY, QUARANTINE,
-    RETENTION, STORED_OUTCOME, TURN_INPUTS, VERIFICATION,
+    GROUP_RECORDS, INDEX_ROW, INDEXES, INSTALLED_SNAPSHOT, KeySpace, LOG_PARTITIONS,
+    MESSAGES_FIRST, MESSAGES_LAST, OBJECT_FIELD, OBJECT_HEAD, OBJECT_LOCK, ORPHAN, OUTCOME_EXPIRY,
+    QUARANTINE, RETENTION, STORED_OUTCOME, TURN_INPUTS, VERIFICATION,
 };
 
 /// The part of a state key after its [`KeySpace`], parsed.
@@ -43,7 +43,7 @@ pub(crate) enum StateKey {
     Message {
         suffix: Vec<u8>,
     },
-    HeldTurn {
+    ObjectLock {
         class: u64,
         object: String,
     },
@@ -134,7 +134,7 @@ impl StateKey {
             CATALOG => Self::Catalog {
                 name: std::mem::take(rest).to_vec(),
             },
-            HELD_TURN => Self::HeldTurn {
+            OBJECT_LOCK => Self::ObjectLock {
                 class: take_number(rest)?,
                 object: take_text(rest)?,
             },

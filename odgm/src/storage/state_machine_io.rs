@@ -63,9 +63,9 @@ impl GroupState {
                     batch.delete(space.field(class, object, field_generation, key));
                 }
                 StateWrite::AppendEvent(_) | StateWrite::AddUsage { .. } => {}
-                StateWrite::SetHeldTurn { .. }
+                StateWrite::SetObjectLock { .. }
                 | StateWrite::AddTurnInputs { .. }
-                | StateWrite::DeleteHeldTurn { .. } => self.put_hold(batch, write),
+                | StateWrite::DeleteObjectLock { .. } => self.put_lock(batch, write),
                 StateWrite::OrphanFields {
                     class,
                     object,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{
-    BeginHold, Change, Commit, CommitOutcome, CommitReply, HoldChange, NewInputs, NewRevision,
+    BeginLock, Change, Commit, CommitOutcome, CommitReply, LockChange, NewInputs, NewRevision,
     Odgm, OutgoingMessage, Partition, ReadyEntry, ReadyKey, SettleAction, SettleMessage,
     StoredResult,
 };
@@ -75,12 +75,12 @@ async fn wait_until(condition: impl Fn() -> bool) {
     timeout(TIMEOUT, is_met).await.unwrap();
 }
 
-/// Begins or ends a hold, and sends messages.
+/// Begins or ends a lock, and sends messages.
 fn holding(
     partition: &Partition,
     class: &Class,
     object: &str,
-    hold: HoldChange,
+    hold: LockChange,
     sends: Vec<OutgoingMessage>,
 ) -> Commit {
     Commit {
@@ -92,13 +92,13 @@ fn holding(
     }
 }
 
-async fn begin_hold(
+async fn begin_lock(
     partition: &Partition,
     class: &Class,
     object: &str,
     sends: Vec<OutgoingMessage>,
 ) {
-    let begin = HoldChange::Begin(BeginHold::default());
+    let begin = LockChange::Begin(BeginLock::default());
     let begin = holding(partition, class, object, begin, sends);
     let reply = partition.commit(begin).await.unwrap();
     assert_committed(&reply);
@@ -182,7 +182,7 @@ async fn change(partition: &Partition, class: &Class, commit: Commit) -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn class_at_its_quota_can_delete_and_finish_a_held_turn() {
+async fn class_at_its_quota_can_delete_and_finish_a_object_lock() {
     let (_dir, host, partition) = start().await;
     let red = deploy(&host, "Red", |limits| limits.storage_mib = 1).await;
     let blue = deploy(&host, "Blue", |_| {}).await;
@@ -197,10 +197,10 @@ async fn class_at_its_quota_can_delete_and_finish_a_held_turn() {
         )
     };
     let of_red = |commit| change(&partition, &red, commit);
-    begin_hold(&partition, &red, "held", Vec::new()).await;
+    begin_lock(&partition, &red, "held", Vec::new()).await;
     of_red(setting("a", Some(&large))).await.unwrap();
     assert_eq!(of_red(setting("b", Some("1"))).await, Err(Code::DiskFull));
-    let begin = HoldChange::Begin(BeginHold::default());
+    let begin = LockChange::Begin(BeginLock::default());
     assert_eq!(
         of_red(holding(&partition, &red, "b", begin, Vec::new())).await,
         Err(Code::DiskFull)
@@ -209,12 +209,12 @@ async fn class_at_its_quota_can_delete_and_finish_a_held_turn() {
         .await
         .unwrap();
 
-    let inputs = HoldChange::AddInputs(NewInputs::default());
+    let inputs = LockChange::AddInputs(NewInputs::default());
     of_red(holding(&partition, &red, "held", inputs, Vec::new()))
         .await
         .unwrap();
     let end = Commit {
-        hold: Some(HoldChange::End(0)),
+        hold: Some(LockChange::End(0)),
         ..setting("held", Some(&large))
     };
     of_red(end).await.unwrap();
@@ -268,7 +268,7 @@ async fn outcomes_of_a_full_class_expire_without_commits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_that_fill_the_limits_can_write_and_begin_holds() {
+async fn messages_that_fill_the_limits_can_write_and_begin_locks() {
     let (_dir, host, partition) = start().await;
     let red = deploy(&host, "Red", |limits| {
         limits.storage_mib = 1;
@@ -288,9 +288,9 @@ async fn messages_that_fill_the_limits_can_write_and_begin_holds() {
         });
         assert_eq!(change(&partition, &red, turn).await, expected);
     }
-    let begin = HoldChange::Begin(BeginHold {
+    let begin = LockChange::Begin(BeginLock {
         message: Some(next()),
-        ..BeginHold::default()
+        ..BeginLock::default()
     });
     let begin = holding(&partition, &red, "r", begin, Vec::new());
     change(&partition, &red, begin).await.unwrap();

@@ -1,7 +1,7 @@
-//! Without space on the disk, messages drain and held turns end, and neither stores much.
+//! Without space on the disk, messages drain and durable turns end, and neither stores much.
 
 use oprc_odgm::{
-    BeginHold, Change, Commit, HoldChange, NewInputs, Odgm, OdgmConfig, Partition, ReadyKey,
+    BeginLock, Change, Commit, LockChange, NewInputs, Odgm, OdgmConfig, Partition, ReadyKey,
     SettleAction, SettleMessage,
 };
 use oprc_types::error::{Code, Problem};
@@ -40,7 +40,7 @@ async fn stored_error_bytes(partition: &Partition) -> usize {
     problem.error.len()
 }
 
-fn holding(partition: &Partition, change: HoldChange) -> Commit {
+fn holding(partition: &Partition, change: LockChange) -> Commit {
     Commit {
         hold: Some(change),
         ..commit(partition, "held", Tag::default(), Change::Keep, Vec::new())
@@ -54,7 +54,7 @@ async fn full_disk_stores_no_errors_inputs_or_empty_objects() {
     let partition = host.partitions().remove(0);
     send_two(&partition).await;
     assert_eq!(stored_error_bytes(&partition).await, ERROR_BYTES);
-    let begin = HoldChange::Begin(BeginHold::default());
+    let begin = LockChange::Begin(BeginLock::default());
     committed(&partition, holding(&partition, begin)).await;
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
     drop((partition, host));
@@ -66,12 +66,12 @@ async fn full_disk_stores_no_errors_inputs_or_empty_objects() {
     let host = Odgm::open(config).await.unwrap();
     let partition = host.partitions().remove(0);
     assert_eq!(stored_error_bytes(&partition).await, "null".len());
-    let inputs = holding(&partition, HoldChange::AddInputs(NewInputs::default()));
+    let inputs = holding(&partition, LockChange::AddInputs(NewInputs::default()));
     let empty = commit(&partition, "new", Tag::default(), Change::Merge, Vec::new());
     for refused in [inputs, empty] {
         let problem = partition.commit(refused).await.unwrap_err();
         assert_eq!(problem.kind(), Code::DiskFull);
     }
-    committed(&partition, holding(&partition, HoldChange::End(0))).await;
+    committed(&partition, holding(&partition, LockChange::End(0))).await;
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }

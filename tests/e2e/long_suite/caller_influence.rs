@@ -64,7 +64,7 @@ async fn short_wall_time_of_a_calling_class_fails_no_nested_call(server: Server)
     let call =
         json!({ "class": class.name, "id": "victim", "method": "ask-many", "payload": payload });
     let _ = attacker.object("a").invoke("ask", call).await;
-    // a write waits for a held turn
+    // a write waits for a durable turn
     for object in [attacker.object("a"), class.object("victim")] {
         let write = object.patch(&json!({ "idle": true }));
         patiently(write).send().await.ok();

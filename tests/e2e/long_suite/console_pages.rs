@@ -38,14 +38,14 @@ fn every_page_shows_its_content_and_is_accessible() {
         let of_held = |part: &str| format!("#/classes/{}{part}", held.name);
         let contents = [
             ("#/failures".to_owned(), "li a", "1 dead letter"),
-            ("#/failures".to_owned(), "li a", "1 held turn"),
+            ("#/failures".to_owned(), "li a", "1 durable turn"),
             ("#/audit".to_owned(), "main li", mail.name.as_str()),
             (of_mail("/logs"), ".lines li", "shouted hello"),
             (of_mail("/versions"), ".answer", "version 2, serves 10 %"),
             (of_mail("/settings"), "dl > div", "messages_max50"),
             (of_mail("/dead-letters"), "main li", "not yet"),
             (of_mail("/objects/alice"), "main", "reminder"),
-            (of_held("/held"), "main li", "wall-limit"),
+            (of_held("/locks"), "main li", "wall-limit"),
             (
                 of_held("/objects/carol"),
                 ".answer",
@@ -242,7 +242,7 @@ async fn class_with_a_stuck_turn(root: &Http) -> Class {
                 .await,
         );
         let held = root
-            .get(format!("{}/held", class.path()))
+            .get(format!("{}/locks", class.path()))
             .send()
             .await
             .expect(200)

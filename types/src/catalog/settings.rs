@@ -23,7 +23,7 @@ pub struct ClassSettings {
     /// Attempts before a message becomes a dead letter; 0 for the default.
     #[prost(uint32, tag = "21")]
     pub message_attempts: u32,
-    /// What becomes of a held turn that would fail again in each further run.
+    /// What becomes of a durable turn that would fail again in each further run.
     #[prost(enumeration = "StuckTurnPolicy", tag = "22")]
     pub on_stuck: i32,
     /// Methods that commit together with everything that they call, sorted.

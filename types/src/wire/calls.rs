@@ -62,7 +62,7 @@ pub struct Invoke {
     /// The callers that wait for this call, the outermost first; empty if a client made the call.
     #[prost(message, repeated, tag = "16")]
     pub chain: Vec<WaitingCaller>,
-    /// The age of the outermost turn of `chain`. It decides which of two turns gives way if each waits for the
+    /// The age of the outermost turn of `chain`. It decides which of two turns aborts if each waits for the
     /// other.
     #[prost(message, optional, tag = "17")]
     pub age: Option<TurnAge>,
@@ -94,7 +94,7 @@ pub struct TurnAge {
     pub number: u64,
 }
 
-/// Waits until an object is free for a turn that had to give way there. The turn holds nothing meanwhile.
+/// Waits until an object is free for a turn that had to abort there. The turn holds nothing meanwhile.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct AwaitObject {
     /// The name of the class.
@@ -116,7 +116,7 @@ pub struct AwaitObject {
 
 /// Makes sure that a nested call never takes effect, because its caller no longer waits for it.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct WithdrawCall {
+pub struct CancelCall {
     /// The name of the class.
     #[prost(string, tag = "1")]
     pub class: String,
@@ -134,11 +134,11 @@ pub struct WithdrawCall {
     pub revision: u64,
 }
 
-/// What became of a call that was withdrawn.
+/// What became of a call that was cancelled.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct WithdrawnCall {
+pub struct CancelledCall {
     /// Whether the call takes effect.
-    #[prost(enumeration = "WithdrawnState", tag = "1")]
+    #[prost(enumeration = "CancelledState", tag = "1")]
     pub state: i32,
     /// The result of a call that took effect and succeeded.
     #[prost(message, optional, tag = "2")]
@@ -148,10 +148,10 @@ pub struct WithdrawnCall {
     pub problem: Option<crate::error::Problem>,
 }
 
-/// Whether a withdrawn call takes effect.
+/// Whether a cancelled call takes effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
-pub enum WithdrawnState {
+pub enum CancelledState {
     /// It never will.
     Never = 0,
     /// It has.
@@ -172,7 +172,7 @@ pub struct WaitingCaller {
     /// The number of the class's [team](crate::access::Team); 0 if it has none.
     #[prost(fixed64, tag = "3")]
     pub team: u64,
-    /// It is the replay of a held turn.
+    /// It is the replay of a durable turn.
     #[prost(bool, tag = "4")]
     pub is_replay: bool,
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::held_turns::TurnEffects;
+use super::object_locks::TurnEffects;
 use crate::error::Problem;
 
 /// Identifies a dead letter within its partition and class. Later ones have larger ids.
@@ -83,7 +83,7 @@ pub struct DeadLetter {
     /// When it became a dead letter, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "12")]
     pub dead_ms: u64,
-    /// Present if its held turn was released. Then only a request that names it retries it.
+    /// Present if its durable turn was released. Then only a request that names it retries it.
     #[prost(message, optional, tag = "13")]
     pub effects: Option<TurnEffects>,
     /// It records a synchronous call, whose caller got the failure. It cannot be retried.

@@ -35,7 +35,7 @@ pub enum PeerOperation {
     /// Pledge support to the requesting host, which founds a cluster. Answered by a [`Greeting`] that names
     /// the founder whom this host supports.
     #[prost(message, tag = "11")]
-    Pledge(FounderPledge),
+    Pledge(BootstrapVote),
     /// Commit a change of the catalog. Sent to the leader of group 0, answered by [`Proposed`].
     #[prost(message, tag = "12")]
     Propose(Propose),
@@ -109,7 +109,7 @@ pub struct Greeting {
 
 /// Requests a pledge for the requesting host as the founder, or withdraws the request.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct FounderPledge {
+pub struct BootstrapVote {
     /// The founder chooses a new number for each attempt. The withdrawal of another attempt has no effect.
     #[prost(uint64, tag = "1")]
     pub attempt: u64,

@@ -17,11 +17,11 @@ mod empty;
 mod envelope;
 mod events;
 mod guest_logs;
-mod held_turns;
 mod host_to_host;
 mod http;
 mod invocations;
 mod nodes;
+mod object_locks;
 mod objects;
 mod operations;
 mod queries;
@@ -38,8 +38,8 @@ pub use backup::{
 };
 pub use call_listings::{CallListing, CallPage, InboxPurged, ListCalls, ListedCall, PurgeInbox};
 pub use calls::{
-    AwaitObject, Header, Invoke, Invoked, PayloadForm, TurnAge, WaitingCaller, WithdrawCall,
-    WithdrawnCall, WithdrawnState,
+    AwaitObject, CancelCall, CancelledCall, CancelledState, Header, Invoke, Invoked, PayloadForm,
+    TurnAge, WaitingCaller,
 };
 pub use class_config::{ChangeConfig, ConfigRead};
 pub use class_storage::{ClassStorage, Quota, StorageLimit};
@@ -60,12 +60,8 @@ pub use events::{
     Emitted, Event, EventPage, EventValues, FieldAction, FieldChange, ObjectAction, ReadEvents,
 };
 pub use guest_logs::{LogLine, LogPage, LogStream, ReadLogs};
-pub use held_turns::{
-    ChangeHeldTurn, EffectState, HeldTurnAction, HeldTurnPage, HeldTurnState, HeldTurnStatus,
-    ListHeldTurns, TurnEffect, TurnEffects,
-};
 pub use host_to_host::{
-    Deliver, Delivered, FounderPledge, Greeting, LeaveGroup, PeerOperation, PeerRequest,
+    BootstrapVote, Deliver, Delivered, Greeting, LeaveGroup, PeerOperation, PeerRequest,
     PeerResponse, PeerResult, Propose, Proposed,
 };
 pub use http::{
@@ -76,6 +72,10 @@ pub use invocations::{FINGERPRINT_BYTES, Invocation, InvocationState, ReadInvoca
 pub use nodes::{
     CatalogRead, HaltedGroup, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog,
     ReplicaStatus, SetHost, SplitLog, StalledReplica,
+};
+pub use object_locks::{
+    ChangeObjectLock, EffectState, ListObjectLocks, ObjectLockAction, ObjectLockPage,
+    ObjectLockState, ObjectLockStatus, TurnEffect, TurnEffects,
 };
 pub use objects::{
     Field, FieldPage, FieldRead, FieldWrite, ListFields, ListObjects, Object, ObjectAddress,

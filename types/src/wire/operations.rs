@@ -3,7 +3,7 @@
 use super::audit::{AuditPage, AuditedOperation, ReadAuditLog};
 use super::backup::{BackupRequest, BackupResult};
 use super::call_listings::{CallPage, InboxPurged, ListCalls, PurgeInbox};
-use super::calls::{AwaitObject, Invoke, Invoked, WithdrawCall, WithdrawnCall};
+use super::calls::{AwaitObject, CancelCall, CancelledCall, Invoke, Invoked};
 use super::class_config::{ChangeConfig, ConfigRead};
 use super::classes::{
     ChangeSuspension, ChunkRead, ChunkStored, ClassAddress, ClassVersions, Deploy, DeployCanary,
@@ -15,11 +15,11 @@ use super::deployments::{DeploymentStatus, ReadDeployment};
 use super::empty::Empty;
 use super::events::{EventPage, ReadEvents};
 use super::guest_logs::{LogPage, ReadLogs};
-use super::held_turns::{ChangeHeldTurn, HeldTurnPage, HeldTurnStatus, ListHeldTurns};
 use super::host_to_host::{PeerRequest, PeerResponse};
 use super::http::{HandleHttp, HttpResponse, ReadResponse, ResponsePiece, WriteUpload};
 use super::invocations::{Invocation, ReadInvocation, Submit};
 use super::nodes::{CatalogRead, NodeStatus, ReadCatalog, SetHost, SplitLog};
+use super::object_locks::{ChangeObjectLock, ListObjectLocks, ObjectLockPage, ObjectLockStatus};
 use super::objects::{
     FieldPage, FieldRead, ListFields, ListObjects, Object, ObjectAddress, ObjectPage, ReadField,
     WriteObject, Written,
@@ -124,13 +124,13 @@ pub enum Op {
     ReadLogs(ReadLogs),
     /// Withdraw a nested call.
     #[prost(message, tag = "80")]
-    WithdrawCall(WithdrawCall),
+    CancelCall(CancelCall),
     /// List turns that hold objects of a class.
     #[prost(message, tag = "81")]
-    ListHeldTurns(ListHeldTurns),
+    ListObjectLocks(ListObjectLocks),
     /// Retry or release the turn that holds an object.
     #[prost(message, tag = "82")]
-    ChangeHeldTurn(ChangeHeldTurn),
+    ChangeObjectLock(ChangeObjectLock),
     /// A step of the transaction of an atomic method.
     #[prost(message, tag = "83")]
     Transaction(TransactionRequest),
@@ -318,15 +318,15 @@ pub enum Answer {
     /// Of [`Op::ReadLogs`].
     #[prost(message, tag = "74")]
     Logs(LogPage),
-    /// Of [`Op::WithdrawCall`].
+    /// Of [`Op::CancelCall`].
     #[prost(message, tag = "80")]
-    CallWithdrawn(WithdrawnCall),
-    /// Of [`Op::ListHeldTurns`].
+    CallCancelled(CancelledCall),
+    /// Of [`Op::ListObjectLocks`].
     #[prost(message, tag = "81")]
-    HeldTurns(HeldTurnPage),
-    /// Of [`Op::ChangeHeldTurn`]: the turn as it was before.
+    ObjectLocks(ObjectLockPage),
+    /// Of [`Op::ChangeObjectLock`]: the turn as it was before.
     #[prost(message, tag = "82")]
-    HeldTurnChanged(Box<HeldTurnStatus>),
+    ObjectLockChanged(Box<ObjectLockStatus>),
     /// Of [`Op::Transaction`].
     #[prost(message, tag = "83")]
     Transaction(TransactionResult),

@@ -219,7 +219,7 @@ pub(crate) struct PurgedCount {
 
 /// Delete the messages and asynchronous calls that wait for a class
 ///
-/// They never run. Timers, dead letters and the messages for held objects remain.
+/// They never run. Timers, dead letters and the messages for locked objects remain.
 #[utoipa::path(post, path = "/api/v1/classes/{class}/inbox/purge", operation_id = "purgeClassInbox",
     responses((status = 200, description = "The number of deleted messages and calls.", body = PurgedCount)))]
 pub(crate) async fn purge_inbox(

@@ -73,7 +73,7 @@ pub(crate) struct DeadLetterDocument {
     sent_at_ms: u64,
     /// The time of the last attempt, in milliseconds since the Unix epoch.
     dead_at_ms: u64,
-    /// Null unless its held turn was released. Then it is retried only by its id, because a retry repeats the effects.
+    /// Null unless its durable turn was released. Then it is retried only by its id, because a retry repeats the effects.
     effects: Option<TurnEffectsDocument>,
     /// Whether it records a released synchronous call. Such a dead letter cannot be retried.
     is_synchronous: bool,

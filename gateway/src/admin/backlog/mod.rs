@@ -2,6 +2,6 @@
 
 pub(crate) mod calls;
 pub(crate) mod dead_letters;
-pub(crate) mod held_turns;
+pub(crate) mod object_locks;
 mod pager;
 mod turn_effects;

@@ -102,7 +102,7 @@ mod tests {
     /// A page of a listing in which partitions 1 and 3 have the items 1 to 3, and partition 2 has none.
     fn page(params: &str) -> Value {
         let params = query(params).unwrap();
-        let mut pager = Pager::new(ListingKind::HeldTurn, &params, vec![3, 1, 2]).unwrap();
+        let mut pager = Pager::new(ListingKind::ObjectLock, &params, vec![3, 1, 2]).unwrap();
         while let Some(read) = pager.next_read() {
             let first = read.after.first().map_or(1, |last| last + 1);
             let mut found = (first..=3).filter(|_| read.group != 2);

@@ -1,4 +1,4 @@
-//! The effects of a turn, in the documents of held turns and of dead letters.
+//! The effects of a turn, in the documents of durable turns and of dead letters.
 
 use oprc_types::wire::{TurnEffect, TurnEffects};
 use serde::Serialize;

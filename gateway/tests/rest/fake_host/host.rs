@@ -16,7 +16,7 @@ use oprc_types::manifest::Manifest;
 use oprc_types::wire::{
     Answer, BeginVerification, BegunVerifications, CatalogRead, ChunkStored, ClassVersions,
     Consistency, DeadLetterPage, DeadLettersChanged, Deploy, Emitted, Empty, Event, EventPage,
-    HandleHttp, HeldTurnPage, HttpResponse, InboxPurged, Invocation, Invoke, Invoked, NodeStatus,
+    HandleHttp, HttpResponse, InboxPurged, Invocation, Invoke, Invoked, NodeStatus, ObjectLockPage,
     Op, PayloadForm, PutChunk, QueryCount, QueryPage, ReadChecksum, ReadEvents, ReadLogs,
     ReplicaStatus, Revision, Tag, TimerPage,
 };
@@ -335,7 +335,7 @@ impl FakeHost {
             Op::ReadAuditLog(read) => Answer::AuditLog(audit_log::read(&read)),
             Op::SplitLog(_) => Answer::LogSplit(revision()),
             Op::Peer(_)
-            | Op::WithdrawCall(_)
+            | Op::CancelCall(_)
             | Op::Transaction(_)
             | Op::AwaitObject(_)
             | Op::Backup(_) => {
@@ -354,8 +354,8 @@ impl FakeHost {
             Op::ListDeadLetters(_) => Answer::DeadLetters(DeadLetterPage::default()),
             Op::PurgeInbox(_) => Answer::InboxPurged(InboxPurged { count: 0 }),
             Op::ChangeDeadLetters(_) => Answer::DeadLettersChanged(DeadLettersChanged { count: 2 }),
-            Op::ListHeldTurns(_) => Answer::HeldTurns(HeldTurnPage::default()),
-            Op::ChangeHeldTurn(_) => Answer::HeldTurnChanged(Box::default()),
+            Op::ListObjectLocks(_) => Answer::ObjectLocks(ObjectLockPage::default()),
+            Op::ChangeObjectLock(_) => Answer::ObjectLockChanged(Box::default()),
             Op::ReadStatus(_) => Answer::Status(self.status()),
             Op::ReadEvents(read) => Answer::Events(self.read_events(&read).await),
             Op::Submit(_) => Answer::Submitted(Invocation {

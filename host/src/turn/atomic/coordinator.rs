@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use futures::future::try_join_all;
-use oprc_odgm::{BeginHold, Commit, HoldChange, Rejection};
+use oprc_odgm::{BeginLock, Commit, LockChange, Rejection};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, NodeId, ObjectId};
@@ -263,11 +263,11 @@ pub(super) fn begin_lock(
     class: &ClassName,
     call: Invoke,
     record: TransactionRecord,
-) -> HoldChange {
+) -> LockChange {
     let record = LockRecord::of_transaction(class, call, record);
-    HoldChange::Begin(BeginHold {
+    LockChange::Begin(BeginLock {
         id,
         turn: record.encode_to_vec().into(),
-        ..BeginHold::default()
+        ..BeginLock::default()
     })
 }

@@ -90,6 +90,6 @@ async fn fence(partition: &Partition, request: DrainPartition) -> Result<(), Pro
 
 fn has_decision(partition: &Partition) -> bool {
     // Object locks are ordered by class, so decisions come first.
-    let first = partition.held_ids(None, 1);
+    let first = partition.locked_ids(None, 1);
     first.iter().any(|(class, _)| *class == NO_CLASS)
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_odgm::{Commit, HeldTurn, Partition};
+use oprc_odgm::{Commit, ObjectLock, Partition};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{
@@ -36,7 +36,7 @@ pub(in crate::turn) async fn finish_transaction(
     partition: &Arc<Partition>,
     key: &LockKey,
     ticket: &MailboxTicket,
-    held: &HeldTurn,
+    held: &ObjectLock,
     record: &TransactionRecord,
 ) -> Result<(), Problem> {
     let (change, is_committed) = match record {
@@ -77,7 +77,7 @@ pub(in crate::turn) async fn drop_change(
     partition: &Arc<Partition>,
     key: &LockKey,
     ticket: &MailboxTicket,
-    held: &HeldTurn,
+    held: &ObjectLock,
     change: &PreparedChange,
 ) -> Result<(), Problem> {
     let (group, name, object) = (key.group, &key.name, &key.object);
@@ -104,7 +104,7 @@ pub(crate) async fn read_decision(
     partition
         .confirm_leadership(Consistency::Linearizable)
         .await?;
-    let record = partition.held_turn(NO_CLASS, &ObjectId::parse(&transaction.id)?)?;
+    let record = partition.object_lock(NO_CLASS, &ObjectId::parse(&transaction.id)?)?;
     Ok(if record.is_some() {
         TransactionDecision::Committed
     } else {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{
-    Change, Commit, CommitReply, HoldChange, MessageEffects, OtherCommit, Partition, Rejection,
+    Change, Commit, CommitReply, LockChange, MessageEffects, OtherCommit, Partition, Rejection,
 };
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
@@ -115,7 +115,7 @@ async fn store(
     let tickets = prepared.iter().map(|object| &object.ticket).collect();
     match submit(&turns.durable.tasks, partition, tickets, commits).await? {
         CommitReply::Committed(_) => Ok(prepared),
-        CommitReply::Rejected(Rejection::TooManyHolds) => {
+        CommitReply::Rejected(Rejection::TooManyLocks) => {
             let classes: BTreeSet<_> = prepared
                 .iter()
                 .map(|object| object.key.name.as_str())
@@ -204,7 +204,7 @@ pub(super) async fn end_locks(
     let (mut tickets, mut commits) = (Vec::new(), Vec::new());
     for (ticket, lock, mut commit) in locks {
         commit.term = term;
-        commit.hold = Some(HoldChange::End(lock));
+        commit.hold = Some(LockChange::End(lock));
         if !is_committed {
             commit.change = Change::Keep;
             commit.writes.clear();
@@ -217,7 +217,7 @@ pub(super) async fn end_locks(
     match submit(&turns.durable.tasks, partition, tickets, commits).await? {
         CommitReply::Committed(_) => Ok(()),
         // Another host has ended it. Among several objects, the others may still be locked.
-        CommitReply::Rejected(Rejection::HoldEnded) if is_single => Ok(()),
+        CommitReply::Rejected(Rejection::LockEnded) if is_single => Ok(()),
         CommitReply::Rejected(_) | CommitReply::Duplicate(_) => Err(Problem::new(
             Code::Unavailable,
             "the end of the transaction had no effect",
@@ -247,7 +247,7 @@ async fn submit(
             commit,
         })
         .collect();
-    let pending = if matches!(commit.hold, Some(HoldChange::End(_))) {
+    let pending = if matches!(commit.hold, Some(LockChange::End(_))) {
         partition.submit_prepared(commit, others).await?
     } else {
         partition.submit_together(commit, others).await?
@@ -268,11 +268,11 @@ pub(crate) async fn prepared_objects(
     transaction: &str,
 ) -> Result<Vec<LockKey>, Problem> {
     let mut found = Vec::new();
-    for (class, object) in partition.held_ids_of(transaction) {
+    for (class, object) in partition.locked_ids_of(transaction) {
         // Each record can have 16 MiB.
         tokio::task::yield_now().await;
         let object = ObjectId::parse(&object)?;
-        let Some(held) = partition.held_turn(class, &object)? else {
+        let Some(held) = partition.object_lock(class, &object)? else {
             continue;
         };
         let call = LockRecord::read(&held.turn)?;

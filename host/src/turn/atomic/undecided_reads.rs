@@ -47,7 +47,7 @@ pub(crate) async fn wait_for_decision(
 }
 
 fn is_undecided(object: StoredObject<'_>) -> Result<bool, Problem> {
-    let Some(held) = object.partition.held_turn(object.class, object.id)? else {
+    let Some(held) = object.partition.object_lock(object.class, object.id)? else {
         return Ok(false);
     };
     let call = LockRecord::read(&held.turn)?;

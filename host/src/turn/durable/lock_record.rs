@@ -171,7 +171,7 @@ impl LockRecord {
         Self::decode(bytes.clone()).map_err(|error| {
             Problem::new(
                 Code::Internal,
-                format!("the stored call of a held turn cannot be read: {error}"),
+                format!("the stored call of a durable turn cannot be read: {error}"),
             )
         })
     }

@@ -1,7 +1,7 @@
 //! Durable turns: a turn that calls others is finished whatever happens to its run, its client or its host.
 //!
 //! Before its first effect, a turn locks its object ([`state_machine`]). The grid calls this lock a hold
-//! (`oprc_odgm::HoldChange`). If the run is lost before its commit, [`recovery`] replays the turn from its [`lock_record`]: on
+//! (`oprc_odgm::LockChange`). If the run is lost before its commit, [`recovery`] replays the turn from its [`lock_record`]: on
 //! the same state, with the same code and the same inputs. Its calls have the same ids, so the callees' stored outcomes answer them.
 //!
 //! A turn that cannot be finished is given up with a dead letter, or waits for [`operator_actions`] if its class wants that.

@@ -4,10 +4,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_odgm::{HeldTurn, Partition};
+use oprc_odgm::{ObjectLock, Partition};
 use oprc_types::canary::CallTarget;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::wire::{HeldTurnState, HeldTurnStatus};
+use oprc_types::wire::{ObjectLockState, ObjectLockStatus};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::lock_record::{LockRecord, TransactionRecord};
@@ -29,19 +29,19 @@ const INTERRUPT_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) fn status(
     turns: &TurnExecutor,
     key: &LockKey,
-    held: &HeldTurn,
-) -> Result<HeldTurnStatus, Problem> {
+    held: &ObjectLock,
+) -> Result<ObjectLockStatus, Problem> {
     let call = LockRecord::read(&held.turn)?;
     let unfinished = turns.durable.unfinished.get(key);
     let runs = unfinished.map(|turn| turn.runs()).unwrap_or_default();
     let mailbox = turns.mailboxes.guard(key.class, &key.object);
     let is_calling = mailbox.pipeline().calling_turn.is_calling();
     let state = match runs.state {
-        RecoveryState::Paused => HeldTurnState::Stuck,
-        RecoveryState::Waiting if !is_calling => HeldTurnState::Waiting,
-        RecoveryState::Waiting | RecoveryState::Running => HeldTurnState::Running,
+        RecoveryState::Paused => ObjectLockState::Stuck,
+        RecoveryState::Waiting if !is_calling => ObjectLockState::Waiting,
+        RecoveryState::Waiting | RecoveryState::Running => ObjectLockState::Running,
     };
-    Ok(HeldTurnStatus {
+    Ok(ObjectLockStatus {
         object: key.object.as_str().to_owned(),
         delivers_message: call.source().delivery().is_some(),
         method: call.invoke.method,
@@ -65,11 +65,11 @@ pub(crate) fn status_with_effects(
     turns: &TurnExecutor,
     partition: &Partition,
     key: &LockKey,
-    held: &HeldTurn,
-) -> Result<HeldTurnStatus, Problem> {
+    held: &ObjectLock,
+) -> Result<ObjectLockStatus, Problem> {
     let is_turn = LockRecord::read(&held.turn)?.transaction.is_none();
     let effects = is_turn.then(|| turns.durable.effects.find(partition, key, held).read());
-    Ok(HeldTurnStatus {
+    Ok(ObjectLockStatus {
         effects,
         ..status(turns, key, held)?
     })
@@ -84,7 +84,7 @@ pub(crate) fn retry(
     turns: &TurnExecutor,
     partition: &Partition,
     key: LockKey,
-    held: &HeldTurn,
+    held: &ObjectLock,
     repeats_calls: bool,
 ) -> Result<(), Problem> {
     check_age(partition, held, repeats_calls)?;
@@ -101,7 +101,7 @@ pub(crate) async fn retry_latest(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
     key: LockKey,
-    held: &HeldTurn,
+    held: &ObjectLock,
     repeats_calls: bool,
     deadline: Instant,
 ) -> Result<(), Problem> {
@@ -137,7 +137,7 @@ pub(crate) async fn release(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
     key: LockKey,
-    held: &HeldTurn,
+    held: &ObjectLock,
     deadline: Instant,
 ) -> Result<(), Problem> {
     let (mut ticket, turn) = take_over(turns, partition, &key, held.id, deadline).await?;
@@ -175,7 +175,7 @@ async fn take_over<'a>(
             break ticket?;
         }
         if Instant::now() >= deadline {
-            let detail = "the run of the held turn did not end in time";
+            let detail = "the run of the durable turn did not end in time";
             return Err(not_run(Code::Deadline, detail));
         }
         guard.pipeline().calling_turn.interrupt();
@@ -186,7 +186,7 @@ async fn take_over<'a>(
     Ok((ticket, turn.ok_or_else(changed_meanwhile)?))
 }
 
-fn check_age(partition: &Partition, held: &HeldTurn, repeats_calls: bool) -> Result<(), Problem> {
+fn check_age(partition: &Partition, held: &ObjectLock, repeats_calls: bool) -> Result<(), Problem> {
     if repeats_calls || !is_too_old(partition, held) {
         return Ok(());
     }
@@ -197,13 +197,13 @@ fn check_age(partition: &Partition, held: &HeldTurn, repeats_calls: bool) -> Res
 }
 
 fn release_is_late() -> Problem {
-    Problem::new(Code::Deadline, "the hold did not end in time")
+    Problem::new(Code::Deadline, "the lock did not end in time")
         .with_execution(Execution::Unknown)
         .hint("the object's due timers may wait for a partition that is not available; repeat the release later")
 }
 
 fn changed_meanwhile() -> Problem {
-    not_run(Code::Conflict, "the held turn ended meanwhile")
+    not_run(Code::Conflict, "the durable turn ended meanwhile")
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_odgm::{HeldTurn, HoldChange, Odgm, Partition, Rejection, ReplaceTurn};
+use oprc_odgm::{LockChange, ObjectLock, Odgm, Partition, Rejection, ReplaceTurn};
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
@@ -53,12 +53,12 @@ use crate::turn::write_set::{WriteSet, WriteSetBuilder};
 const CALLER_WAITS: Duration = Duration::from_mins(1);
 /// The outcome under a gateway's key is stored for as long as the call could have run.
 const CALL_TIME_MAX: Duration = Duration::from_mins(2);
-/// Interval at which a leader searches its partitions for held turns.
+/// Interval at which a leader searches its partitions for durable turns.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 /// Locked objects that one search step lists.
 const SEARCH_ITEMS: usize = 256;
 
-/// Finishes held turns until `stop` is cancelled.
+/// Finishes durable turns until `stop` is cancelled.
 pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: CancellationToken) {
     let Some(mut queue) = turns.durable.unfinished.take_queue() else {
         return;
@@ -85,14 +85,14 @@ pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: Cancell
     tasks.wait().await;
 }
 
-/// Finds the held turns of a partition that this host leads.
+/// Finds the durable turns of a partition that this host leads.
 async fn search(turns: &TurnExecutor, partition: &Partition) {
     let mut after = None;
     loop {
-        let mut page = partition.held_ids(after.as_ref(), SEARCH_ITEMS);
+        let mut page = partition.locked_ids(after.as_ref(), SEARCH_ITEMS);
         for (class, object) in &page {
             if let Err(problem) = report(turns, partition, *class, object).await {
-                tracing::error!(group = partition.group(), %problem, "a held turn cannot be read");
+                tracing::error!(group = partition.group(), %problem, "a durable turn cannot be read");
             }
         }
         after = page.pop();
@@ -117,7 +117,7 @@ async fn report(
         return Ok(());
     }
     tokio::task::yield_now().await;
-    if let Some(held) = partition.held_turn(class, &object)? {
+    if let Some(held) = partition.object_lock(class, &object)? {
         unfinished.finish(LockKey {
             group,
             class,
@@ -146,7 +146,7 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
         && partition.leader_term().is_ok()
     {
         if unfinished.runs().state == RecoveryState::Paused {
-            if !partition.has_hold_on(key.class, object) {
+            if !partition.has_lock_on(key.class, object) {
                 return;
             }
             failures = 0;
@@ -165,9 +165,9 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
         let is_stuck = cause == ReplayCause::Stuck;
         if may_log(turns, key, &problem) {
             if is_stuck {
-                tracing::warn!(group, %class, %object, %problem, "a held turn waits for an operator");
+                tracing::warn!(group, %class, %object, %problem, "a durable turn waits for an operator");
             } else {
-                tracing::info!(group, %class, %object, %problem, "a held turn is not finished yet");
+                tracing::info!(group, %class, %object, %problem, "a durable turn is not finished yet");
             }
         }
         unfinished.end_run(problem, cause);
@@ -228,7 +228,7 @@ pub(super) struct StoredTurn<'a> {
     turns: &'a TurnExecutor,
     partition: &'a Arc<Partition>,
     key: &'a LockKey,
-    pub(super) held: HeldTurn,
+    pub(super) held: ObjectLock,
     pub(super) record: LockRecord,
 }
 
@@ -242,7 +242,7 @@ impl<'a> StoredTurn<'a> {
         partition: &'a Arc<Partition>,
         key: &'a LockKey,
     ) -> Result<Option<Self>, Problem> {
-        let Some(held) = partition.held_turn(key.class, &key.object)? else {
+        let Some(held) = partition.object_lock(key.class, &key.object)? else {
             return Ok(None);
         };
         Ok(Some(Self {
@@ -297,7 +297,7 @@ impl<'a> StoredTurn<'a> {
         let ended = self.replay(ticket, &class, unfinished, &runs).await;
         // The failure of the method is an outcome too.
         if matches!(ended, Ok(ReplayEnd::Unlocked))
-            || !partition.has_hold_on(key.class, &key.object)
+            || !partition.has_lock_on(key.class, &key.object)
         {
             return Ok(ReplayEnd::Unlocked);
         }
@@ -361,7 +361,7 @@ impl<'a> StoredTurn<'a> {
         drop(inputs);
         // The loads can outlast the deadline. The next attempt gives the turn up, or leaves it to an operator.
         if is_too_old(partition, &self.held) && !runs.repeats_calls {
-            let detail = "the held turn became too old while its code and inputs were loaded";
+            let detail = "the durable turn became too old while its code and inputs were loaded";
             return Err(Problem::new(Code::Unavailable, detail));
         }
         let settings = &class.class.settings;
@@ -418,11 +418,11 @@ impl<'a> StoredTurn<'a> {
             CommitResult::Committed(_) => {
                 if may_log(turns, key, problem) {
                     let (group, invocation) = (key.group, &self.held.invocation);
-                    tracing::warn!(group, class = %key.name, object = %key.object, %method, invocation, %problem, "gave up a held turn");
+                    tracing::warn!(group, class = %key.name, object = %key.object, %method, invocation, %problem, "gave up a durable turn");
                 }
                 Ok(())
             }
-            CommitResult::Rejected(Rejection::HoldEnded) => Ok(()),
+            CommitResult::Rejected(Rejection::LockEnded) => Ok(()),
             CommitResult::Rejected(_) | CommitResult::Duplicate(_) => Err(no_effect()),
         }
     }
@@ -437,7 +437,7 @@ impl<'a> StoredTurn<'a> {
     ) -> Result<CommitResult, Problem> {
         let snapshot = self.snapshot(&self.record.class)?;
         let mut write_set = WriteSet::unchanged();
-        write_set.hold = Some(HoldChange::Replace(ReplaceTurn {
+        write_set.hold = Some(LockChange::Replace(ReplaceTurn {
             id: self.held.id,
             turn: self.record.encode_to_vec().into(),
         }));
@@ -456,7 +456,7 @@ impl<'a> StoredTurn<'a> {
 }
 
 /// Whether the callees may have dropped the outcomes of the turn's calls.
-pub(super) fn is_too_old(partition: &Partition, held: &HeldTurn) -> bool {
+pub(super) fn is_too_old(partition: &Partition, held: &ObjectLock) -> bool {
     // Not `clock_ms`: that is the time of the last entry, and stands still while the partition has no other work.
     is_past_deadline(held.begun_ms, partition.now_ms())
 }
@@ -473,6 +473,6 @@ fn interrupted() -> Problem {
 }
 
 fn no_effect() -> Problem {
-    let detail = "the commit of the held turn had no effect";
+    let detail = "the commit of the durable turn had no effect";
     Problem::new(Code::Unavailable, detail)
 }

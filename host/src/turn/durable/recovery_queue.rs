@@ -45,7 +45,7 @@ impl RecoveryQueue {
         );
         Err(not_run(Code::Overloaded, detail)
             .retry_after_ms(1_000)
-            .hint(format!("see `oprc held ls {name}`")))
+            .hint(format!("see `oprc locks ls {name}`")))
     }
 
     /// Adds an unfinished turn of a class.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use oprc_odgm::{HeldTurn, Partition};
+use oprc_odgm::{ObjectLock, Partition};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::DEADLINE_MS_MAX;
@@ -243,7 +243,7 @@ impl UnfinishedTurn {
         // The command must not contain the id: clients choose it, and operators paste the command into a shell.
         let detail = format!(
             "{name}/{object} is held by an earlier call that cannot be finished{problem}; an operator must retry or \
-             release it: see `oprc held ls {name}`"
+             release it: see `oprc locks ls {name}`"
         );
         // Callers must not try again by themselves.
         let problem = Problem::new(Code::Unavailable, detail).retry_after_ms(DEADLINE_MS_MAX);
@@ -251,7 +251,7 @@ impl UnfinishedTurn {
     }
 }
 
-/// The held turns that are to be finished. [`super::recovery`] works on them.
+/// The durable turns that are to be finished. [`super::recovery`] works on them.
 pub(crate) struct UnfinishedTurns {
     by_object: Mutex<HashMap<LockedObjectId, Arc<UnfinishedTurn>>>,
     queue: mpsc::UnboundedSender<Arc<UnfinishedTurn>>,
@@ -351,7 +351,7 @@ impl EffectLists {
         &self,
         partition: &Partition,
         key: &LockKey,
-        held: &HeldTurn,
+        held: &ObjectLock,
     ) -> Arc<EffectList> {
         let list_key = (held.id, partition.leader_term().unwrap_or_default());
         let known = self.0.lock().get(&list_key).and_then(Weak::upgrade);
@@ -422,7 +422,8 @@ mod unfinished_turns_tests {
             (Code::Unavailable, Execution::NotRun)
         );
         assert!(
-            problem.detail.contains("too slow") && problem.detail.ends_with("see `oprc held ls C`")
+            problem.detail.contains("too slow")
+                && problem.detail.ends_with("see `oprc locks ls C`")
         );
         turns.retry(key(), true);
         assert!(unfinished.done().now_or_never().is_none());

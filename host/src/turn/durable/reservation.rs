@@ -35,7 +35,7 @@ pub(crate) async fn await_object(
     let object = ObjectId::parse(&request.object)?;
     let location = turns.locator.locate(&class, &object)?;
     location.partition.leader_term()?; // otherwise the turn would wait for nothing
-    if request.can_postpone && location.partition.has_hold_on(location.class, &object) {
+    if request.can_postpone && location.partition.has_lock_on(location.class, &object) {
         let key = LockKey::at(&location, &class, &object);
         let unfinished = turns.durable.unfinished.get(&key);
         if let Some(turn) = unfinished.filter(|turn| turn.runs().failed > 0) {
@@ -131,7 +131,7 @@ mod tests {
             assert_eq!(
                 (&mut call).now_or_never().is_some(),
                 !is_admitted,
-                "a younger call gives way at once"
+                "a younger call aborts at once"
             );
             assert_eq!((&mut reservation).now_or_never().is_some(), is_admitted);
             drop(reservation);

@@ -18,7 +18,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
-use oprc_odgm::{BeginHold, Commit, CommitReply, HoldChange, NewInputs, Rejection};
+use oprc_odgm::{BeginLock, Commit, CommitReply, LockChange, NewInputs, Rejection};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::TurnAge;
 use oprc_wasm::CallContext;
@@ -112,7 +112,7 @@ impl TurnState {
     pub(in crate::turn) fn replay_cause(self, failure: &Problem) -> ReplayCause {
         let is_last = matches!(self, Self::Replaying { is_last_attempt, .. } if is_last_attempt);
         match failure.kind() {
-            Code::NondeterministicRerun => ReplayCause::Stuck,
+            Code::NondeterministicReplay => ReplayCause::Stuck,
             Code::WallLimit if is_last => ReplayCause::Stuck,
             Code::WallLimit => ReplayCause::Slow,
             _ => ReplayCause::Interrupted,
@@ -143,7 +143,7 @@ pub(crate) struct DurableTurn {
 #[derive(Default)]
 struct PendingChanges {
     /// The oldest first. Their inputs have left the journal.
-    unsent: VecDeque<HoldChange>,
+    unsent: VecDeque<LockChange>,
     /// The submitted change, until it has succeeded. A leader without a quorum can drop it, and then commit a later one.
     submitted: Option<Arc<InFlightCommit>>,
 }
@@ -215,7 +215,7 @@ impl DurableTurn {
         self.journal.before_effect(until).await?;
         let id = if let Some(id) = self.state().lock() {
             let inputs = self.journal.take_new();
-            let change = inputs.map(|inputs| HoldChange::AddInputs(NewInputs { id, inputs }));
+            let change = inputs.map(|inputs| LockChange::AddInputs(NewInputs { id, inputs }));
             changes.unsent.extend(change);
             id
         } else {
@@ -249,13 +249,13 @@ impl DurableTurn {
     }
 
     /// Ends the run of the guest, and returns the state that it has reached. A replay that succeeded without using every recorded
-    /// answer is not the same turn, so its `result` becomes `nondeterministic-rerun`.
+    /// answer is not the same turn, so its `result` becomes `nondeterministic-replay`.
     pub(in crate::turn) fn end_run<T>(&self, result: &mut Result<T, Problem>) -> TurnState {
         *self.is_running.lock() = false;
         if result.is_ok() && !self.journal.is_repeated() {
             let detail =
                 "an earlier run of this turn asked others something that this run did not ask";
-            *result = Err(Problem::new(Code::NondeterministicRerun, detail));
+            *result = Err(Problem::new(Code::NondeterministicReplay, detail));
         }
         self.state()
     }
@@ -271,7 +271,7 @@ impl DurableTurn {
     /// The object may still be locked. Then the recovery finishes the turn.
     pub(in crate::turn) async fn abort(&self) -> Result<(), Problem> {
         if let Some(id) = self.state().lock() {
-            let unlocked = self.commit(HoldChange::End(id), |_| {}).await;
+            let unlocked = self.commit(LockChange::End(id), |_| {}).await;
             unlocked.map_err(|problem| problem.with_execution(Execution::Unknown))?;
             self.turns.metrics.holds_given_up.increment();
         }
@@ -280,13 +280,13 @@ impl DurableTurn {
     }
 
     /// The change that locks the object. It also lets operators find the effects of the turn.
-    fn lock_entry(&self, id: u64) -> HoldChange {
+    fn lock_entry(&self, id: u64) -> LockChange {
         let inputs = self.journal.take_first();
         let effects = self.journal.effects().clone();
         self.turns.effects.add((id, self.fences.term), effects);
         let source = self.record.source();
         let outcome = planned_outcome(&self.record.invoke, &self.location.limits);
-        HoldChange::Begin(BeginHold {
+        LockChange::Begin(BeginLock {
             id,
             message: source.delivery().map(|delivery| delivery.ready),
             turn: self.record.encode_to_vec().into(),
@@ -322,10 +322,10 @@ impl DurableTurn {
     /// Commits a change of the lock. Calls `on_submit` when dropping this future can no longer keep the change from the log.
     async fn commit(
         &self,
-        change: HoldChange,
+        change: LockChange,
         on_submit: impl FnOnce(Arc<InFlightCommit>),
     ) -> Result<(), Problem> {
-        let locks = matches!(change, HoldChange::Begin(_));
+        let locks = matches!(change, LockChange::Begin(_));
         let outdated = Rejection::Base {
             current: self.fences.base,
         };
@@ -341,7 +341,7 @@ impl DurableTurn {
                 }
                 return Ok(());
             }
-            Ok(CommitReply::Rejected(Rejection::TooManyHolds)) => {
+            Ok(CommitReply::Rejected(Rejection::TooManyLocks)) => {
                 (too_many_locks(self.key.name.as_str()), None)
             }
             Ok(CommitReply::Rejected(rejection)) => (not_committed(), Some(rejection)),
@@ -360,11 +360,11 @@ impl DurableTurn {
 
     async fn propose(
         &self,
-        change: HoldChange,
+        change: LockChange,
         on_submit: impl FnOnce(Arc<InFlightCommit>),
     ) -> Result<CommitReply, Problem> {
         let mut commit = self.fences.clone();
-        if let HoldChange::Begin(_) = change {
+        if let LockChange::Begin(_) = change {
             // A turn that another method waits for is always admitted, because that one can only finish after it.
             let callers = &self.record.invoke.chain;
             if callers.iter().all(|caller| caller.object.is_none()) {

@@ -38,7 +38,7 @@ fn stored_journal(turn: &DurableTurn) -> Journal {
     let held = turn
         .location
         .partition
-        .held_turn(*class, object)
+        .object_lock(*class, object)
         .unwrap()
         .unwrap();
     let inputs = turn
@@ -116,6 +116,6 @@ fn effects_need_a_lock_and_keep_it() {
     assert!(called.has_effects() && !locked.has_effects());
     assert_eq!(called.after(Event::NoEffect), Some(locked));
     assert_eq!(called.after(Event::NotLocked), None);
-    let rejected = called.after(Event::Reject(Rejection::HoldEnded)).unwrap();
+    let rejected = called.after(Event::Reject(Rejection::LockEnded)).unwrap();
     assert!(rejected.has_effects() && rejected.lock() == Some(7));
 }

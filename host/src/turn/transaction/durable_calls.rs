@@ -14,7 +14,7 @@ use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{
-    Answer as Reply, EffectState, Invoke, Invoked, Op, WithdrawCall, WithdrawnState,
+    Answer as Reply, CancelCall, CancelledState, EffectState, Invoke, Invoked, Op,
 };
 use oprc_wasm::journal::{Answer, Asked, Question};
 use oprc_wasm::{CallOutcome, Callee};
@@ -154,7 +154,7 @@ impl DurableCall {
             Ok(CallOutcome::Failed(refusal))
                 if state.is_replay() && !refusal.replayed && !is_outcome(&refusal) =>
             {
-                let detail = format!("{subject} could not be withdrawn: {refusal}");
+                let detail = format!("{subject} could not be cancelled: {refusal}");
                 let unanswered = Problem::new(Code::CallTimeout, detail);
                 let outcome = self.cancel(request, unanswered).await?;
                 Ok(outcome.unwrap_or(CallOutcome::Failed(refusal)))
@@ -169,7 +169,7 @@ impl DurableCall {
     /// `unanswered` if that is still not known.
     async fn cancel(
         &self,
-        request: WithdrawCall,
+        request: CancelCall,
         unanswered: Problem,
     ) -> Result<Option<CallOutcome>, Problem> {
         let client = self.client.clone();
@@ -177,7 +177,7 @@ impl DurableCall {
         let Some(group) = client.stored_group(&self.callee.class, &object) else {
             return Err(unanswered);
         };
-        let (op, until) = (Op::WithdrawCall(request), Instant::now() + CANCELLATION_MAX);
+        let (op, until) = (Op::CancelCall(request), Instant::now() + CANCELLATION_MAX);
         let reply = receive(async move { client.send_to_group(group, op, until).await });
         cancellation_outcome(&self.subject, reply.await, unanswered)
     }
@@ -233,9 +233,9 @@ fn callable_since(versions: &[Arc<Class>], begun_ms: u64) -> &[Arc<Class>] {
 }
 
 /// The request that cancels the call of a method.
-fn cancellation(invoke: &Invoke) -> WithdrawCall {
+fn cancellation(invoke: &Invoke) -> CancelCall {
     let key = IdempotencyKey::of_call(invoke, Instant::now());
-    WithdrawCall {
+    CancelCall {
         class: invoke.class.clone(),
         object: invoke.object.clone().unwrap_or_default(),
         invocation: invoke.invocation.clone(),
@@ -250,16 +250,16 @@ fn cancellation_outcome(
     reply: Result<Reply, Problem>,
     unanswered: Problem,
 ) -> Result<Option<CallOutcome>, Problem> {
-    let Ok(Reply::CallWithdrawn(call)) = reply else {
+    let Ok(Reply::CallCancelled(call)) = reply else {
         return Err(unanswered);
     };
     match (call.state(), call.invoked, call.problem) {
-        (WithdrawnState::Never, ..) => Ok(None),
-        (WithdrawnState::Done, Some(Invoked { payload, .. }), _) => {
+        (CancelledState::Never, ..) => Ok(None),
+        (CancelledState::Done, Some(Invoked { payload, .. }), _) => {
             Ok(Some(CallOutcome::Returned(payload.unwrap_or_default())))
         }
-        (WithdrawnState::Done, None, Some(problem)) => failure(subject, problem).map(Some),
-        (WithdrawnState::Done, None, None) | (WithdrawnState::Unfinished, ..) => Err(unanswered),
+        (CancelledState::Done, None, Some(problem)) => failure(subject, problem).map(Some),
+        (CancelledState::Done, None, None) | (CancelledState::Unfinished, ..) => Err(unanswered),
     }
 }
 

@@ -304,9 +304,9 @@ pub(super) fn failure(subject: &str, problem: Problem) -> Result<CallOutcome, Pr
         Code::Yield => Err(problem),
         _ if is_visible_to_guest(&problem) => Ok(CallOutcome::Failed(problem)),
         Code::IdempotencyMismatch => Err(different_call(subject)),
-        Code::NondeterministicRerun => {
+        Code::NondeterministicReplay => {
             let detail = format!("{subject} was run again for this call: {}", problem.detail);
-            Err(Problem::new(Code::NondeterministicRerun, detail))
+            Err(Problem::new(Code::NondeterministicReplay, detail))
         }
         code => {
             let detail = match code {
@@ -338,7 +338,7 @@ pub(super) fn is_visible_to_guest(problem: &Problem) -> bool {
 pub(super) fn cancelled(subject: &str) -> Problem {
     not_run(
         Code::CallTimeout,
-        format!("{subject} gave no answer in time, and was withdrawn"),
+        format!("{subject} gave no answer in time, and was cancelled"),
     )
 }
 
@@ -388,7 +388,7 @@ fn different_call(subject: &str) -> Problem {
     let detail = format!(
         "an earlier run of this turn made another call in place of {subject}; that call took effect"
     );
-    Problem::new(Code::NondeterministicRerun, detail)
+    Problem::new(Code::NondeterministicReplay, detail)
 }
 
 #[cfg(test)]

@@ -372,9 +372,9 @@ fn guest_gets_only_certain_outcomes() {
             Ok(CallOutcome::Failed(problem)) => assert_eq!(problem.kind(), code),
             Ok(CallOutcome::Returned(_)) => panic!("{code:?} is no result"),
             Err(problem)
-                if code == Code::IdempotencyMismatch || code == Code::NondeterministicRerun =>
+                if code == Code::IdempotencyMismatch || code == Code::NondeterministicReplay =>
             {
-                assert_eq!(problem.kind(), Code::NondeterministicRerun);
+                assert_eq!(problem.kind(), Code::NondeterministicReplay);
             }
             Err(problem) if code == Code::Yield => assert_eq!(problem.kind(), code),
             Err(problem) => assert!(is_undecided(&problem), "{code:?}: it may be retried"),

@@ -238,12 +238,12 @@ pub(super) fn fail_run(journal: &ResponseJournal, problem: Problem) -> Error {
 
 fn other_request() -> Problem {
     let detail = "an earlier run of this turn sent another body with an HTTP request";
-    Problem::new(Code::NondeterministicRerun, detail)
+    Problem::new(Code::NondeterministicReplay, detail)
 }
 
 fn other_response() -> Problem {
     let detail = "an HTTP response that was too large or too slow to be recorded was requested again, and is another one now";
-    Problem::new(Code::NondeterministicRerun, detail)
+    Problem::new(Code::NondeterministicReplay, detail)
 }
 
 /// This problem lets the turn be retried: the server may answer a later run.

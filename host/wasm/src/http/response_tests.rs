@@ -215,7 +215,7 @@ async fn replay_that_sends_another_body_fails() {
     assert!(second.post("y").await.is_err());
     assert_eq!(
         (second.failure(), origin.requests()),
-        (Some(Code::NondeterministicRerun), 1)
+        (Some(Code::NondeterministicReplay), 1)
     );
 }
 
@@ -229,7 +229,7 @@ async fn replay_that_sends_another_request_has_no_further_effects() {
     assert!(second.post("x").await.is_err());
     assert_eq!(
         (second.failure(), origin.requests()),
-        (Some(Code::NondeterministicRerun), 1)
+        (Some(Code::NondeterministicReplay), 1)
     );
     let until = Instant::now() + Duration::from_mins(1);
     assert!(second.journal.before_effect(until).await.is_err());
@@ -306,7 +306,7 @@ async fn run_fails_if_a_large_response_is_another_one_now() {
     assert!(second.post("x").await.is_err());
     assert_eq!(
         (second.failure(), origin.requests()),
-        (Some(Code::NondeterministicRerun), 2)
+        (Some(Code::NondeterministicReplay), 2)
     );
     let until = Instant::now() + Duration::from_mins(1);
     assert!(

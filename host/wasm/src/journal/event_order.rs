@@ -81,7 +81,7 @@ impl EventOrder {
     /// Delivers the next event if it is ready and the guest is idle. Called each time that the event loop has to wait.
     ///
     /// # Errors
-    /// `nondeterministic-rerun` if an earlier run waited for something else here.
+    /// `nondeterministic-replay` if an earlier run waited for something else here.
     pub(crate) fn deliver_next(&self, event_loop: &Waker) -> Result<(), Problem> {
         let mut state = self.state.lock();
         state.event_loop = Some(event_loop.clone());

@@ -37,14 +37,14 @@ impl Polls {
     /// did not get so far.
     ///
     /// # Errors
-    /// `nondeterministic-rerun` if it waited for another number of things, or if its polls are not recorded from here on.
+    /// `nondeterministic-replay` if it waited for another number of things, or if its polls are not recorded from here on.
     pub(super) fn next(&mut self, pollables: u32) -> Result<Option<Vec<u32>>, Problem> {
         let Some(first) = self.recorded.front_mut() else {
             return Ok(None);
         };
         if first.pollables == 0 {
             let detail = "an earlier run of this turn waited for several things at once too often to be repeated";
-            return Err(Problem::new(Code::NondeterministicRerun, detail));
+            return Err(Problem::new(Code::NondeterministicReplay, detail));
         }
         if first.pollables != pollables {
             return Err(other_question());
@@ -124,7 +124,7 @@ mod tests {
         first.record(3, &[1]);
         assert_eq!(
             replay(&mut first).next(2).unwrap_err().kind(),
-            Code::NondeterministicRerun
+            Code::NondeterministicReplay
         );
     }
 
@@ -141,7 +141,7 @@ mod tests {
         }
         assert_eq!(
             second.next(2).unwrap_err().kind(),
-            Code::NondeterministicRerun
+            Code::NondeterministicReplay
         );
     }
 }

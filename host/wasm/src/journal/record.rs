@@ -72,7 +72,7 @@ pub(super) struct PollRecord {
 /// The problem of a run that is not the same turn as the earlier one.
 pub(super) fn other_question() -> Problem {
     let detail = "an earlier run of this turn asked something else in this place";
-    Problem::new(Code::NondeterministicRerun, detail)
+    Problem::new(Code::NondeterministicReplay, detail)
 }
 
 /// One value of a clock, and how often in a row the turn read it.

@@ -121,7 +121,7 @@ impl ResponseJournal {
     /// Numbers the next request of the run, and looks for its recorded outcome. `request` identifies it.
     ///
     /// # Errors
-    /// `nondeterministic-rerun` if an earlier run sent another request in its place, or if its outcome could not be
+    /// `nondeterministic-replay` if an earlier run sent another request in its place, or if its outcome could not be
     /// recorded. `write-limit` after [`HTTP_RECORDED_REQUESTS_MAX`] requests.
     pub(super) fn next(self: &Arc<Self>, request: Bytes) -> Result<NextRequest, Problem> {
         let mut state = self.state.lock();
@@ -333,7 +333,7 @@ fn unrecorded() -> Problem {
     let detail = format!(
         "the HTTP responses that an earlier run of this turn got have more than {HTTP_RECORDED_BYTES_MAX} bytes of headers"
     );
-    Problem::new(Code::NondeterministicRerun, detail)
+    Problem::new(Code::NondeterministicReplay, detail)
 }
 
 /// The problem of a turn that sends more than [`HTTP_RECORDED_REQUESTS_MAX`] requests.

@@ -94,7 +94,7 @@ fn turn_with_too_many_headers_cannot_be_repeated() {
     recorder.begin(&large);
     recorder.complete();
     let problem = again(&journal).next("a".into()).err().unwrap();
-    assert_eq!(problem.kind(), Code::NondeterministicRerun);
+    assert_eq!(problem.kind(), Code::NondeterministicReplay);
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn another_request_in_the_same_place_ends_the_run() {
     let journal = Arc::default();
     send(&journal).fail(&Error::ConnectionRefused);
     let problem = again(&journal).next("b".into()).err().unwrap();
-    assert_eq!(problem.kind(), Code::NondeterministicRerun);
+    assert_eq!(problem.kind(), Code::NondeterministicReplay);
 }
 
 #[tokio::test(start_paused = true)]

@@ -265,7 +265,7 @@ impl Journal {
     /// Numbers the next question of the run, and looks for its recorded answer. `question` identifies it.
     ///
     /// # Errors
-    /// `nondeterministic-rerun` if an earlier run asked something else in its place. `internal` if its answer cannot be decoded.
+    /// `nondeterministic-replay` if an earlier run asked something else in its place. `internal` if its answer cannot be decoded.
     pub fn ask(&self, question: &[&[u8]]) -> Result<Asked, Problem> {
         let hash = hash(question);
         let mut inputs = self.inputs.lock();
@@ -336,7 +336,7 @@ impl Journal {
     /// the result must be recorded with [`Self::record_poll`].
     ///
     /// # Errors
-    /// `nondeterministic-rerun` if that run waited for other things.
+    /// `nondeterministic-replay` if that run waited for other things.
     pub(crate) fn next_poll(&self, pollables: u32) -> Result<Option<Vec<u32>>, Problem> {
         self.inputs.lock().polls.next(pollables)
     }

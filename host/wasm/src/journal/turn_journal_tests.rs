@@ -86,7 +86,7 @@ fn another_question_in_the_same_place_ends_the_run() {
     let second = Journal::replay(SEED, &[first.take_new().unwrap()]).unwrap();
     assert_eq!(
         ask(&second, "b", "1").unwrap_err().kind(),
-        Code::NondeterministicRerun
+        Code::NondeterministicReplay
     );
 }
 

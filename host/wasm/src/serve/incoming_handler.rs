@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn request_with_more_headers_than_a_map_can_hold_is_rejected() {
+    fn request_with_more_headers_than_a_map_can_lock_is_rejected() {
         let convert = |count| {
             let header = |number| HttpHeader {
                 name: format!("x-{number}"),

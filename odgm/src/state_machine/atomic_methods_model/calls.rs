@@ -169,7 +169,7 @@ impl World {
         found.eq(expected) || self.is_removed(Rule::SameBranch)
     }
 
-    pub(super) fn begin_anew(&mut self, transaction: TransactionId) {
+    pub(super) fn restart(&mut self, transaction: TransactionId) {
         if let Some(run) = self.runs.remove(&transaction) {
             self.roll_back(transaction, &run);
         }
@@ -180,7 +180,7 @@ impl World {
         for host in run.branches.values().copied() {
             let branch = self.branches.remove(&BranchKey { host, transaction });
             if let Some(branch) = branch.filter(|branch| branch.is_prepared && self.leads(host)) {
-                self.end_holds(host.partition, transaction, &branch, false);
+                self.end_locks(host.partition, transaction, &branch, false);
             }
         }
     }

@@ -9,7 +9,7 @@ pub(super) enum Event {
     Begin { call: u8 },
     /// A run makes its next call, which locks the account.
     Call(TransactionId),
-    /// A run begins anew, because its next call would have to wait for an older transaction.
+    /// A run restarts, because its next call would have to wait for an older transaction.
     Yield(TransactionId),
     /// The branch in another partition is prepared.
     Prepare {

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use oprc_types::wire::Tag;
 
-use super::records::{BALANCE, CLASS, NO_CLASS, read_change, read_hold};
+use super::records::{BALANCE, CLASS, NO_CLASS, read_change, read_lock};
 use super::transaction::TransactionId;
 use super::transfers::{ACCOUNTS, accounts_of};
 use crate::commit::{Change, CommitReply};
@@ -120,7 +120,7 @@ impl View {
     fn read(store: &Model, accounts: impl Iterator<Item = usize>) -> Self {
         let holder = |class: u64, object: &str| {
             let held = store.held.get(&(class, object.to_owned()))?;
-            Some(read_hold(&held.turn).0)
+            Some(read_lock(&held.turn).0)
         };
         let account = |account: usize| {
             let object = account.to_string();
@@ -139,7 +139,7 @@ impl View {
             .iter()
             .filter(|((class, _), _)| *class == NO_CLASS)
             .map(|(_, held)| {
-                let (transaction, partitions) = read_hold(&held.turn);
+                let (transaction, partitions) = read_lock(&held.turn);
                 (
                     transaction,
                     partitions

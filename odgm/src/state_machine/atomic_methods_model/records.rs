@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use super::transaction::{LockedAccount, TransactionId};
 use crate::commit::{Change, CommitOutcome, StoredResult};
-use crate::state_machine::holds::{BeginHold, HoldChange};
+use crate::state_machine::locks::{BeginLock, LockChange};
 use crate::storage::records::CommitRecord;
 use crate::testing::commit;
 
@@ -19,7 +19,7 @@ pub(super) const BALANCE: &str = "balance";
 
 /// Clients may repeat their calls for longer than any order of events lasts.
 const RETENTION_MS: u64 = 1_000_000;
-/// The bytes of a transaction's id, with which the stored turns of its holds begin.
+/// The bytes of a transaction's id, with which the stored turns of its locks begin.
 const ID_BYTES: usize = 2;
 
 impl TransactionId {
@@ -27,23 +27,23 @@ impl TransactionId {
         format!("{}.{}", self.call, self.run)
     }
 
-    /// The id of all holds of the transaction. Each account has at most one of them.
+    /// The id of all locks of the transaction. Each account has at most one of them.
     fn hold(self) -> u64 {
         1 + u64::from(u16::from_be_bytes([self.call, self.run]))
     }
 
-    fn begin_hold(self, content: &[u8]) -> HoldChange {
+    fn begin_lock(self, content: &[u8]) -> LockChange {
         let turn = Bytes::from([&[self.call, self.run][..], content].concat());
-        HoldChange::Begin(BeginHold {
+        LockChange::Begin(BeginLock {
             id: self.hold(),
             turn,
-            ..BeginHold::default()
+            ..BeginLock::default()
         })
     }
 }
 
-/// The transaction that holds an object, and what is stored with the hold.
-pub(super) fn read_hold(turn: &Bytes) -> (TransactionId, &[u8]) {
+/// The transaction that holds an object, and what is stored with the lock.
+pub(super) fn read_lock(turn: &Bytes) -> (TransactionId, &[u8]) {
     (
         TransactionId {
             call: turn[0],
@@ -55,7 +55,7 @@ pub(super) fn read_hold(turn: &Bytes) -> (TransactionId, &[u8]) {
 
 /// The stored change of a held account.
 pub(super) fn read_change(turn: &Bytes) -> (TransactionId, CommitRecord) {
-    let (transaction, change) = read_hold(turn);
+    let (transaction, change) = read_lock(turn);
     (transaction, CommitRecord::decode(change).unwrap())
 }
 
@@ -94,7 +94,7 @@ impl LockedAccount {
     pub(super) fn prepare(&self, transaction: TransactionId) -> CommitRecord {
         let change = self.commit(transaction).encode_to_vec();
         CommitRecord {
-            hold: Some(transaction.begin_hold(&change)),
+            hold: Some(transaction.begin_lock(&change)),
             ..self.keep(transaction)
         }
     }
@@ -124,14 +124,14 @@ pub(super) fn is_success(outcome: &CommitOutcome) -> bool {
     matches!(outcome.result, Some(StoredResult::Invoked(_)))
 }
 
-/// Ends the hold of an account. Its change takes effect, or is dropped.
-pub(super) fn end_hold(
+/// Ends the lock of an account. Its change takes effect, or is dropped.
+pub(super) fn end_lock(
     transaction: TransactionId,
     term: u64,
     change: CommitRecord,
     is_committed: bool,
 ) -> CommitRecord {
-    let hold = Some(HoldChange::End(transaction.hold()));
+    let hold = Some(LockChange::End(transaction.hold()));
     if is_committed {
         return CommitRecord {
             term,
@@ -159,7 +159,7 @@ pub(super) fn decision(
         .map(|partition| *partition as u8)
         .collect();
     CommitRecord {
-        hold: Some(transaction.begin_hold(&partitions)),
+        hold: Some(transaction.begin_lock(&partitions)),
         ..decision_object(transaction, term)
     }
 }
@@ -167,7 +167,7 @@ pub(super) fn decision(
 /// Deletes the decision.
 pub(super) fn delete_decision(transaction: TransactionId, term: u64) -> CommitRecord {
     CommitRecord {
-        hold: Some(HoldChange::End(transaction.hold())),
+        hold: Some(LockChange::End(transaction.hold())),
         ..decision_object(transaction, term)
     }
 }

@@ -1,7 +1,7 @@
 //! What follows a decision, and how hosts end what others have left. See `commit_phase.rs` and `recovery.rs` of the host.
 
 use super::events::{Event, Rule};
-use super::records::{delete_decision, end_hold};
+use super::records::{delete_decision, end_lock};
 use super::transaction::{Branch, BranchKey, Host, Loss, TransactionId};
 use super::transfers::partition_of;
 use super::world::World;
@@ -72,7 +72,7 @@ impl World {
     pub(super) fn finish(&mut self, transaction: TransactionId, host: Host) {
         let branch = self.branches.remove(&BranchKey { host, transaction });
         let is_finished = branch.is_none_or(|branch| {
-            let reply = self.end_holds(host.partition, transaction, &branch, true);
+            let reply = self.end_locks(host.partition, transaction, &branch, true);
             matches!(reply, CommitReply::Committed(_)) || self.is_removed(Rule::WholeBranchFinishes)
         });
         if is_finished {
@@ -80,8 +80,8 @@ impl World {
         }
     }
 
-    /// Ends the holds of a prepared branch by one entry.
-    pub(super) fn end_holds(
+    /// Ends the locks of a prepared branch by one entry.
+    pub(super) fn end_locks(
         &mut self,
         partition: usize,
         transaction: TransactionId,
@@ -89,7 +89,7 @@ impl World {
         is_committed: bool,
     ) -> CommitReply {
         let term = self.partitions[partition].term;
-        let end = |change| end_hold(transaction, term, change, is_committed);
+        let end = |change| end_lock(transaction, term, change, is_committed);
         let ends = branch
             .accounts
             .iter()
@@ -106,7 +106,7 @@ impl World {
         self.commit_alone(partition, delete_decision(transaction, term))
     }
 
-    /// Ends the hold of an account as `asked` answers.
+    /// Ends the lock of an account as `asked` answers.
     pub(super) fn resolve(&mut self, account: usize, asked: Host) -> Result<(), String> {
         let partition = partition_of(account);
         let Some((transaction, change)) = self.partitions[partition].prepared_change(account)
@@ -120,13 +120,13 @@ impl World {
         let host = self.leader(partition);
         self.branches.remove(&BranchKey { host, transaction });
         let term = self.partitions[partition].term;
-        self.commit_alone(partition, end_hold(transaction, term, change, is_committed))
+        self.commit_alone(partition, end_lock(transaction, term, change, is_committed))
     }
 
     fn commit_alone(&mut self, partition: usize, commit: CommitRecord) -> Result<(), String> {
         match self.commit(partition, vec![commit]) {
             CommitReply::Committed(_) => Ok(()),
-            reply => Err(format!("a hold does not end: {reply:?}")),
+            reply => Err(format!("a lock does not end: {reply:?}")),
         }
     }
 
@@ -164,7 +164,7 @@ impl World {
             }
             self.branches.retain(|key, _| key.host != old);
         }
-        // The new leader begins anew with the recorded decisions.
+        // The new leader restarts with the recorded decisions.
         let transfers = &self.transfers;
         let coordinator =
             |transaction: &TransactionId| transfers[usize::from(transaction.call)].partition();

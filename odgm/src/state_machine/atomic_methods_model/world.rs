@@ -180,7 +180,7 @@ impl EventModel for World {
         match *event {
             Event::Begin { call } => self.begin(call),
             Event::Call(transaction) => self.call(transaction),
-            Event::Yield(transaction) => self.begin_anew(transaction),
+            Event::Yield(transaction) => self.restart(transaction),
             Event::Prepare {
                 transaction,
                 partition,

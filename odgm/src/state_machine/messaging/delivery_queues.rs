@@ -127,7 +127,7 @@ fn remove_first(
 
 /// Deletes the messages of queues without running them, up to [`PURGED_BYTES_MAX`]. Returns their number.
 ///
-/// The queues of a held object remain, because its turn may have had effects and must settle its message. So do expiries.
+/// The queues of a locked object remain, because its turn may have had effects and must settle its message. So do expiries.
 pub(super) fn purge(
     messages: &mut MessageTransaction<'_>,
     purge: &PurgeQueues,
@@ -143,7 +143,7 @@ pub(super) fn purge(
         let mut has_more = true;
         while has_more && bytes < PURGED_BYTES_MAX {
             let message = first(messages, &ready)?;
-            if !message.is_call() || messages.is_object_held(purge.class, &message.object)? {
+            if !message.is_call() || messages.is_object_locked(purge.class, &message.object)? {
                 break;
             }
             has_more = remove_first(messages, &ready, &message)?;

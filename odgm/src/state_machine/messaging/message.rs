@@ -181,7 +181,7 @@ pub struct MessageEffects {
     pub released: Option<Box<ReleasedCall>>,
 }
 
-/// A synchronous call whose held turn is released.
+/// A synchronous call whose durable turn is released.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ReleasedCall {
     /// The call in the form of a message. Its id is the invocation id.
@@ -262,7 +262,7 @@ pub struct SettleMessage {
     /// The group of the receiver's partition, for [`SettleAction::Forward`].
     #[prost(uint64, tag = "5")]
     pub to_group: u64,
-    /// For [`SettleAction::Dead`], if the message's held turn is released.
+    /// For [`SettleAction::Dead`], if the message's durable turn is released.
     #[prost(message, optional, tag = "6")]
     pub effects: Option<TurnEffects>,
     /// The new [`crate::ReadyMessage::waiting_since_ms`]. With `None`, a postponed message keeps its value.

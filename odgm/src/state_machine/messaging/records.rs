@@ -225,7 +225,7 @@ pub struct DeadLetterRecord {
     /// When the last attempt failed, by the partition's clock.
     #[prost(uint64, tag = "4")]
     pub failed_at_ms: u64,
-    /// Present if a held turn was released.
+    /// Present if a durable turn was released.
     #[prost(message, optional, tag = "5")]
     pub effects: Option<TurnEffects>,
     /// `message` describes a synchronous call. It is never delivered.

@@ -78,7 +78,7 @@ pub(crate) fn reads_message(settle: &SettleMessage) -> bool {
     }
 }
 
-/// Makes a dead letter of a message whose held turn ends with the purge of its class. Otherwise the next class of this name
+/// Makes a dead letter of a message whose durable turn ends with the purge of its class. Otherwise the next class of this name
 /// would run the message, and repeat its effects. An asynchronous call needs none: it never runs after a purge.
 pub(crate) fn settle_purged(
     messages: &mut MessageTransaction<'_>,

@@ -52,7 +52,7 @@ impl MessageStore for TestPartition {
         Ok(first.map(|(key, value)| (key.clone(), value.clone())))
     }
 
-    fn is_object_held(&self, _: u64, _: &str) -> Result<bool, OdgmError> {
+    fn is_object_locked(&self, _: u64, _: &str) -> Result<bool, OdgmError> {
         Ok(self.is_held)
     }
 }

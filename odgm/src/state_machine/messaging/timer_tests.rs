@@ -127,7 +127,7 @@ fn named_timer_can_be_replaced_and_cancelled_only_by_its_sender() {
 }
 
 #[test]
-fn timers_of_a_held_object_wait_until_the_hold_ends() {
+fn timers_of_a_held_object_wait_until_the_lock_ends() {
     let mut partition = TestPartition::new(1);
     for (due, name) in [
         (10, "cancelled"),

@@ -176,7 +176,7 @@ fn remove(messages: &mut MessageTransaction<'_>, key: Vec<u8>) -> Result<bool, O
 }
 
 /// Sends the messages of due timers, ordered by due time and then by commit, up to the limits of one entry.
-/// Timers of objects that a turn holds are parked until the hold ends.
+/// Timers of objects that a turn holds are parked until the lock ends.
 /// Returns their number.
 pub(super) fn fire(
     messages: &mut MessageTransaction<'_>,
@@ -215,7 +215,7 @@ fn fire_one(
     timer: &TimerRecord,
 ) -> Result<(), OdgmError> {
     let object = &timer.outgoing.message.from_object;
-    if messages.is_object_held(timer.class, object)? {
+    if messages.is_object_locked(timer.class, object)? {
         // The turn was told that the timer exists, and may still cancel or replace it.
         messages.put(message_keys::parked_timer(timer.class, object, at), timer);
         messages.delete(key);

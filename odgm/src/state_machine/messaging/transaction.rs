@@ -23,7 +23,7 @@ pub(crate) trait MessageStore {
     /// Reads the first record of a range, and none behind the range.
     fn first(&self, keys: Range<&[u8]>) -> Result<Option<Record>, OdgmError>;
     /// Whether a turn holds the object, so that its timers must not fire.
-    fn is_object_held(&self, class: u64, object: &str) -> Result<bool, OdgmError>;
+    fn is_object_locked(&self, class: u64, object: &str) -> Result<bool, OdgmError>;
 }
 
 /// The background tasks that have new work after an entry.
@@ -102,8 +102,8 @@ impl<'s> MessageTransaction<'s> {
     }
 
     /// Whether a turn held the object before this entry.
-    pub(super) fn is_object_held(&self, class: u64, object: &str) -> Result<bool, OdgmError> {
-        self.store.is_object_held(class, object)
+    pub(super) fn is_object_locked(&self, class: u64, object: &str) -> Result<bool, OdgmError> {
+        self.store.is_object_locked(class, object)
     }
 
     /// Creates a key that sorts after all earlier keys with the same time.

@@ -19,7 +19,7 @@ pub(crate) struct PurgeClass {
     /// Nothing is left to delete.
     #[prost(bool, tag = "4")]
     pub(crate) is_last: bool,
-    /// Ids of held objects. Their turns are given up.
+    /// Ids of locked objects. Their turns are given up.
     #[prost(string, repeated, tag = "5")]
     pub(crate) held: Vec<String>,
 }
@@ -40,7 +40,7 @@ pub(crate) struct ClassRevisionRecord {
 pub(crate) enum PurgeState {
     /// The class was not purged.
     None = 0,
-    /// Objects and outcomes are deleted. Timers and held turns may be left.
+    /// Objects and outcomes are deleted. Timers and durable turns may be left.
     Begun = 1,
     /// Everything is deleted.
     Complete = 2,

@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use crate::commit::{Change, Commit, CommitOutcome};
 use crate::error::OdgmError;
-use crate::state_machine::holds::HoldChange;
+use crate::state_machine::locks::LockChange;
 use crate::state_machine::messaging::{
     MessageEffects, OutgoingMessage, ReleasedCall, SettleMessage,
 };
@@ -59,8 +59,8 @@ pub(crate) struct CommitRecord {
     /// The turn neither read nor changed the object, so `base` is not compared with the object's version.
     #[prost(bool, tag = "17")]
     pub(crate) ignores_version: bool,
-    #[prost(oneof = "HoldChange", tags = "20, 21, 22, 23")]
-    pub(crate) hold: Option<HoldChange>,
+    #[prost(oneof = "LockChange", tags = "20, 21, 22, 23")]
+    pub(crate) hold: Option<LockChange>,
     /// See [`MessageEffects::released`].
     #[prost(message, optional, boxed, tag = "25")]
     pub(crate) released: Option<Box<ReleasedCall>>,
@@ -72,7 +72,7 @@ pub(crate) struct CommitRecord {
 impl CommitRecord {
     /// Whether the commit may cancel or send all timers of its object.
     pub(crate) fn ends_all_timers(&self) -> bool {
-        self.change == Change::Delete as i32 || matches!(self.hold, Some(HoldChange::End(_)))
+        self.change == Change::Delete as i32 || matches!(self.hold, Some(LockChange::End(_)))
     }
 
     /// The names of the timers that the commit cancels or replaces.

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::Neighbour;
 use crate::async_invocations::{accepted, later, read_invocation};
-use crate::held_turns::dead_letter;
+use crate::object_locks::dead_letter;
 use crate::outgoing_http::{deploy, request};
 
 #[test]

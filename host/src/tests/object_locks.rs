@@ -1,0 +1,297 @@
+//! What an operator sees of durable turns, and how they end.
+
+#![allow(clippy::unwrap_used)]
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use oprc_odgm::{BeginLock, Change, Commit, CommitReply, LockChange, MessageEffects, Partition};
+use oprc_types::catalog::{Class, ClassSettings, StuckTurnPolicy};
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::{ClassName, Digest, ObjectId};
+use oprc_types::wire::{
+    ChangeObjectLock, FieldWrite, Invoke, ListObjectLocks, ObjectLockAction, ObjectLockState,
+    ObjectLockStatus, Tag, Transaction, WriteMode, WriteObject, Written,
+};
+use prost::Message as _;
+
+use super::test_host::{COMPONENT, TestHost, deploy, deploy_revision, new_revision, soon};
+use crate::requests::invoke::invoke;
+use crate::requests::object_locks;
+use crate::requests::write_object::write_object;
+
+/// The stored form of a durable turn. Its tags never change.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct StoredTurn {
+    #[prost(message, required, tag = "1")]
+    pub(super) invoke: Invoke,
+    #[prost(message, required, tag = "2")]
+    pub(super) class: Class,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub(super) seed: Bytes,
+    #[prost(message, optional, tag = "5")]
+    pub(super) prepared: Option<StoredChange>,
+    #[prost(fixed64, repeated, tag = "7")]
+    pub(super) secret_ids: Vec<u64>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct StoredChange {
+    #[prost(message, required, tag = "1")]
+    pub(super) transaction: Transaction,
+}
+
+/// Inputs with one answer.
+#[derive(Clone, PartialEq, prost::Message)]
+struct StoredInputs {
+    #[prost(message, repeated, tag = "4")]
+    answers: Vec<StoredAnswer>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct StoredAnswer {
+    #[prost(bytes = "bytes", tag = "2")]
+    question: Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    returned: Bytes,
+}
+
+/// The call of `C/o.other` that holds its object.
+pub(super) fn call() -> Invoke {
+    Invoke {
+        class: "C".into(),
+        object: Some("o".into()),
+        method: "other".into(),
+        invocation: "k".into(),
+        keyed: true,
+        ..Invoke::default()
+    }
+}
+
+/// The deployed class `C`.
+pub(super) fn deployed(host: &TestHost) -> Class {
+    host.odgm.catalog().view().class("C").unwrap().clone()
+}
+
+/// The partition of an object of `C`.
+pub(super) fn partition_of(host: &TestHost, object: &ObjectId) -> Arc<Partition> {
+    let class = ClassName::parse("C").unwrap();
+    host.turns.locator.locate(&class, object).unwrap().partition
+}
+
+/// Holds an object of `C` in `partition`, for the call with the id `invocation`.
+pub(super) async fn hold(
+    host: &TestHost,
+    partition: &Partition,
+    object: &str,
+    invocation: &str,
+    turn: Vec<u8>,
+    inputs: Vec<u8>,
+) {
+    let class = deployed(host);
+    let begin = BeginLock {
+        id: 1,
+        message: None,
+        turn: turn.into(),
+        inputs: inputs.into(),
+        outcome: None,
+    };
+    let commit = Commit {
+        term: partition.leader_term().unwrap(),
+        class: class.id,
+        revision: class.revision,
+        object: ObjectId::parse(object).unwrap(),
+        base: Tag::default(),
+        change: Change::Keep,
+        writes: Vec::new(),
+        invocation: invocation.into(),
+        outcome: None,
+        emitted: Vec::new(),
+        messages: MessageEffects::default(),
+        hold: Some(LockChange::Begin(begin)),
+    };
+    assert_eq!(
+        partition.commit(commit).await.unwrap(),
+        CommitReply::Committed(None)
+    );
+}
+
+struct LockedObject {
+    host: TestHost,
+    partition: Arc<Partition>,
+}
+
+impl LockedObject {
+    /// Holds the object for [`call`], to be run by what `change` makes of the deployed class.
+    async fn new(inputs: &StoredInputs, change: impl FnOnce(Class) -> Class) -> Self {
+        let host = TestHost::new().await;
+        let partition = partition_of(&host, &ObjectId::parse("o").unwrap());
+        // A version that was never deployed, so that its settings are taken from here.
+        let stored = change(Class {
+            version: 99,
+            ..deployed(&host)
+        });
+        let turn = StoredTurn {
+            invoke: call(),
+            class: stored,
+            seed: vec![7; 32].into(),
+            ..StoredTurn::default()
+        };
+        hold(
+            &host,
+            &partition,
+            "o",
+            "k",
+            turn.encode_to_vec(),
+            inputs.encode_to_vec(),
+        )
+        .await;
+        Self { host, partition }
+    }
+
+    async fn list(&self) -> Vec<ObjectLockStatus> {
+        let group = self.partition.group();
+        let list = ListObjectLocks {
+            class: "C".into(),
+            group,
+            limit: 10,
+            ..ListObjectLocks::default()
+        };
+        object_locks::list(&self.host.turns, &list)
+            .await
+            .unwrap()
+            .items
+    }
+
+    async fn change(&self, action: ObjectLockAction) -> Result<ObjectLockStatus, Problem> {
+        let object = "o".into();
+        let change = ChangeObjectLock {
+            class: "C".into(),
+            object,
+            action: action as i32,
+            ..ChangeObjectLock::default()
+        };
+        object_locks::change(&self.host.turns, &change, soon()).await
+    }
+
+    async fn write(&self) -> Result<Written, Problem> {
+        let write = WriteObject {
+            class: "C".into(),
+            object: "o".into(),
+            mode: WriteMode::Merge as i32,
+            fields: vec![FieldWrite {
+                key: "x".into(),
+                value: Some(Bytes::from_static(b"1")),
+            }],
+            revision: self.host.revision,
+            ..WriteObject::default()
+        };
+        write_object(&self.host.turns, write, soon()).await
+    }
+
+    /// The call has this outcome for good, and the object is free.
+    async fn check_ended(&self, code: Code) {
+        let problem = invoke(&self.host.turns, call(), soon()).await.unwrap_err();
+        assert!(problem.kind() == code && problem.replayed, "{problem}");
+        assert!(self.list().await.is_empty());
+        self.write().await.unwrap();
+        assert_eq!(
+            self.change(ObjectLockAction::Release)
+                .await
+                .unwrap_err()
+                .kind(),
+            Code::NotFound
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn turn_whose_code_is_lost_can_be_released() {
+    let lost = Bytes::copy_from_slice(Digest::of(b"lost").as_bytes());
+    let held = LockedObject::new(&StoredInputs::default(), |class| Class {
+        digest: lost,
+        ..class
+    })
+    .await;
+    let listed = held.list().await;
+    assert_eq!(listed.len(), 1);
+    assert_eq!(
+        (listed[0].object.as_str(), listed[0].method.as_str()),
+        ("o", "other")
+    );
+    assert_eq!(
+        (listed[0].invocation.as_str(), listed[0].class_version),
+        ("k", 99)
+    );
+    let released = held.change(ObjectLockAction::Release).await.unwrap();
+    assert_eq!(released.invocation, "k");
+    held.check_ended(Code::Conflict).await;
+    held.host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stuck_turn_is_held_until_an_operator_releases_it() {
+    // The method asks nothing, so that it cannot be the turn that got this answer.
+    let answer = StoredAnswer {
+        question: "asked".into(),
+        returned: "1".into(),
+    };
+    let settings = |settings| ClassSettings {
+        on_stuck: StuckTurnPolicy::Hold as i32,
+        ..settings
+    };
+    let change = |class: Class| Class {
+        settings: settings(class.settings),
+        ..class
+    };
+    let held = LockedObject::new(
+        &StoredInputs {
+            answers: vec![answer],
+        },
+        change,
+    )
+    .await;
+    for _ in 0..2 {
+        let rejected = held.write().await.unwrap_err();
+        assert_eq!(rejected.kind(), Code::Unavailable);
+        assert!(rejected.detail.contains("oprc locks ls C"), "{rejected}");
+        let turn = held.list().await.remove(0);
+        assert_eq!(turn.state(), ObjectLockState::Stuck);
+        assert_eq!(turn.problem.unwrap().kind(), Code::NondeterministicReplay);
+        held.change(ObjectLockAction::Retry).await.unwrap(); // it fails alike
+    }
+    // The latest version cannot finish the turn if its method no longer writes.
+    let mut latest = deployed(&held.host).settings;
+    latest.readonly = vec!["other".into()];
+    let digest = Digest::of(&wat::parse_str(COMPONENT).unwrap());
+    deploy_revision(&held.host.odgm, new_revision("C", digest, latest)).await;
+    assert_eq!(
+        held.change(ObjectLockAction::RetryLatest)
+            .await
+            .unwrap_err()
+            .kind(),
+        Code::Conflict
+    );
+    deploy(&held.host.odgm, digest).await; // so that a repeated call gets the stored outcome
+    held.change(ObjectLockAction::Release).await.unwrap();
+    held.check_ended(Code::Conflict).await;
+    held.host.odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stuck_turn_is_released_by_default() {
+    let answer = StoredAnswer {
+        question: "asked".into(),
+        returned: "1".into(),
+    };
+    let held = LockedObject::new(
+        &StoredInputs {
+            answers: vec![answer],
+        },
+        |class| class,
+    )
+    .await;
+    held.write().await.unwrap();
+    held.check_ended(Code::NondeterministicReplay).await;
+    held.host.odgm.shutdown().await;
+}

@@ -1,4 +1,5 @@
-//! Relative links in Markdown files lead to a file, and their anchors to a heading.
+//! Relative links in Markdown files lead to a file, and their anchors to a heading. The paths that the pages for contributors name
+//! exist.
 
 use std::collections::HashMap;
 use std::fs;
@@ -21,6 +22,64 @@ fn relative_links_and_anchors_resolve() {
     }
     assert!(checked > 100, "only {checked} links were found");
     assert_none(&found);
+}
+
+#[test]
+fn paths_in_pages_for_contributors_exist() {
+    let root = oprc_tests::root();
+    let places = ["docs/ARCHITECTURE.md", "docs/design", "CONTRIBUTING.md"];
+    let mut pages = with_extension("md");
+    pages.retain(|page| {
+        places
+            .iter()
+            .any(|place| page.starts_with(root.join(place)))
+    });
+    let mut checked = 0;
+    let mut found = Vec::new();
+    for page in pages {
+        for path in repository_paths(&fs::read_to_string(&page).unwrap()) {
+            checked += 1;
+            if !root.join(&path).exists() {
+                found.push(format!("{}: {path} does not exist", page.display()));
+            }
+        }
+    }
+    assert!(checked > 100, "only {checked} paths were found");
+    assert_none(&found);
+}
+
+/// The first words of code spans that begin with a top-level folder. Patterns such as `sdk/*/README.md` are left out.
+fn repository_paths(text: &str) -> Vec<String> {
+    const FOLDERS: [&str; 16] = [
+        "cli",
+        "docs",
+        "examples",
+        "gateway",
+        "guest-examples",
+        "host",
+        "mesh",
+        "odgm",
+        "packaging",
+        "scripts",
+        "sdk",
+        "telemetry",
+        "tests",
+        "tls",
+        "types",
+        "wit",
+    ];
+    let is_path = |word: &&str| {
+        let folder = word.split_once('/').map_or("", |(folder, _)| folder);
+        FOLDERS.contains(&folder) && !word.contains(['*', '{', '<'])
+    };
+    let prose = prose_lines(text).collect::<Vec<_>>().join("\n");
+    prose
+        .split("\n\n")
+        .flat_map(|paragraph| paragraph.split('`').skip(1).step_by(2))
+        .filter_map(|span| span.split_whitespace().next())
+        .filter(is_path)
+        .map(str::to_owned)
+        .collect()
 }
 
 fn resolve(page: &Path, link: &str) -> Result<(), &'static str> {
@@ -103,6 +162,12 @@ fn anchors(text: &str) -> Vec<String> {
 fn links_in_code_and_to_other_sites_are_ignored() {
     let text = "[`a`](a.md#b) ![c](c.png \"C\") `[d](d)` [e](https://e.example)\n```\n[f](f)\n```\n[g\nh](#i)";
     assert_eq!(relative_links(text), ["a.md#b", "c.png", "#i"]);
+}
+
+#[test]
+fn only_code_spans_with_a_top_level_folder_are_paths() {
+    let text = "`host/a.rs` host/b `src/c` `host` `sdk/*/d` `scripts/e --f`\n```\n`cli/g`\n```";
+    assert_eq!(repository_paths(text), ["host/a.rs", "scripts/e"]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Both phases of a commit until the decision. See `prepare_phase.rs` and `coordinator.rs` of the host.
+//! Both phases of a commit until the decision. See `two_phase.rs` and `coordinator.rs` of the host.
 
 use super::events::{Event, Rule};
 use super::records::{decision, is_success, with_outcome};

@@ -1,4 +1,4 @@
-//! What follows a decision, and how hosts end what others have left. See `commit_phase.rs` and `recovery.rs` of the host.
+//! What follows a decision, and how hosts end what others have left. See `two_phase.rs` and `recovery.rs` of the host.
 
 use super::events::{Event, Rule};
 use super::records::{delete_decision, end_lock};

@@ -116,7 +116,6 @@ impl Host {
         let turns = Arc::new(turns);
         let metrics = HostMetrics {
             turns: turns.clone(),
-            runtime: runtime.clone(),
             draining: drain_token.clone(),
         };
         let server = Arc::new(Server {
@@ -124,12 +123,10 @@ impl Host {
             deployer: DeployContext {
                 odgm: odgm.clone(),
                 peers,
-                runtime: runtime.clone(),
                 classes: classes.clone(),
                 deployments: Deployments::new(tasks.clone(), stop.clone()),
             },
             events: EventReader {
-                odgm: odgm.clone(),
                 classes,
                 drain_token: drain_token.clone(),
                 metrics: turns.metrics.clone(),

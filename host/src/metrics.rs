@@ -1,11 +1,7 @@
 //! Counters for the turns and messages of this host. [`crate::metrics_exporter`] exports them.
 
-use std::time::Duration;
-
 use oprc_odgm::{Rejection, SettleAction};
-use oprc_telemetry::metrics::{CallMetrics, Counter, SERIES_LIMITS};
-use oprc_types::catalog::CatalogView;
-use oprc_types::error::Code;
+use oprc_telemetry::metrics::{CallMetrics, Counter};
 use tokio_util::task::TaskTracker;
 
 /// What a turn runs for.
@@ -66,17 +62,20 @@ impl AttemptResult {
 pub(crate) const RETRY_CAUSES: [&str; 5] = ["term", "base", "revision", "settled", "held"];
 
 /// The counters of one host.
+#[derive(Default)]
 pub(crate) struct Metrics {
     /// Calls by class, method, outcome and source.
     pub(crate) calls: CallMetrics,
+    /// Turns that committed since the start.
+    pub(crate) committed: Counter,
     /// Calls that got the stored outcome of an earlier call.
     pub(crate) replays: Counter,
     /// Turns that were aborted and retried, because each of two waited for the other.
     pub(crate) yields: Counter,
     /// Objects that were locked for a turn that calls others. Each costs a log entry.
-    pub(crate) holds: Counter,
+    pub(crate) locks: Counter,
     /// Those that were free again without an effect, because the turn was aborted. Each costs another log entry.
-    pub(crate) holds_given_up: Counter,
+    pub(crate) aborted_locks: Counter,
     /// Turns that ran again, in the order of [`RETRY_CAUSES`].
     pub(crate) retries: [Counter; RETRY_CAUSES.len()],
     /// Attempts to deliver a message, in the order of [`AttemptResult`].
@@ -85,36 +84,7 @@ pub(crate) struct Metrics {
     pub(crate) event_readers: TaskTracker,
 }
 
-impl Default for Metrics {
-    fn default() -> Self {
-        Self {
-            calls: CallMetrics::new(SERIES_LIMITS),
-            replays: Counter::default(),
-            yields: Counter::default(),
-            holds: Counter::default(),
-            holds_given_up: Counter::default(),
-            retries: Default::default(),
-            attempts: Default::default(),
-            event_readers: TaskTracker::new(),
-        }
-    }
-}
-
 impl Metrics {
-    /// Records a call that ended after `duration`, whether or not its method ran. `error` is `None` after a success.
-    pub(crate) fn record_call(
-        &self,
-        view: &CatalogView,
-        class: &str,
-        method: &str,
-        source: CallSource,
-        error: Option<Code>,
-        duration: Duration,
-    ) {
-        self.calls
-            .record(view, class, method, source as usize, error, duration);
-    }
-
     /// Records that a turn runs again because its commit was rejected.
     pub(crate) fn record_retry(&self, rejection: &Rejection) {
         let cause = match rejection {

@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 
 use oprc_telemetry::metrics::{CallMetricNames, Counter, Encoder, MetricSource};
-use oprc_wasm::Runtime;
 use tokio_util::sync::CancellationToken;
 
 use crate::metrics::{AttemptResult, CallSource, Metrics, RETRY_CAUSES};
@@ -26,7 +25,6 @@ const TURNS: CallMetricNames = CallMetricNames {
 /// The metrics of a host's turns, messages and runtime.
 pub(crate) struct HostMetrics {
     pub(crate) turns: Arc<TurnExecutor>,
-    pub(crate) runtime: Runtime,
     pub(crate) draining: CancellationToken,
 }
 
@@ -55,19 +53,19 @@ impl MetricSource for HostMetrics {
 impl HostMetrics {
     fn encode_turns(&self, metrics: &Metrics, out: &mut Encoder<'_>) -> fmt::Result {
         let help = "Committed turns, including writes over REST.";
-        out.counter("oprc_host_turns_committed", help, self.turns.committed())?;
+        out.counter("oprc_host_turns_committed", help, metrics.committed.get())?;
         let retries = labeled(RETRY_CAUSES, &metrics.retries, "cause");
         let help = "Turns that ran again, by what had changed since their start.";
         out.counters("oprc_host_turns_retried", help, retries)?;
         let help = "Turns that restarted, because they and another turn waited for each other.";
         out.counter("oprc_host_turns_yielded", help, metrics.yields.get())?;
         let help = "Locks of objects that began because their turns call others.";
-        out.counter("oprc_host_locks", help, metrics.holds.get())?;
+        out.counter("oprc_host_locks", help, metrics.locks.get())?;
         let help = "Locks that ended without an effect, because their turns restarted.";
         out.counter(
             "oprc_host_locks_given_up",
             help,
-            metrics.holds_given_up.get(),
+            metrics.aborted_locks.get(),
         )?;
         let help = "Durable turns whose run was lost, and that are to be finished.";
         out.gauge(
@@ -77,7 +75,7 @@ impl HostMetrics {
         )?;
         let help = "Calls answered with a stored outcome.";
         out.counter("oprc_host_deduplicated_calls", help, metrics.replays.get())?;
-        let counts = self.turns.mailbox_counts();
+        let counts = self.turns.mailboxes.counts();
         let help = "Objects with running turns or pending commits.";
         out.gauge("oprc_host_mailboxes", help, counts.mailboxes)?;
         let help = "Turns that wait for an earlier turn of their object.";
@@ -85,7 +83,7 @@ impl HostMetrics {
     }
 
     fn encode_runtime(&self, out: &mut Encoder<'_>) -> fmt::Result {
-        let usage = self.runtime.usage();
+        let usage = self.turns.classes.runtime.usage();
         let help = "Component instances in use.";
         out.gauge("oprc_host_instances_running", help, usage.instances)?;
         let help = "Limit on component instances.";

@@ -8,7 +8,7 @@ use oprc_mesh::OperationHandler;
 use oprc_odgm::Odgm;
 use oprc_types::access::{ChangeKey, KeyChange};
 use oprc_types::audit::describe;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::wire::{
     Answer, CatalogRead, ClassAddress, ClassStatistics, ClassVersions, Empty, HaltedGroup,
@@ -68,9 +68,7 @@ impl Server {
         let turns = &self.turns;
         Ok(match op {
             Op::ReadObject(read) => Answer::Object(read_object(turns, &read, deadline).await?),
-            Op::WriteObject(write) => {
-                Answer::Written(Box::pin(write_object(turns, write, deadline)).await?)
-            }
+            Op::WriteObject(write) => Answer::Written(write_object(turns, write, deadline).await?),
             Op::ReadField(read) => Answer::Field(read_field(turns, &read, deadline).await?),
             Op::ListFields(list) => Answer::Fields(list_fields(turns, &list, deadline).await?),
             Op::ListObjects(list) => Answer::Objects(list_objects(turns, &list, deadline).await?),
@@ -217,8 +215,10 @@ impl Server {
 
     fn read_catalog(&self, read: ReadCatalog) -> Result<CatalogRead, Problem> {
         if !self.odgm.has_found_cluster() {
-            let problem = Problem::new(Code::Unavailable, "this host has not joined a cluster yet");
-            return Err(problem.with_execution(Execution::NotRun));
+            return Err(Problem::not_run(
+                Code::Unavailable,
+                "this host has not joined a cluster yet",
+            ));
         }
         // before the catalog, which is then at least as new
         let is_catching_up = !self.odgm.is_ready();
@@ -243,7 +243,7 @@ impl Server {
             log_fsyncs: log.fsyncs,
             log_entries: log.entries,
             log_bytes: log.bytes,
-            commits: self.turns.committed(),
+            commits: self.turns.metrics.committed.get(),
             draining: self.events.drain_token.is_cancelled(),
             catalog: Some(self.odgm.catalog_status()),
             clock_wrong_by_ms: self.odgm.clock_wrong_by_ms().unwrap_or_default(),

@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 
 use crate::object_locks::{LONG_MS, act, dead_letter};
 
-both!(effects_of_a_object_lock_are_shown_and_survive_its_release);
+both!(effects_of_an_object_lock_are_shown_and_survive_its_release);
 embedded!(
     call_whose_message_is_refused_leaves_a_dead_letter,
     released_message_is_retried_only_by_its_id,
@@ -121,7 +121,7 @@ async fn post(server: &Server, to: &Object, method: &str, arguments: &Value) {
     sender.invoke("post", message).await.expect(204);
 }
 
-async fn effects_of_a_object_lock_are_shown_and_survive_its_release(server: Server) {
+async fn effects_of_an_object_lock_are_shown_and_survive_its_release(server: Server) {
     let scene = Scene::new(&server).await;
     let Scene {
         origin,

@@ -192,6 +192,11 @@ impl Problem {
         }
     }
 
+    /// Creates the problem of a request that has had no effect, so that its caller may send it again.
+    pub fn not_run(code: Code, detail: impl Into<String>) -> Self {
+        Self::new(code, detail).with_execution(Execution::NotRun)
+    }
+
     /// Sets the operation and its subject, unless they are set already.
     #[must_use]
     pub fn on(mut self, operation: &str, subject: impl fmt::Display) -> Self {

@@ -15,7 +15,7 @@ use oprc_types::catalog::{
     merge_config,
 };
 use oprc_types::egress::EgressPolicy;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, MethodName};
 use oprc_wasm::configuration::{ClassConfig, SecretKeys, secret_id};
 use oprc_wasm::{ClassRevision, LoadPurpose, LoadedComponent, Runtime};
@@ -33,13 +33,6 @@ pub(crate) struct LoadedClass {
     definition: Arc<ClassDefinition>,
     /// The component.
     pub(crate) component: Arc<LoadedComponent>,
-}
-
-impl LoadedClass {
-    /// Keeps only the component, for a call that waits in a mailbox. Its turn resolves the class again.
-    pub(crate) fn into_component(self) -> Arc<LoadedComponent> {
-        self.component
-    }
 }
 
 impl Deref for LoadedClass {
@@ -72,20 +65,15 @@ pub(crate) struct ClassDefinition {
 impl ClassDefinition {
     /// Returns whether the manifest lists `method` as read-only.
     pub(crate) fn is_readonly(&self, method: &MethodName) -> bool {
-        // the parser of the manifest sorts the list
-        self.class
-            .settings
-            .readonly
-            .binary_search_by(|name| name.as_str().cmp(method.as_str()))
-            .is_ok()
+        self.class.settings.is_readonly(method.as_str())
     }
 }
 
 /// The loaded classes of this host: for each called class its newest revision, and its canary if that was called. Loading a
 /// class drops those that are no longer in the catalog.
 pub(crate) struct ClassRegistry {
-    pub(super) odgm: Arc<Odgm>,
-    runtime: Runtime,
+    pub(crate) odgm: Arc<Odgm>,
+    pub(crate) runtime: Runtime,
     pub(crate) fetcher: ComponentFetcher,
     pub(crate) secret_keys: SecretKeys,
     /// The classes that this host does not load.
@@ -113,11 +101,6 @@ impl ClassRegistry {
             loaded: RwLock::default(),
             deployed: Mutex::default(),
         }
-    }
-
-    /// The runtime that loads the components.
-    pub(crate) fn runtime(&self) -> &Runtime {
-        &self.runtime
     }
 
     /// Returns the class or canary that serves `target`, at the newest revision that this host knows. All code runs through
@@ -379,11 +362,10 @@ impl ClassRegistry {
         let is_current = views.wait_for(|view| view.revision >= revision);
         match timeout_at(deadline, is_current).await {
             Ok(Ok(_)) => Ok(()),
-            _ => Err(Problem::new(
+            _ => Err(Problem::not_run(
                 Code::StaleClass,
                 "the catalog of this host is older than the caller's",
-            )
-            .with_execution(Execution::NotRun)),
+            )),
         }
     }
 }
@@ -400,21 +382,19 @@ pub(crate) fn find_class<'v>(
 }
 
 fn paused(name: &ClassName) -> Problem {
-    Problem::new(
+    Problem::not_run(
         Code::Suspended,
         format!("class {name} is paused on its host"),
     )
-    .with_execution(Execution::NotRun)
     .hint("an administrator ends this by starting the hosts without --pause-classes")
 }
 
 /// The problem of a request whose revision is gone. Its caller retries.
 pub(crate) fn replaced() -> Problem {
-    Problem::new(
+    Problem::not_run(
         Code::StaleClass,
         "the class was replaced before the request could run",
     )
-    .with_execution(Execution::NotRun)
 }
 
 /// The problem of a class that is not deployed.
@@ -437,7 +417,5 @@ pub(super) fn component_missing(problem: Problem) -> Problem {
     if problem.kind() != Code::NotFound {
         return problem;
     }
-    Problem::new(Code::Internal, problem.detail)
-        .with_execution(Execution::NotRun)
-        .hint("deploy the class again")
+    Problem::not_run(Code::Internal, problem.detail).hint("deploy the class again")
 }

@@ -22,11 +22,11 @@ use oprc_types::wire::{
     Answer, AuditedOperation, ChunkStored, Deploy, DeploymentStart, FetchComponent, Op,
     PreviewDeployment, Promotion, PutChunk, ReadDeployment, Rollback,
 };
-use oprc_wasm::{LoadPurpose, Runtime};
+use oprc_wasm::LoadPurpose;
 use tokio::time::{Instant, timeout_at};
 
 use super::class_registry::{ClassRegistry, component_missing, egress_policy};
-use super::deployments::{Deployments, NewDeployment, Progress};
+use super::deployments::{Deployments, NewDeployment};
 
 /// How long the catalog's voters may take to store a component.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -42,7 +42,6 @@ const ASYNC_WAIT: Duration = Duration::from_secs(1);
 pub(crate) struct DeployContext {
     pub(crate) odgm: Arc<Odgm>,
     pub(crate) peers: Arc<dyn PeerNetwork>,
-    pub(crate) runtime: Runtime,
     pub(crate) classes: Arc<ClassRegistry>,
     pub(crate) deployments: Deployments,
 }
@@ -53,7 +52,7 @@ pub(crate) struct DeployContext {
 /// `disk-full`, and the errors of the component store.
 pub(crate) async fn upload(host: &DeployContext, chunk: PutChunk) -> Result<ChunkStored, Problem> {
     host.odgm.check_disk_space()?;
-    host.runtime.components().put(chunk).await
+    host.classes.runtime.components().put(chunk).await
 }
 
 /// Deploys a component as a new revision of its class, or as its canary for a percentage of the objects. Returns the result,
@@ -81,7 +80,15 @@ pub(crate) async fn deploy(
     let waiter = host.deployments.begin(deployment, |progress| {
         let (host, operation) = (host.clone(), operation.clone());
         Box::pin(async move {
-            let prepare = prepare_revision(&host, deploy, canary_percent, &progress);
+            let prepare = async {
+                let deadline = Instant::now() + DEPLOYMENT_TIME_MAX;
+                let revision = check_revision(&host, deploy, canary_percent, deadline).await?;
+                progress.begin_distribution();
+                failpoint("before-spread");
+                let replicated = replicate(&host, &revision.digest, deadline).await;
+                replicated.map_err(|problem| problem.on("deploy", &revision.class))?;
+                Ok(revision)
+            };
             let mut revision = progress.unless_replaced(Box::pin(prepare)).await?;
             revision.start = Some(start);
             failpoint("before-revision");
@@ -117,7 +124,7 @@ fn still_running() -> Problem {
 /// # Errors
 /// Those of [`Deployments::status`].
 pub(crate) fn status(host: &DeployContext, read: &ReadDeployment) -> Result<Answer, Problem> {
-    let is_queued = |digest: &Digest| host.runtime.compiler().is_queued(digest);
+    let is_queued = |digest: &Digest| host.classes.runtime.compiler().is_queued(digest);
     let is_purged = |class| host.odgm.catalog().is_purged(class);
     let status = host.deployments.status(read, is_queued, is_purged)?;
     Ok(Answer::Deployment(Box::new(status)))
@@ -137,22 +144,6 @@ pub(crate) async fn preview(
     Ok(Answer::Deployed(Box::new(deployed)))
 }
 
-/// The steps of a deployment before its commit: checks the component, and replicates it.
-async fn prepare_revision(
-    host: &DeployContext,
-    deploy: Deploy,
-    canary_percent: Option<u32>,
-    progress: &Progress,
-) -> Result<NewRevision, Problem> {
-    let deadline = Instant::now() + DEPLOYMENT_TIME_MAX;
-    let revision = check_revision(host, deploy, canary_percent, deadline).await?;
-    progress.begin_distribution();
-    failpoint("before-spread");
-    let replicated = replicate(host, &revision.digest, deadline).await;
-    replicated.map_err(|problem| problem.on("deploy", &revision.class))?;
-    Ok(revision)
-}
-
 /// Compiles the component of a deployment, and checks the settings against it.
 async fn check_revision(
     host: &DeployContext,
@@ -160,7 +151,7 @@ async fn check_revision(
     canary_percent: Option<u32>,
     deadline: Instant,
 ) -> Result<NewRevision, Problem> {
-    let DeployContext { runtime, odgm, .. } = host;
+    let (runtime, odgm) = (&host.classes.runtime, &host.odgm);
     let class = ClassName::parse(&deploy.class)?;
     let digest = Digest::from_bytes(&deploy.digest)?;
     if deploy.force {
@@ -304,8 +295,7 @@ async fn load_until<T>(
         return loaded;
     }
     let detail = "the component is still being compiled, and that goes on";
-    Err(Problem::new(Code::Deadline, detail)
-        .with_execution(Execution::NotRun)
+    Err(Problem::not_run(Code::Deadline, detail)
         .hint("deploy it again: the host then waits for the same compilation"))
 }
 
@@ -331,7 +321,7 @@ async fn replicate(
             host.peers.call(*voter, fetch, deadline)
         })
         .collect();
-    let is_stored_here = host.runtime.components().renew(digest);
+    let is_stored_here = host.classes.runtime.components().renew(digest);
     let mut copies = usize::from(is_stored_here && voters.contains(&own_id));
     let mut last_error = String::new();
     while copies <= voters.len() / 2 {
@@ -344,7 +334,7 @@ async fn replicate(
                     "{copies} of the {} voters of the catalog store the component{last_error}",
                     voters.len()
                 );
-                return Err(Problem::new(Code::NoQuorum, detail).with_execution(Execution::NotRun));
+                return Err(Problem::not_run(Code::NoQuorum, detail));
             }
         }
     }

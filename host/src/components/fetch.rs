@@ -7,13 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::{self, BoxFuture};
 use oprc_mesh::PeerNetwork;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{Digest, NodeId};
 use oprc_types::wire::{Answer, ChunkRead, Op, PutChunk, ReadChunk};
 use oprc_wasm::ComponentStore;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -42,8 +44,8 @@ struct Shared {
     stop: CancellationToken,
 }
 
-/// The result of a fetch. `None` while it is in progress.
-type FetchResult = watch::Receiver<Option<Result<(), Problem>>>;
+/// The result of a fetch, for any number of callers.
+type FetchResult = future::Shared<BoxFuture<'static, Result<(), Problem>>>;
 
 impl ComponentFetcher {
     /// Creates a fetcher. Each fetch is a task of `tasks` and runs until `stop`, also if its callers are dropped.
@@ -74,11 +76,7 @@ impl ComponentFetcher {
         if self.0.components.renew(&digest) {
             return Ok(());
         }
-        let mut result = self.start_or_join(digest, from);
-        match result.wait_for(Option::is_some).await {
-            Ok(result) => result.clone().unwrap_or(Ok(())),
-            Err(_) => Err(unavailable("the host is stopping")),
-        }
+        self.start_or_join(digest, from).await
     }
 
     /// Returns the fetch of the component in progress, or starts one.
@@ -88,18 +86,16 @@ impl ComponentFetcher {
             return result.clone();
         }
 
-        let (sender, result) = watch::channel(None);
-        fetches.insert(digest, result.clone());
         let shared = self.0.clone();
-        let fetch = async move {
-            let component = shared.fetch(digest, from).await;
+        let task = self.0.tasks.spawn(async move {
+            let fetch = shared.fetch(digest, from);
+            let result = shared.stop.run_until_cancelled(fetch).await;
             shared.fetches.lock().remove(&digest);
-            let _ = sender.send(Some(component)); // fails if every caller was dropped
-        };
-        self.0
-            .tasks
-            .spawn(self.0.stop.clone().run_until_cancelled_owned(fetch));
-        result
+            result
+        });
+        let stopping = || unavailable("the host is stopping");
+        let result = async move { task.await.ok().flatten().ok_or_else(stopping)? }.boxed();
+        fetches.entry(digest).or_insert(result.shared()).clone()
     }
 
     /// Reads a chunk of a component for another host.
@@ -167,7 +163,7 @@ impl Shared {
 }
 
 fn unavailable(detail: &str) -> Problem {
-    Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun)
+    Problem::not_run(Code::Unavailable, detail)
 }
 
 #[cfg(test)]

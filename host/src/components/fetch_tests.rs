@@ -5,10 +5,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::tests::support::{compiler_in_this_process, upload};
-use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use oprc_mesh::OperationHandler;
 use oprc_mesh::testing::LocalNetwork;
+use oprc_types::error::Execution;
 use oprc_types::limits::COMPONENT_CHUNK_BYTES;
 use oprc_wasm::{Runtime, RuntimeConfig};
 use tempfile::TempDir;

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use oprc_mesh::EventPublisher;
 use oprc_odgm::{EventFilter, Odgm, OdgmError, Partition};
-use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::events::{EventCursor, document};
 use tokio_util::sync::CancellationToken;
 
@@ -17,28 +16,6 @@ const ALL_EVENTS: EventFilter<'static> = EventFilter {
     prefix: "",
     exact: false,
 };
-
-/// The classes that events have named by their numbers. The catalog finds a number only by reading all classes.
-#[derive(Default)]
-struct ClassesByNumber {
-    revision: u64,
-    found: HashMap<u64, Option<Arc<Class>>>,
-}
-
-impl ClassesByNumber {
-    fn get(&mut self, view: &CatalogView, number: u64) -> Option<&Class> {
-        if std::mem::replace(&mut self.revision, view.revision) != view.revision {
-            self.found.clear();
-        }
-        let find = || {
-            view.classes
-                .iter()
-                .find(|class| class.id == number)
-                .cloned()
-        };
-        self.found.entry(number).or_insert_with(find).as_deref()
-    }
-}
 
 /// Publishes events until `stop` is cancelled.
 pub(crate) async fn publish(publisher: EventPublisher, odgm: Arc<Odgm>, stop: CancellationToken) {
@@ -72,13 +49,21 @@ async fn publish_new_events(
 ) -> Result<(), OdgmError> {
     let mut newest = partition.follow_events();
     let mut after = *newest.borrow_and_update();
-    let mut classes = ClassesByNumber::default();
+    // The catalog finds the number of a class only by reading all classes, so the names are cached for each revision.
+    let (mut names, mut revision) = (HashMap::new(), 0);
     while newest.changed().await.is_ok() {
         let page = partition.read_events(ALL_EVENTS, after)?;
         let view = odgm.catalog().view();
+        if std::mem::replace(&mut revision, view.revision) != view.revision {
+            names.clear();
+        }
         for event in &page.items {
+            let name = names.entry(event.class).or_insert_with(|| {
+                let class = view.classes.iter().find(|class| class.id == event.class);
+                class.map(|class| class.name.clone())
+            });
             // the name of a removed class is unknown
-            if let Some(Class { name, .. }) = classes.get(&view, event.class) {
+            if let Some(name) = name.as_deref() {
                 let id = EventCursor::single(event.class, partition.group(), event.seq).id();
                 publisher.publish(name, &event.object, document(&id, name, event));
             }

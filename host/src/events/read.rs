@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_odgm::{EventFilter, Odgm, Partition};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_odgm::{EventFilter, Partition};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::limits::EVENT_WAIT_MS_MAX;
 use oprc_types::wire::{Consistency, EventPage, ReadEvents};
@@ -14,13 +14,13 @@ use tokio_util::sync::CancellationToken;
 use super::values::add_values;
 use crate::components::class_registry::{ClassRegistry, find_class};
 use crate::metrics::Metrics;
+use crate::turn::object_location::no_replica;
 
 /// When a reader retries after the host closed its request because it drains. By then another host leads the partition.
 const RETRY_AFTER_MS: u64 = 100;
 
 /// Reads the event logs of this host's partitions.
 pub(crate) struct EventReader {
-    pub(crate) odgm: Arc<Odgm>,
     pub(crate) classes: Arc<ClassRegistry>,
     /// Cancelled when the host drains, which ends the waiting requests.
     pub(crate) drain_token: CancellationToken,
@@ -43,8 +43,9 @@ impl EventReader {
         self.classes
             .wait_for_class(&name, read.revision, deadline)
             .await?;
-        let class = find_class(&self.odgm.catalog().view(), &name)?.id;
-        let partition = self.odgm.partition(read.group).ok_or_else(not_here)?;
+        let class = find_class(&self.classes.odgm.catalog().view(), &name)?.id;
+        let partition = self.classes.odgm.partition(read.group);
+        let partition = partition.ok_or_else(|| no_replica(None))?;
         partition.leader_term()?;
         let newest = *partition.follow_events().borrow();
         let Some(after) = read.after else {
@@ -85,7 +86,7 @@ impl EventReader {
             prefix: &read.prefix,
             exact: read.exact,
         };
-        let mut leaderships = self.odgm.leadership();
+        let mut leaderships = self.classes.odgm.leadership();
         loop {
             let mut waiter = partition.event_waiter(class);
             leaderships.borrow_and_update();
@@ -108,7 +109,7 @@ impl EventReader {
                 () = self.drain_token.cancelled() => return Err(stopping()),
                 () = sleep_until(wait_end) => true,
                 () = waiter.woken() => false,
-                changed = leaderships.changed() => changed.map(|()| false).map_err(|_| not_here())?,
+                changed = leaderships.changed() => changed.map(|()| false).map_err(|_| no_replica(None))?,
             };
             // the log may have deleted the events of other classes by now, which is no gap for this reader
             after = after.max(waiter.skip_to());
@@ -132,13 +133,6 @@ async fn is_from_lost_history(partition: &Partition, seq: u64) -> Result<bool, P
     Ok(seq > *partition.follow_events().borrow())
 }
 
-fn not_here() -> Problem {
-    Problem::new(Code::NotLeader, "this host has no replica of the partition")
-        .with_execution(Execution::NotRun)
-}
-
 fn stopping() -> Problem {
-    Problem::new(Code::Unavailable, "the host is stopping")
-        .with_execution(Execution::NotRun)
-        .retry_after_ms(RETRY_AFTER_MS)
+    Problem::not_run(Code::Unavailable, "the host is stopping").retry_after_ms(RETRY_AFTER_MS)
 }

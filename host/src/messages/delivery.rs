@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use oprc_odgm::{
     AsyncInvocation, CommitOutcome, Message, Partition, ReadyMessage, SettleMessage, StoredResult,
 };
@@ -10,7 +11,7 @@ use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{CatalogView, Class, ClassSettings};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
-use oprc_types::wire::{Invoke, Invoked, PayloadForm};
+use oprc_types::wire::{Invoke, Invoked, PayloadForm, TurnEffects};
 use tokio::time::Instant;
 
 use super::object_expiry::{class_is_removed, delete_expired};
@@ -22,9 +23,7 @@ use crate::turn::durable::registry::{LockKey, UnfinishedTurn};
 use crate::turn::executor::run_read_only;
 use crate::turn::guest_run::run_function;
 use crate::turn::idempotency::IdempotencyKey;
-use crate::turn::request::{
-    FieldExpiry, MethodCall, TurnRequest, TurnSource, check_trigger_depth, receiver,
-};
+use crate::turn::request::{MethodCall, TurnRequest, TurnSource, check_trigger_depth, receiver};
 use crate::turn::retry_policy::{attempt_deadline, decide_retry, is_final};
 use crate::turn::span_attributes::{describe, partition, run_name};
 
@@ -39,8 +38,8 @@ pub(super) enum DeliveryOutcome {
     Decided(Box<CommitOutcome>),
     /// Its receiver lives in the partition of this group by now.
     Moved(u64),
-    /// It becomes a dead letter at once.
-    Rejected(Problem),
+    /// It becomes a dead letter at once. A message that has run before has effects.
+    Rejected(Problem, Option<Box<TurnEffects>>),
 }
 
 /// Runs a message that the partition of `group` has accepted. The run belongs to the sender's trace. If the message was
@@ -55,6 +54,9 @@ pub(super) async fn deliver(
     ready: &ReadyMessage,
 ) -> Result<DeliveryOutcome, Problem> {
     let message = &ready.message;
+    if message.class_number.is_some() && is_for_purged_class(turns, message) {
+        return Ok(DeliveryOutcome::Ran); // settles it without a run
+    }
     let sender = Span::from_traceparent(&message.traceparent);
     let name = || run_name(&message.class, &message.method);
     let span = if message.delayed {
@@ -62,34 +64,18 @@ pub(super) async fn deliver(
     } else {
         sender.child(SpanKind::Consumer, name)
     };
-    if span.is_none() {
-        return run_and_record(turns, invocations, group, ready).await;
-    }
     let object = Some(message.object.as_str()).filter(|object| !object.is_empty());
     let asked = message.async_invocation.as_ref();
     let invocation = asked.map_or(&message.id, |asked| &asked.invocation);
     describe(&span, &message.class, object, &message.method, invocation);
     let attempt = i64::from(ready.attempts) + 1;
     span.set(|| [KeyValue::new("oprc.attempt", attempt), partition(group)]);
-    span.run(Box::pin(run_and_record(turns, invocations, group, ready)))
-        .await
-}
-
-/// Runs a message and counts it in the metrics.
-async fn run_and_record(
-    turns: &TurnExecutor,
-    invocations: &RunningInvocations,
-    group: u64,
-    ready: &ReadyMessage,
-) -> Result<DeliveryOutcome, Problem> {
-    if ready.message.class_number.is_some() && is_for_purged_class(turns, &ready.message) {
-        return Ok(DeliveryOutcome::Ran); // settles it without a run
-    }
     let begun = Instant::now();
-    let outcome = match &ready.message.async_invocation {
-        Some(invocation) => run_invocation(turns, invocations, group, ready, invocation).await,
-        None => run_message(turns, group, ready).await,
+    let run = match asked {
+        Some(call) => run_invocation(turns, invocations, group, ready, call).boxed(),
+        None => run_message(turns, group, ready).boxed(),
     };
+    let outcome = span.run(run).await;
     let failed = match &outcome {
         Ok(DeliveryOutcome::Moved(_)) => return outcome, // nothing ran here
         Ok(DeliveryOutcome::Settled | DeliveryOutcome::Ran) => None,
@@ -97,16 +83,10 @@ async fn run_and_record(
             Some(StoredResult::Failed(problem)) => Some(problem.kind()),
             _ => None,
         },
-        Ok(DeliveryOutcome::Rejected(problem)) | Err(problem) => Some(problem.kind()),
+        Ok(DeliveryOutcome::Rejected(problem, _)) | Err(problem) => Some(problem.kind()),
     };
-    turns.metrics.record_call(
-        &turns.locator.catalog(),
-        ready.message.class.as_str(),
-        ready.message.method.as_str(),
-        CallSource::Message,
-        failed,
-        begun.elapsed(),
-    );
+    let Message { class, method, .. } = message;
+    turns.record_call(class, method, CallSource::Message, failed, begun);
     outcome
 }
 
@@ -144,20 +124,14 @@ async fn run_message(
         check_trigger_depth(message, class.class.settings.limits.call_depth)
     };
     if let Err(problem) = check_allowed() {
-        return Ok(DeliveryOutcome::Rejected(problem));
+        return Ok(DeliveryOutcome::Rejected(problem, None));
     }
     let invoke = Invoke {
-        class: message.class.clone(),
-        object: object.as_ref().map(|object| object.as_str().to_owned()),
-        method: message.method.clone(),
-        payload: message.payload.clone(),
-        form: message.form,
         result_form: PayloadForm::Json as i32,
-        invocation,
         sending_class: message.from_class.clone(),
         class_id: class.class.id,
         is_from_outside,
-        ..Invoke::default()
+        ..call_of(message, invocation)
     };
     let deadline = attempt_deadline(&class.class.settings.limits);
     let call = MethodCall {
@@ -170,7 +144,8 @@ async fn run_message(
         run_function(&turns.guests, &class, &call).await?;
         return Ok(DeliveryOutcome::Ran);
     };
-    if let Some(other) = new_group(turns, &class.class, &name, &object, group) {
+    let owner = turns.locator.group_of(&class.class, &name, &object);
+    if let Some(other) = owner.filter(|owner| *owner != group) {
         return Ok(DeliveryOutcome::Moved(other));
     }
     if class.is_readonly(&method) {
@@ -178,7 +153,7 @@ async fn run_message(
         return Ok(DeliveryOutcome::Ran);
     }
     let request = TurnRequest::method(&name, &object, call);
-    turns.execute_resolved(&request, class).await?;
+    turns.execute(&request, Some(class)).await?;
     Ok(DeliveryOutcome::Settled)
 }
 
@@ -233,33 +208,16 @@ async fn delete_expired_field(
     };
     let class_id = class.id;
     check_receiver(turns, &ready.message, class_id)?;
-    if let Some(other) = new_group(turns, class, &name, &object, group) {
+    let owner = turns.locator.group_of(class, &name, &object);
+    if let Some(other) = owner.filter(|owner| *owner != group) {
         return Ok(DeliveryOutcome::Moved(other));
     }
     let deadline = attempt_deadline(&class.serving(CallTarget::Object(&object)).settings.limits);
     drop(catalog);
-    let expiry = FieldExpiry {
-        key,
-        class_id,
-        source: TurnSource::of_message(ready),
-        deadline,
-    };
-    turns
-        .execute(&TurnRequest::field_expiry(&name, &object, expiry))
-        .await?;
+    let source = TurnSource::of_message(ready);
+    let request = TurnRequest::field_expiry(&name, &object, key, class_id, source, deadline);
+    turns.execute(&request, None).await?;
     Ok(DeliveryOutcome::Settled)
-}
-
-/// The group of the object's partition, if it is not `group` any longer.
-fn new_group(
-    turns: &TurnExecutor,
-    class: &Class,
-    name: &ClassName,
-    object: &ObjectId,
-    group: u64,
-) -> Option<u64> {
-    let owner = turns.locator.catalog().locate(class, name, object)?.group;
-    (owner != group).then_some(owner)
 }
 
 /// The id of the call that a message is run as. It changes when a dead letter is retried: then the nested calls of earlier
@@ -311,12 +269,7 @@ pub(super) fn blocking_turn(turns: &TurnExecutor, message: &Message) -> Option<B
     let holder = location
         .partition
         .held_invocation(location.class, &object)?;
-    let key = LockKey {
-        group: location.partition.group(),
-        class: location.class,
-        name,
-        object,
-    };
+    let key = LockKey::at(&location, &name, &object);
     if holder == invocation(message) {
         // A new leader may not have found the turn yet.
         return Some(BlockingTurn::Own(turns.durable.unfinished.finish(key)));
@@ -376,7 +329,15 @@ async fn run_invocation(
     drop(catalog);
     let limits = loaded.class.settings.limits;
     let method = MethodName::parse(&message.method)?;
-    let invoke = call_of(message, invocation);
+    let invoke = Invoke {
+        result_form: invocation.accept,
+        keyed: true,
+        class_id: invocation.class,
+        caller: invocation.caller.clone(),
+        headers: invocation.headers.clone(),
+        is_from_outside: invocation.is_from_outside,
+        ..call_of(message, id.clone())
+    };
     let deadline = attempt_deadline(&limits);
     let source = TurnSource::of_message(ready);
     let call = MethodCall {
@@ -400,10 +361,10 @@ async fn run_invocation(
             run_read_only(turns, &loaded, object, &call).await
         }
         Some(object) => {
-            let _component = loaded.into_component();
+            let _component = loaded.component.clone(); // stays loaded while the call waits
             let request = TurnRequest::method(&class, object, call);
             let turn = async {
-                let queued = turns.queue(&request).await?;
+                let queued = turns.queue(&request, Some(loaded)).await?;
                 let _running = running.run(key.clone()); // only once it leaves the mailbox
                 turns.run(&request, queued).await?.into_invoked()
             };
@@ -458,20 +419,15 @@ async fn until_decided(
     }
 }
 
-fn call_of(message: &Message, invocation: &AsyncInvocation) -> Invoke {
+/// What the calls of messages and of asynchronous invocations have in common.
+fn call_of(message: &Message, invocation: String) -> Invoke {
     Invoke {
         class: message.class.clone(),
         object: Some(message.object.clone()).filter(|object| !object.is_empty()),
         method: message.method.clone(),
         payload: message.payload.clone(),
         form: message.form,
-        result_form: invocation.accept,
-        invocation: invocation.invocation.clone(),
-        keyed: true,
-        class_id: invocation.class,
-        caller: invocation.caller.clone(),
-        headers: invocation.headers.clone(),
-        is_from_outside: invocation.is_from_outside,
+        invocation,
         ..Invoke::default()
     }
 }

@@ -21,7 +21,6 @@ use oprc_telemetry::failpoint::failpoint;
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
-use oprc_types::wire::TurnEffects;
 use oprc_wasm::limits::{ClassPool, Reservation};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -265,17 +264,16 @@ impl DeliveryLoop {
         let group = self.partition.group();
         let outcome = deliver(&self.turns, &self.invocations, group, ready).await;
         failpoint("after-turn");
-        self.settle(ready, outcome, None).await
+        self.settle(ready, outcome).await
     }
 
     /// Delivers a message that may have killed an earlier leader: see [`lost_runs`].
     async fn run_suspect(&self, ready: &ReadyMessage, class: &ClassName) -> Result<(), Problem> {
         if ready.lost_runs >= LOST_RUNS_MAX {
-            let outcome = Ok(DeliveryOutcome::Rejected(lost_runs::too_many()));
             // With effects, a retry of all dead letters leaves it out.
-            return self
-                .settle(ready, outcome, Some(TurnEffects::default()))
-                .await;
+            let effects = Some(Box::default());
+            let outcome = DeliveryOutcome::Rejected(lost_runs::too_many(), effects);
+            return self.settle(ready, Ok(outcome)).await;
         }
         let _isolation = if ready.lost_runs >= ISOLATED_FROM {
             Some(self.isolation.enter(class).await)
@@ -324,13 +322,11 @@ impl DeliveryLoop {
         Ok(None)
     }
 
-    /// Settles a message, unless its turn's commit has, or the failure has nothing to do with the message. `effects` are those of
-    /// a rejected message that has run before.
+    /// Settles a message, unless its turn's commit has, or the failure has nothing to do with the message.
     async fn settle(
         &self,
         ready: &ReadyMessage,
         outcome: Result<DeliveryOutcome, Problem>,
-        effects: Option<TurnEffects>,
     ) -> Result<(), Problem> {
         let key = ready.key;
         let metrics = &self.turns.metrics;
@@ -345,9 +341,9 @@ impl DeliveryLoop {
                 to_group,
                 ..settle(key, SettleAction::Forward)
             },
-            Ok(DeliveryOutcome::Rejected(problem)) => SettleMessage {
+            Ok(DeliveryOutcome::Rejected(problem, effects)) => SettleMessage {
                 problem: Some(problem),
-                effects,
+                effects: effects.map(|effects| *effects),
                 ..settle(key, SettleAction::Dead)
             },
             Ok(DeliveryOutcome::Decided(outcome)) => {

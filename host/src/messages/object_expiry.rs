@@ -2,7 +2,7 @@
 
 use oprc_odgm::{EXPIRY_TIMER, Message};
 use oprc_types::canary::CallTarget;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{Precondition, WriteMode, WriteObject};
 
@@ -69,7 +69,7 @@ pub(super) async fn delete_expired(turns: &TurnExecutor, message: &Message) -> R
     let deadline = attempt_deadline(&settings.limits);
     drop(catalog);
     let request = TurnRequest::write(&name, &object, &write, deadline);
-    match turns.execute(&request).await {
+    match turns.execute(&request, None).await {
         Ok(_) => Ok(()),
         // The object was written or deleted meanwhile.
         Err(problem) if matches!(problem.kind(), Code::VersionMismatch | Code::NotFound) => Ok(()),
@@ -84,7 +84,5 @@ pub(super) fn class_is_removed() -> Problem {
 
 /// The message stays, and is delivered again after the pause.
 fn postponed(detail: &str, pause_ms: u64) -> Problem {
-    Problem::new(Code::Overloaded, detail)
-        .with_execution(Execution::NotRun)
-        .retry_after_ms(pause_ms)
+    Problem::not_run(Code::Overloaded, detail).retry_after_ms(pause_ms)
 }

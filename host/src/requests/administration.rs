@@ -71,11 +71,10 @@ pub(crate) async fn change_catalog(
 
 /// The problem of an audited request that contains no change of the catalog.
 pub(crate) fn unknown_change() -> Problem {
-    Problem::new(
+    Problem::not_run(
         Code::Invalid,
         "this host does not know the requested change of the catalog",
     )
-    .with_execution(Execution::NotRun)
 }
 
 /// Changes the configuration of a class. Secrets are encrypted here: they leave this function only in this form.

@@ -9,7 +9,7 @@ use oprc_odgm::{
 };
 use oprc_telemetry::trace::Span;
 use oprc_types::canary::CallTarget;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::limits::{PENDING_ASYNC_BYTES_MAX, PENDING_ASYNC_CALLS_MAX};
 use oprc_types::wire::{
@@ -56,7 +56,14 @@ pub(crate) async fn submit(
     let location = InvocationLocation::find(turns, &class, object.as_ref(), &invoke.invocation)?;
     let partition = &location.partition;
     partition.confirm_leadership(Consistency::Lease).await?;
-    if let Some(earlier) = earlier(&location, running, &key)? {
+    let earlier = || -> Result<_, Problem> {
+        let mut found = location.read(running, key.fingerprint(), key_mismatch)?;
+        if let Some(invocation) = &mut found {
+            invocation.replayed = true;
+        }
+        Ok(found)
+    };
+    if let Some(earlier) = earlier()? {
         return Ok(earlier);
     }
     // A call of a quarantined method is refused now. It would wait at the head of its queue, and block the calls of other clients and methods.
@@ -70,24 +77,8 @@ pub(crate) async fn submit(
         EnqueueResult::Accepted => Ok(accepted()),
         EnqueueResult::Full => Err(overloaded(&location)),
         // a concurrent request was first, and its invocation may be decided already
-        EnqueueResult::Duplicate => Ok(earlier(&location, running, &key)?.unwrap_or_else(accepted)),
+        EnqueueResult::Duplicate => Ok(earlier()?.unwrap_or_else(accepted)),
         EnqueueResult::Conflict => Err(key_mismatch(&invoke.invocation)),
-    }
-}
-
-/// The same invocation, if it was accepted before.
-fn earlier(
-    location: &InvocationLocation,
-    running: &RunningInvocations,
-    key: &IdempotencyKey<'_>,
-) -> Result<Option<Invocation>, Problem> {
-    match location.read(running, key.fingerprint())? {
-        StoredInvocation::Absent => Ok(None),
-        StoredInvocation::Found(invocation) => Ok(Some(Invocation {
-            replayed: true,
-            ..*invocation
-        })),
-        StoredInvocation::OtherCall => Err(key_mismatch(&location.key.invocation)),
     }
 }
 
@@ -96,7 +87,7 @@ fn check(loaded: &LoadedClass, method: &MethodName, invoke: &Invoke) -> Result<(
     let class = &loaded.class;
     if !loaded.component.has_method(method.as_str()) {
         let detail = format!("class {} has no method `{method}`", loaded.name);
-        return Err(Problem::new(Code::NotFound, detail).with_execution(Execution::NotRun));
+        return Err(Problem::not_run(Code::NotFound, detail));
     }
     let bytes_max = class.settings.limits.payload_kib * 1024;
     if invoke.payload.len() as u64 > bytes_max {
@@ -104,7 +95,7 @@ fn check(loaded: &LoadedClass, method: &MethodName, invoke: &Invoke) -> Result<(
             "the request has {} bytes; the class allows {bytes_max}",
             invoke.payload.len()
         );
-        return Err(Problem::new(Code::PayloadTooLarge, detail).with_execution(Execution::NotRun));
+        return Err(Problem::not_run(Code::PayloadTooLarge, detail));
     }
     Ok(())
 }
@@ -149,9 +140,7 @@ fn overloaded(location: &InvocationLocation) -> Problem {
     let detail = format!(
         "too many asynchronous calls of {of} are waiting; the limit is {PENDING_ASYNC_CALLS_MAX} calls or {PENDING_ASYNC_BYTES_MAX} bytes"
     );
-    Problem::new(Code::Overloaded, detail)
-        .with_execution(Execution::NotRun)
-        .retry_after_ms(RETRY_AFTER_MS)
+    Problem::not_run(Code::Overloaded, detail).retry_after_ms(RETRY_AFTER_MS)
 }
 
 /// Reads the state of an invocation. If the request says so, cancels the invocation first, or waits until it is decided, or
@@ -174,13 +163,20 @@ pub(crate) async fn read_invocation(
         cancel(turns, running, &location, &read.fingerprint).await?;
     }
     let until = deadline.min(Instant::now() + Duration::from_millis(read.wait_ms));
+    let read_now = || async {
+        let partition = &location.partition;
+        partition.confirm_leadership(Consistency::Lease).await?;
+        let other_call = |_: &str| not_found("another call has used its key since");
+        let found = location.read(running, &read.fingerprint, other_call)?;
+        found.ok_or_else(|| not_found("it never existed, or its result has expired"))
+    };
     if read.wait_ms == 0 {
-        return read_now(&location, running, &read.fingerprint).await;
+        return read_now().await;
     }
     let waiting = running.wait(&location.class, location.key.clone())?;
     loop {
         let changed = waiting.changed.notified(); // before the read, so that no change is missed
-        let invocation = read_now(&location, running, &read.fingerprint).await?;
+        let invocation = read_now().await?;
         let is_decided = matches!(
             invocation.state(),
             InvocationState::Done | InvocationState::Failed
@@ -193,20 +189,6 @@ pub(crate) async fn read_invocation(
             () = ending.cancelled() => {}
             () = sleep_until(until.min(Instant::now() + POLL_INTERVAL)) => {}
         }
-    }
-}
-
-async fn read_now(
-    location: &InvocationLocation,
-    running: &RunningInvocations,
-    fingerprint: &[u8],
-) -> Result<Invocation, Problem> {
-    let partition = &location.partition;
-    partition.confirm_leadership(Consistency::Lease).await?;
-    match location.read(running, fingerprint)? {
-        StoredInvocation::Found(invocation) => Ok(*invocation),
-        StoredInvocation::OtherCall => Err(not_found("another call has used its key since")),
-        StoredInvocation::Absent => Err(not_found("it never existed, or its result has expired")),
     }
 }
 
@@ -260,15 +242,6 @@ struct InvocationLocation {
     key: InvocationKey,
 }
 
-/// What is stored under an invocation id.
-enum StoredInvocation {
-    Absent,
-    /// The invocation with the expected fingerprint.
-    Found(Box<Invocation>),
-    /// Another call under the same id.
-    OtherCall,
-}
-
 impl InvocationLocation {
     /// Finds the partition of an invocation. `object` is `None` for a function.
     ///
@@ -300,12 +273,13 @@ impl InvocationLocation {
     /// Reads what is stored of the invocation. `fingerprint` is the call's fingerprint, or its beginning.
     ///
     /// # Errors
-    /// The database cannot be read.
+    /// `other_call` of the invocation id, if another call has used that. The database cannot be read.
     fn read(
         &self,
         running: &RunningInvocations,
         fingerprint: &[u8],
-    ) -> Result<StoredInvocation, Problem> {
+        other_call: fn(&str) -> Problem,
+    ) -> Result<Option<Invocation>, Problem> {
         let key = &self.key;
 
         // in this order: the entry that stores the outcome also removes the pending invocation
@@ -313,14 +287,12 @@ impl InvocationLocation {
         let outcome = key.outcome(&self.partition)?;
         let is_same = |stored: &[u8]| !fingerprint.is_empty() && stored.starts_with(fingerprint);
         Ok(match (outcome, pending) {
-            (Some(outcome), _) if is_same(&outcome.outcome.fingerprint) => {
-                StoredInvocation::Found(Box::new(decided(outcome)))
-            }
+            (Some(outcome), _) if is_same(&outcome.outcome.fingerprint) => Some(decided(outcome)),
             (None, Some(pending)) if is_same(&pending.fingerprint) => {
-                StoredInvocation::Found(Box::new(undecided(pending, running.is_running(key))))
+                Some(undecided(pending, running.is_running(key)))
             }
-            (None, None) => StoredInvocation::Absent,
-            _ => StoredInvocation::OtherCall,
+            (None, None) => None,
+            _ => return Err(other_call(&key.invocation)),
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use oprc_odgm::{ListedOutcome, Message, PageRange, Partition, RecordPage, StoredResult};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::PAGE_BYTES_MAX;
 use oprc_types::wire::{
@@ -206,7 +206,7 @@ fn mailbox(
 }
 
 fn invalid(detail: &str) -> Problem {
-    Problem::new(Code::Invalid, detail).with_execution(Execution::NotRun)
+    Problem::not_run(Code::Invalid, detail)
 }
 
 /// Deletes the messages and asynchronous calls that wait for a class in one partition.

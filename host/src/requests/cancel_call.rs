@@ -1,7 +1,7 @@
 //! Cancels a nested call that its caller no longer waits for.
 
 use oprc_odgm::{Cancellation, CommitOutcome, StoredResult};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::limits::NESTED_CALL_RETENTION_MS;
 use oprc_types::wire::{CancelCall, CancelledCall, CancelledState};
@@ -39,12 +39,8 @@ pub(crate) async fn cancel_call(
     match cancellation {
         Cancellation::Cancelled => reply.set_state(CancelledState::Never),
         Cancellation::Unfinished => {
-            turns.durable.unfinished.finish(LockKey {
-                group: partition.group(),
-                class: location.class,
-                name,
-                object,
-            });
+            let key = LockKey::at(&location, &name, &object);
+            turns.durable.unfinished.finish(key);
             reply.set_state(CancelledState::Unfinished);
         }
         Cancellation::TookEffect(stored) if stored.outcome.fingerprint != request.fingerprint => {
@@ -65,6 +61,5 @@ pub(crate) async fn cancel_call(
 }
 
 fn cancelled() -> Problem {
-    Problem::new(Code::CallTimeout, "the caller has cancelled the call")
-        .with_execution(Execution::NotRun)
+    Problem::not_run(Code::CallTimeout, "the caller has cancelled the call")
 }

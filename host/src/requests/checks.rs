@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oprc_odgm::Partition;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::wire::Consistency;
@@ -68,5 +68,5 @@ pub(super) fn page_limit(limit: u32) -> Result<usize, Problem> {
         return Ok(limit);
     }
     let detail = format!("a page of {limit} items; it may have 1 to {PAGE_ITEMS_MAX}");
-    Err(Problem::new(Code::Invalid, detail).with_execution(Execution::NotRun))
+    Err(Problem::not_run(Code::Invalid, detail))
 }

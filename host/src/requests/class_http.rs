@@ -8,8 +8,7 @@ use oprc_types::canary::CallTarget;
 use oprc_types::catalog::HTTP_HANDLER_METHOD;
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, MethodName};
-use oprc_types::wire::{HandleHttp, HttpResponse, PayloadForm};
-use oprc_wasm::logs::GuestLogContext;
+use oprc_types::wire::{HandleHttp, HttpResponse, Invoke, PayloadForm};
 use oprc_wasm::{CallContext, HttpRequest, ReceivedResponse, UploadBody};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -20,8 +19,9 @@ use super::uploads::{UploadGuard, Uploads};
 use crate::components::class_registry::LoadedClass;
 use crate::metrics::CallSource;
 use crate::turn::TurnExecutor;
-use crate::turn::guest_run::run_http_handler;
+use crate::turn::guest_run::{call_context, run_http_handler};
 use crate::turn::object_location::check_class;
+use crate::turn::request::{MethodCall, TurnSource};
 
 /// Serves a request. If its response is slow and the gateway can read it piece by piece, returns its beginning.
 ///
@@ -94,14 +94,8 @@ async fn run_handler(
         run_http_handler(&turns.guests, &class, context, request).await
     };
     let result = run.await;
-    turns.metrics.record_call(
-        &turns.locator.catalog(),
-        name.as_str(),
-        HTTP_HANDLER_METHOD,
-        CallSource::Call,
-        result.as_ref().err().map(Problem::kind),
-        begun.elapsed(),
-    );
+    let (class, failed) = (name.as_str(), result.as_ref().err().map(Problem::kind));
+    turns.record_call(class, HTTP_HANDLER_METHOD, CallSource::Call, failed, begun);
     result
 }
 
@@ -110,31 +104,19 @@ fn context(
     request: &HandleHttp,
     deadline: Instant,
 ) -> Result<CallContext, Problem> {
-    Ok(CallContext {
-        class: class.name.clone(),
-        class_id: class.class.id,
-        team: class.team,
-        state_version: class.class.state_version(),
-        method: MethodName::parse(HTTP_HANDLER_METHOD)?,
-        payload: bytes::Bytes::new(),
-        form: PayloadForm::Raw,
-        accept: PayloadForm::Raw,
+    let invoke = Invoke {
+        form: PayloadForm::Raw as i32,
+        result_form: PayloadForm::Raw as i32,
         invocation: request.invocation.clone(),
-        run_id: None,
         caller: request.caller.clone(),
         headers: request.context_headers.clone(),
-        limits: class.class.settings.limits,
+        ..Invoke::default()
+    };
+    let call = MethodCall {
+        method: &MethodName::parse(HTTP_HANDLER_METHOD)?,
+        invoke: &invoke,
+        source: TurnSource::Caller,
         deadline,
-        keyed: false,
-        attempts: 0,
-        is_replay: false,
-        chain: Vec::new(),
-        age: None,
-        calling_class: None,
-        access: class.access.clone(),
-        egress: class.egress.clone(),
-        config: class.config.clone(),
-        reuse: None,
-        log: GuestLogContext::default(),
-    })
+    };
+    Ok(call_context(class, &call))
 }

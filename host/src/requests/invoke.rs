@@ -2,7 +2,7 @@
 
 use oprc_telemetry::trace::{Span, SpanKind};
 use oprc_types::canary::CallTarget;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Consistency, Invoke, Invoked};
 use tokio::time::Instant;
@@ -12,7 +12,7 @@ use crate::turn::TurnExecutor;
 use crate::turn::executor::run_read_only;
 use crate::turn::guest_run::run_function;
 use crate::turn::object_location::check_class;
-use crate::turn::request::{MethodCall, TurnRequest, TurnSource, readonly_changed};
+use crate::turn::request::{MethodCall, TurnRequest, TurnSource};
 use crate::turn::span_attributes::{describe, run_name};
 
 /// Serves a call.
@@ -80,14 +80,8 @@ async fn serve(
         turns.metrics.replays.increment();
     }
     let failed = result.as_ref().err().map(Problem::kind);
-    turns.metrics.record_call(
-        &turns.locator.catalog(),
-        class.as_str(),
-        method.as_str(),
-        CallSource::Call,
-        failed,
-        begun.elapsed(),
-    );
+    let (class, method) = (class.as_str(), method.as_str());
+    turns.record_call(class, method, CallSource::Call, failed, begun);
     result
 }
 
@@ -97,15 +91,10 @@ async fn run(
     object: Option<&ObjectId>,
     call: MethodCall<'_>,
 ) -> Result<Invoked, Problem> {
-    let MethodCall {
-        method,
-        invoke,
-        deadline,
-        ..
-    } = call;
+    let (method, invoke) = (call.method, call.invoke);
     turns
         .classes
-        .wait_for_class(name, invoke.revision, deadline)
+        .wait_for_class(name, invoke.revision, call.deadline)
         .await?;
     let class = turns
         .classes
@@ -116,10 +105,7 @@ async fn run(
         return run_function(&turns.guests, &class, &call).await;
     };
     let readonly = class.is_readonly(method);
-    // a deployment may have changed it: callers decide by it whether they may repeat the call
-    if invoke.readonly.is_some_and(|expected| expected != readonly) {
-        return Err(readonly_changed());
-    }
+    call.check_readonly(readonly)?;
     if readonly {
         return run_read_only(turns, &class, object, &call).await;
     }
@@ -127,14 +113,13 @@ async fn run(
         return Err(not_readonly(method));
     }
     let request = TurnRequest::method(name, object, call);
-    Box::pin(turns.execute_resolved(&request, class))
+    Box::pin(turns.execute(&request, Some(class)))
         .await?
         .into_invoked()
 }
 
 fn not_readonly(method: &MethodName) -> Problem {
     let detail = format!("method {method} may write: it cannot run on a stale replica");
-    Problem::new(Code::Invalid, detail)
-        .with_execution(Execution::NotRun)
+    Problem::not_run(Code::Invalid, detail)
         .hint("list it as `readonly` in the manifest if it only reads, or call it without consistency=stale")
 }

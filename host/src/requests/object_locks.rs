@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oprc_odgm::{LockedObject, Partition};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{
     ChangeObjectLock, Consistency, ListObjectLocks, ObjectLockAction, ObjectLockPage,
@@ -15,6 +15,7 @@ use super::checks::{led_partition, page_limit};
 use crate::components::class_registry::find_class;
 use crate::turn::TurnExecutor;
 use crate::turn::durable::operator_actions;
+use crate::turn::durable::recovery::StoredTurn;
 use crate::turn::durable::registry::LockKey;
 
 /// Lists the turns that hold objects of a class in one partition, or the one that holds the given object.
@@ -28,9 +29,8 @@ pub(crate) async fn list(
     let name = ClassName::parse(&list.class)?;
     if let Some(object) = &list.object {
         let (partition, key) = locate(turns, name, object).await?;
-        let held = partition.object_lock(key.class, &key.object)?;
-        let status = |held| operator_actions::status_with_effects(turns, &partition, &key, held);
-        let items = held.iter().map(status).collect::<Result<_, _>>()?;
+        let turn = StoredTurn::read(turns, &partition, &key)?;
+        let items = Vec::from_iter(turn.map(|turn| turn.status_with_effects()).transpose()?);
         return Ok(ObjectLockPage { items, more: false });
     }
     let class = find_class(&turns.locator.catalog(), &name)?.id;
@@ -62,21 +62,12 @@ pub(crate) async fn change(
 ) -> Result<ObjectLockStatus, Problem> {
     let name = ClassName::parse(&request.class)?;
     let (partition, key) = locate(turns, name, &request.object).await?;
-    let held = partition.object_lock(key.class, &key.object)?;
-    let held = held.ok_or_else(|| not_held(&key))?;
-    let status = operator_actions::status_with_effects(turns, &partition, &key, &held)?;
-    let repeats_calls = request.repeats_calls;
+    let turn = StoredTurn::read(turns, &partition, &key)?.ok_or_else(|| not_held(&key))?;
+    let status = turn.status_with_effects()?;
     match request.action() {
-        ObjectLockAction::Retry => {
-            operator_actions::retry(turns, &partition, key, &held, repeats_calls)?;
-        }
-        ObjectLockAction::RetryLatest => {
-            operator_actions::retry_latest(turns, &partition, key, &held, repeats_calls, deadline)
-                .await?;
-        }
-        ObjectLockAction::Release => {
-            operator_actions::release(turns, &partition, key, &held, deadline).await?;
-        }
+        ObjectLockAction::Retry => turn.retry(request.repeats_calls)?,
+        ObjectLockAction::RetryLatest => turn.retry_latest(request.repeats_calls, deadline).await?,
+        ObjectLockAction::Release => turn.release(deadline).await?,
     }
     Ok(status)
 }
@@ -89,21 +80,15 @@ async fn locate(
 ) -> Result<(Arc<Partition>, LockKey), Problem> {
     let object = ObjectId::parse(object)?;
     let location = turns.locator.locate(&name, &object)?;
+    let key = LockKey::at(&location, &name, &object);
     let partition = location.partition;
     partition.confirm_leadership(Consistency::Lease).await?;
-    let key = LockKey {
-        group: partition.group(),
-        class: location.class,
-        name,
-        object,
-    };
     Ok((partition, key))
 }
 
 fn not_held(key: &LockKey) -> Problem {
-    Problem::new(
+    Problem::not_run(
         Code::NotFound,
         format!("no turn holds {}/{}", key.name, key.object),
     )
-    .with_execution(Execution::NotRun)
 }

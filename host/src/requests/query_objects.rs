@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use oprc_odgm::{OdgmError, Partition, QueryReader};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::{QueryCount, QueryObjects, QueryPage};
 use tokio::task::spawn_blocking;
@@ -80,8 +80,10 @@ async fn read_log<T: Send + 'static>(
     read: impl Fn(&QueryReader, u64, &QueryObjects) -> Result<Option<T>, OdgmError> + Send + 'static,
 ) -> Result<LogRead<T>, Problem> {
     let Some((first, others)) = query.groups.split_first() else {
-        let problem = Problem::new(Code::Invalid, "the query names no partition");
-        return Err(problem.with_execution(Execution::NotRun));
+        return Err(Problem::not_run(
+            Code::Invalid,
+            "the query names no partition",
+        ));
     };
     let name = known_class(turns, &query.class, query.revision, deadline).await?;
     let class = class_number(turns, &name, query.class_id)?;
@@ -117,9 +119,8 @@ async fn scan<T: Send + 'static>(
     let slot = timeout_at(deadline, turns.guests.objects.scans.wait(class)).await;
     let slot = slot.map_err(|_| {
         let detail = format!("too many queries scan {class} without an index");
-        Problem::new(Code::Overloaded, detail)
+        Problem::not_run(Code::Overloaded, detail)
             .hint("declare an index for the query in the manifest")
-            .with_execution(Execution::NotRun)
     })?;
     let scanned = spawn_blocking(move || {
         let _slot = slot; // the thread goes on if the caller gives up

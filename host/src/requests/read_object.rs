@@ -13,7 +13,6 @@ use tokio::time::Instant;
 
 use super::checks::{class_number, known_class, page_limit};
 use crate::turn::TurnExecutor;
-use crate::turn::atomic::undecided_reads::StoredObject;
 use crate::turn::object_location::check_class;
 use crate::turn::read_consistency::{confirm_object_read, confirm_read};
 
@@ -64,29 +63,25 @@ pub(crate) async fn object_snapshot(
     options: ReadOptions,
 ) -> Result<ObjectSnapshot, Problem> {
     let object = ObjectId::parse(object)?;
-    let class = known_class(turns, class, options.revision, options.deadline).await?;
-    let location = turns.locator.locate(&class, &object)?;
-    check_class(options.class_id, location.class)?;
+    let name = known_class(turns, class, options.revision, options.deadline).await?;
+    let location = turns.locator.locate(&name, &object)?;
+    let class = location.class;
+    check_class(options.class_id, class)?;
 
-    let stored = StoredObject {
-        partition: &location.partition,
-        class: location.class,
-        id: &object,
-    };
-    let permission = confirm_object_read(stored, options.consistency, options.deadline).await?;
-    let reader = location
-        .partition
-        .object_snapshot(location.class, &object)?;
-    let head = reader.head(location.class, &object)?;
-    let head = head.ok_or_else(|| {
+    let (partition, consistency) = (&location.partition, options.consistency);
+    let permission =
+        confirm_object_read(partition, class, &object, consistency, options.deadline).await?;
+    let reader = partition.object_snapshot(class, &object)?;
+    let absent = || {
         Problem::new(
             Code::NotFound,
-            format!("there is no object {class}/{object}"),
+            format!("there is no object {name}/{object}"),
         )
-    })?;
+    };
+    let head = reader.head(class, &object)?.ok_or_else(absent)?;
     Ok(ObjectSnapshot {
         reader,
-        class: location.class,
+        class,
         now_ms: location.partition.now_ms(),
         object,
         head,

@@ -2,7 +2,7 @@
 
 use oprc_odgm::NamedTimer;
 use oprc_types::catalog::{Class, Schedule};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{FieldKey, ObjectId};
 use oprc_types::schedules::Timetable;
 use oprc_types::wire::{CancelTimer, Consistency, Empty, ListTimers, Timer, TimerPage};
@@ -100,7 +100,7 @@ pub(crate) async fn cancel(
         return Ok(Empty {});
     }
     let detail = format!("{class}/{object} has no timer {:?}", name.as_str());
-    Err(Problem::new(Code::NotFound, detail).with_execution(Execution::NotRun))
+    Err(Problem::not_run(Code::NotFound, detail))
 }
 
 #[cfg(test)]

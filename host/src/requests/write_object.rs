@@ -22,11 +22,21 @@ pub(crate) async fn write_object(
     write: WriteObject,
     deadline: Instant,
 ) -> Result<Written, Problem> {
+    let run = Box::pin(async {
+        let object = ObjectId::parse(&write.object)?;
+        check_fields(&write.fields)?;
+        let class = known_class(turns, &write.class, write.revision, deadline).await?;
+        if let Some(deployed) = turns.locator.catalog().class(class.as_str()) {
+            check_before_queue(&write, deployed)?;
+        }
+        let request = TurnRequest::write(&class, &object, &write, deadline);
+        turns.execute(&request, None).await?.into_written()
+    });
     let span = Span::current().child(SpanKind::Internal, || {
         format!("write {}", write.class).into()
     });
     if span.is_none() {
-        return run(turns, write, deadline).await;
+        return run.await;
     }
     describe(
         &span,
@@ -35,22 +45,5 @@ pub(crate) async fn write_object(
         "",
         &write.invocation,
     );
-    span.run(Box::pin(run(turns, write, deadline))).await
-}
-
-async fn run(
-    turns: &TurnExecutor,
-    write: WriteObject,
-    deadline: Instant,
-) -> Result<Written, Problem> {
-    let object = ObjectId::parse(&write.object)?;
-    check_fields(&write.fields)?;
-    let class = known_class(turns, &write.class, write.revision, deadline).await?;
-    if let Some(deployed) = turns.locator.catalog().class(class.as_str()) {
-        check_before_queue(&write, deployed)?;
-    }
-    turns
-        .execute(&TurnRequest::write(&class, &object, &write, deadline))
-        .await?
-        .into_written()
+    span.run(run).await
 }

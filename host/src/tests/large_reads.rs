@@ -26,7 +26,6 @@ fn group(host: &TestHost) -> u64 {
 
 async fn events(host: &TestHost, after: u64, conditions: &[Condition]) -> EventPage {
     let reader = EventReader {
-        odgm: host.odgm.clone(),
         classes: host.classes.clone(),
         drain_token: CancellationToken::new(),
         metrics: host.turns.metrics.clone(),

@@ -92,7 +92,7 @@ async fn waiting_call_keeps_no_old_view_or_class() {
     let access = Arc::downgrade(&resolve().await.unwrap().access);
     let write = WriteObject::default();
     let request = TurnRequest::write(&name, &object, &write, soon());
-    let first = host.turns.queue(&request).await.unwrap();
+    let first = host.turns.queue(&request, None).await.unwrap();
     let mut waiting = Box::pin(invoke(&host.turns, call, soon()));
     assert!(waiting.as_mut().now_or_never().is_none());
 

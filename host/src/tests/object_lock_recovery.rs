@@ -140,7 +140,7 @@ async fn lost_chain_finishes() {
     let last = id("oxxx");
     let write = WriteObject::default();
     let request = TurnRequest::write(&class, &last, &write, soon());
-    let mailbox = host.turns.queue(&request).await.unwrap();
+    let mailbox = host.turns.queue(&request, None).await.unwrap();
     let walk = Invoke {
         method: "walk".into(),
         payload: "[3]".into(),
@@ -190,7 +190,7 @@ async fn prepared_change_is_found_without_reading_other_holds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn call_stops_waiting_for_a_object_lock_if_the_host_no_longer_leads() {
+async fn call_stops_waiting_for_an_object_lock_if_the_host_no_longer_leads() {
     let host = TestHost::new().await;
     let lost = Class {
         version: 99,
@@ -202,7 +202,7 @@ async fn call_stops_waiting_for_a_object_lock_if_the_host_no_longer_leads() {
     let object = id("o");
     let write = WriteObject::default();
     let request = TurnRequest::write(&class, &object, &write, soon());
-    let queued = host.turns.queue(&request).await.unwrap();
+    let queued = host.turns.queue(&request, None).await.unwrap();
     host.odgm.shutdown().await;
     let problem = host.turns.run(&request, queued).await.err().unwrap();
     assert_eq!(problem.kind(), Code::NotLeader);

@@ -13,7 +13,8 @@ use oprc_types::wire::{
     AuditedOperation, CallListing, FieldWrite, HandleHttp, Invoke, ListCalls, ListObjects,
     ReadField, WriteObject,
 };
-use oprc_wasm::{BucketRead, BucketWrite, CallContext, Callee, ObjectAccess as _};
+use oprc_wasm::journal::Answer;
+use oprc_wasm::{BucketRead, BucketWrite, CallContext, Callee, ObjectAccess as _, ObjectRead};
 
 use super::object_locks::partition_of;
 use super::test_host::{TestHost, deploy, soon};
@@ -83,12 +84,17 @@ async fn running_code_of_a_purged_class_cannot_use_the_next_class() {
     };
     let mut access = FunctionAccess::new(host.turns.guests.objects.clone(), false);
     let key = FieldKey::parse("secret").unwrap();
-    let objects = access.remote_objects(&context(deployed(&host).id));
-    let value = objects.read(&name(), &object(), &key, soon()).await;
-    assert!(value.unwrap().is_some());
+    let field = || ObjectRead::Field(object(), key.clone());
+    let current = context(deployed(&host).id);
+    let answer = access.read(&current, &name(), field(), soon()).await;
+    assert!(matches!(answer, Ok(Answer::Field(field)) if field.value.is_some()));
 
     let purged = context(old.id);
-    let objects = access.remote_objects(&purged);
+    let list = ObjectRead::List {
+        prefix: String::new(),
+        after: String::new(),
+        limit: 1,
+    };
     let callee = Callee {
         class: name(),
         object: Some(object()),
@@ -107,8 +113,8 @@ async fn running_code_of_a_purged_class_cannot_use_the_next_class() {
         precondition: None,
     };
     let codes = [
-        code(objects.read(&name(), &object(), &key, soon()).await),
-        code(objects.list(&name(), "", "", 1, soon()).await),
+        code(access.read(&purged, &name(), field(), soon()).await),
+        code(access.read(&purged, &name(), list, soon()).await),
         code(access.call(&purged, callee, soon()).await),
         code(access.read_bucket(&purged, read, soon()).await),
         code(access.write_bucket(&purged, write, soon()).await),
@@ -182,7 +188,7 @@ async fn turn_that_waits_during_a_purge_does_not_run_in_the_next_class() {
     let object = object();
     let write = write_of(0);
     let request = TurnRequest::write(&class, &object, &write, soon());
-    let queued = host.turns.queue(&request).await.unwrap();
+    let queued = host.turns.queue(&request, None).await.unwrap();
     replace_class(&host).await;
     let outcome = host.turns.run(&request, queued).await;
     assert_eq!(code(outcome), Some(Code::NotFound));

@@ -228,11 +228,11 @@ async fn other_objects_are_read_from_their_leader() {
     };
     assert_eq!(read("o").await.unwrap().as_deref(), Some(&b"v"[..]));
     assert_eq!(read("absent").await.unwrap(), None);
-    let (items, more) = client
+    let page = client
         .list_objects(&class, "", "", 10, soon())
         .await
         .unwrap();
-    assert_eq!((items.len(), more), (1, false));
+    assert_eq!((page.items.len(), page.more), (1, false));
     let unknown = ClassName::parse("Unknown").unwrap();
     assert_eq!(
         client

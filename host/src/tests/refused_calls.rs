@@ -30,9 +30,7 @@ struct RefusingCallee {
 impl OperationHandler for RefusingCallee {
     fn handle(&self, op: Op, _: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
         let answer = match (op, self.is_reachable.load(Ordering::Acquire)) {
-            (Op::Invoke(_), true) => {
-                Err(Problem::new(Code::Denied, "not loaded").with_execution(Execution::NotRun))
-            }
+            (Op::Invoke(_), true) => Err(Problem::not_run(Code::Denied, "not loaded")),
             (Op::CancelCall(_), true) => Ok(Answer::CallCancelled(CancelledCall {
                 state: CancelledState::Done as i32,
                 invoked: Some(Invoked::default()),
@@ -62,7 +60,7 @@ impl OperationHandler for FullCallee {
         }
         let problem = match self.uncertain_failure.lock().take() {
             Some(code) => Problem::new(code, "lost").with_execution(Execution::Unknown),
-            None => Problem::new(Code::DiskFull, "no space").with_execution(Execution::NotRun),
+            None => Problem::not_run(Code::DiskFull, "no space"),
         };
         ready(Err(problem)).boxed()
     }

@@ -11,7 +11,6 @@
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::poll_immediate;
@@ -22,14 +21,12 @@ use oprc_telemetry::trace::Span;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::wire::{AwaitObject, Invoked, Op, WriteObject};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::TaskTracker;
 
-use super::atomic::coordinator::AtomicCommit;
 use super::atomic::transaction_scope::Transactions;
-use super::atomic::undecided_reads::StoredObject;
 use super::commit::{CommitResult, Participants, commit_together};
 use super::commit_pipeline::SpeculativeState;
 use super::durable::registry::{DurableTurns, LockKey};
@@ -37,17 +34,15 @@ use super::durable::state_machine::{DurableTurn, LazyTurn};
 use super::external_write::{write_set_of_expiry, write_set_of_write};
 use super::guest_run::{GuestRunner, call_context, reply};
 use super::idempotency::{DuplicateCheck, TurnOutcome, check_duplicate};
-use super::mailbox::{MailboxCounts, MailboxTicket, Mailboxes};
+use super::mailbox::{MailboxTicket, Mailboxes};
 use super::object_location::{ObjectLocation, ObjectLocator, check_class};
 use super::output_gate::is_current;
 use super::problems::{
-    after_external_effects, already_settled, check_deadline, keeps_changing, not_run, purged,
-    still_locked, too_many_transactions,
+    after_external_effects, already_settled, check_deadline, keeps_changing, purged, still_locked,
+    too_many_transactions,
 };
 use super::read_consistency::confirm_object_read;
-use super::request::{
-    FieldExpiry, MethodCall, TurnBody, TurnRequest, TurnSource, readonly_changed,
-};
+use super::request::{MethodCall, TurnBody, TurnRequest, TurnSource, readonly_changed};
 use super::run_outcome::{CompletedRun, RunOutcome};
 use super::snapshot::TurnSnapshot;
 use super::span_attributes::partition;
@@ -57,7 +52,7 @@ use super::transaction::turn_transaction::TurnTransaction;
 use super::wait_die::name_busy_object;
 use super::write_set::{WriteSet, WriteSetBuilder};
 use crate::components::class_registry::{ClassRegistry, LoadedClass, find_class};
-use crate::metrics::Metrics;
+use crate::metrics::{CallSource, Metrics};
 
 /// After this many attempts the caller has to retry.
 const ATTEMPTS_MAX: u32 = 16;
@@ -79,8 +74,6 @@ pub(crate) struct TurnExecutor {
     pub(crate) durable: Arc<DurableTurns>,
     /// The transactions of atomic methods.
     pub(crate) transactions: Arc<Transactions>,
-    /// Turns that committed since the start.
-    committed: AtomicU64,
 }
 
 /// A turn with a ticket for its object's mailbox.
@@ -97,7 +90,7 @@ pub(crate) struct QueuedTurn {
 enum ResolvedBody<'a> {
     Method(LoadedClass, MethodCall<'a>),
     Write(Arc<Class>, &'a WriteObject),
-    FieldExpiry(Arc<Class>, FieldExpiry<'a>),
+    FieldExpiry(Arc<Class>, &'a FieldKey),
 }
 
 impl TurnExecutor {
@@ -108,63 +101,62 @@ impl TurnExecutor {
         tasks: TaskTracker,
     ) -> Self {
         let metrics = Arc::<Metrics>::default();
-        let runtime = classes.runtime().clone();
+        let runtime = classes.runtime.clone();
         let objects = ObjectClient::new(odgm.clone(), mesh.clone(), metrics.clone(), runtime);
         let objects = Arc::new(objects);
+        let logs = Arc::default();
         let mailboxes = Mailboxes::new();
         let durable = Arc::new(DurableTurns::new(mailboxes.clone(), tasks, metrics.clone()));
-        let transactions = Transactions::new(&odgm, objects.clone(), durable.clone());
+        let transactions = Transactions::new(odgm.node_id(), objects.clone(), durable.clone());
         Self {
             classes,
             locator: ObjectLocator::new(odgm, mesh),
-            guests: GuestRunner::new(objects),
+            guests: GuestRunner { objects, logs },
             metrics,
             mailboxes,
             durable,
             transactions,
-            committed: AtomicU64::new(0),
         }
     }
 
-    /// Number of turns that committed since the start.
-    pub(crate) fn committed(&self) -> u64 {
-        self.committed.load(Ordering::Relaxed)
+    /// Counts a call that ends now, whether or not its method ran. `error` is `None` after a success.
+    pub(crate) fn record_call(
+        &self,
+        class: &str,
+        method: &str,
+        source: CallSource,
+        error: Option<Code>,
+        begun: Instant,
+    ) {
+        let (calls, view) = (&self.metrics.calls, self.locator.catalog());
+        let duration = begun.elapsed();
+        calls.record(&view, class, method, source as usize, error, duration);
     }
 
-    /// Sizes of the mailboxes.
-    pub(crate) fn mailbox_counts(&self) -> MailboxCounts {
-        self.mailboxes.counts()
-    }
-
-    /// Runs a turn to its outcome.
+    /// Runs a turn to its outcome. `class` is that of a method that writes, if the caller has just resolved it.
     ///
     /// # Errors
     /// What [`Self::queue`] and [`Self::run`] fail with.
-    pub(crate) async fn execute(&self, request: &TurnRequest<'_>) -> Result<TurnOutcome, Problem> {
-        let queued = self.queue(request).await?;
-        self.run(request, queued).await
-    }
-
-    /// Like [`Self::execute`], for a method that writes, of a class that the caller has just resolved.
-    ///
-    /// # Errors
-    /// Those of [`Self::execute`].
-    pub(crate) async fn execute_resolved(
+    pub(crate) async fn execute(
         &self,
         request: &TurnRequest<'_>,
-        class: LoadedClass,
+        class: Option<LoadedClass>,
     ) -> Result<TurnOutcome, Problem> {
-        let _component = class.component.clone(); // stays loaded while the call waits
-        self.run(request, self.admit(request, Some(class))?).await
+        let _component = class.as_ref().map(|class| class.component.clone()); // stays loaded while the call waits
+        self.run(request, self.admit(request, class)?).await
     }
 
-    /// Waits in the object's mailbox until this turn may begin.
+    /// Waits in the object's mailbox until this turn may begin. `class` is as for [`Self::execute`].
     ///
     /// # Errors
     /// `not-found` for the class; `not-leader`; `overloaded`; `yield`.
-    pub(crate) async fn queue(&self, request: &TurnRequest<'_>) -> Result<QueuedTurn, Problem> {
-        let mut turn = self.admit(request, None)?;
-        let taken = turn.ticket.take_turn().await;
+    pub(crate) async fn queue(
+        &self,
+        request: &TurnRequest<'_>,
+        class: Option<LoadedClass>,
+    ) -> Result<QueuedTurn, Problem> {
+        let mut turn = self.admit(request, class)?;
+        let taken = clear_if_pending(&mut turn.class, pin!(turn.ticket.take_turn())).await;
         taken.map_err(|problem| name_busy_object(problem, request.class, request.object))?;
         Ok(turn)
     }
@@ -232,7 +224,7 @@ impl TurnExecutor {
             match check_duplicate(&snapshot, ticket, request.key.as_ref()).await? {
                 DuplicateCheck::New if turn.has_effects => {} // it has begun, so it is finished
                 DuplicateCheck::New => request.check_allowed(&snapshot.location.catalog())?,
-                DuplicateCheck::Duplicate(outcome) => return Ok(outcome),
+                DuplicateCheck::Duplicate(outcome) => return Ok(*outcome),
                 DuplicateCheck::Again => continue,
             }
             Span::current().set(|| [partition(snapshot.location.partition.group())]);
@@ -379,9 +371,9 @@ impl TurnExecutor {
                 let (class, location) = self.locator.find(name, object)?;
                 Ok((ResolvedBody::Write(class, write), location))
             }
-            TurnBody::FieldExpiry(expiry) => {
+            TurnBody::FieldExpiry(key) => {
                 let (class, location) = self.locator.find(name, object)?;
-                Ok((ResolvedBody::FieldExpiry(class, expiry), location))
+                Ok((ResolvedBody::FieldExpiry(class, key), location))
             }
         }
     }
@@ -407,8 +399,8 @@ impl TurnExecutor {
             ResolvedBody::Write(class, write) => {
                 write_set_of_write(builder(class.serving(target)), write)
             }
-            ResolvedBody::FieldExpiry(class, expiry) => {
-                write_set_of_expiry(builder(class.serving(target)), *expiry).map(Some)
+            ResolvedBody::FieldExpiry(class, key) => {
+                write_set_of_expiry(builder(class.serving(target)), key, request.source).map(Some)
             }
         };
         RunOutcome::of_write(request, snapshot, planned)
@@ -464,7 +456,7 @@ impl TurnExecutor {
         }
         let tag = match committed {
             Some(CommitResult::Committed(tag)) => {
-                self.committed.fetch_add(1, Ordering::Relaxed);
+                self.metrics.committed.increment();
                 if let Some(durable) = durable {
                     durable.finish();
                 }
@@ -497,15 +489,10 @@ impl TurnExecutor {
         let (Some(scope), TurnBody::Method(call)) = (run.mode.scope(), &request.body) else {
             return Ok(None);
         };
-        let snapshot = &run.snapshot;
-        let commit = AtomicCommit {
-            snapshot,
-            write_set: run.write_set.take().unwrap_or_else(WriteSet::unchanged),
-            key: request.key.as_ref(),
-            has_failed: run.reply.is_err(),
-            deadline: request.deadline,
-        };
-        let problem = match self.transactions.commit(scope, ticket, commit).await {
+        let (snapshot, has_failed) = (&run.snapshot, run.reply.is_err());
+        let write_set = run.write_set.take().unwrap_or_else(WriteSet::unchanged);
+        let commit = scope.commit(request, ticket, snapshot, write_set, has_failed);
+        let problem = match commit.await {
             Err(problem) if problem.kind() == Code::WriteLimit => problem,
             committed => return committed.map(Some),
         };
@@ -558,7 +545,7 @@ impl TurnExecutor {
             match objects.send(&class, Some(&object), op, until).await {
                 Ok(_) => return Ok(()),
                 Err(locked) if request.is_message() && locked.kind() == Code::Conflict => {
-                    let problem = not_run(Code::Overloaded, locked.detail);
+                    let problem = Problem::not_run(Code::Overloaded, locked.detail);
                     return Err(problem.retry_after_ms(locked.retry_after_ms));
                 }
                 Err(_) => {}
@@ -633,12 +620,9 @@ pub(crate) async fn run_read_only(
         .locator
         .locate_for(&class.class, &class.name, object)?;
     call.check_allowed(&location.catalog(), &class.name, Some(object))?;
-    let stored = StoredObject {
-        partition: &location.partition,
-        class: location.class,
-        id: object,
-    };
-    let permission = confirm_object_read(stored, call.invoke.consistency(), call.deadline).await?;
+    let (replica, consistency) = (&location.partition, call.invoke.consistency());
+    let permission =
+        confirm_object_read(replica, location.class, object, consistency, call.deadline).await?;
     let reader = location.partition.object_snapshot(location.class, object)?;
     let snapshot = TurnSnapshot::new(&class.name, object, location, permission.term, reader, None)?;
     let version = Some(snapshot.base().version);

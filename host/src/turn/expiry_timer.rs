@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oprc_odgm::{Change, EXPIRY_TIMER, MessageEffects, OutgoingMessage, field_timer, time_record};
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::Problem;
 use oprc_types::wire::FieldWrite;
 
+use super::problems::check_limit;
 use super::snapshot::TurnSnapshot;
 use super::transaction::buffered_changes::FieldExpirations;
 use super::transaction::write_buffer::{ObjectChange, writes_bytes};
@@ -134,15 +135,13 @@ fn check_size(
     }
     let bytes =
         writes_bytes(&change.writes) + timers.iter().map(OutgoingMessage::bytes).sum::<usize>();
-    if bytes as u64 <= write_kib * 1024 {
-        return Ok(());
-    }
-    let detail = format!(
-        "the turn writes {bytes} bytes with the expiry of {} fields, more than write_kib = {write_kib} KiB",
-        timers.len()
-    );
-    Err(Problem::new(Code::WriteLimit, detail)
-        .hint("set fewer per call, or raise the limit in the manifest"))
+    let fields = timers.len();
+    let excess = |max| {
+        format!(
+            "the turn writes {bytes} bytes with the expiry of {fields} fields, more than write_kib = {max} KiB"
+        )
+    };
+    check_limit(bytes.div_ceil(1024), write_kib, excess, "set fewer")
 }
 
 /// Whether a change gives the object the whole time again. The deletion of fields does not, because it must work on a full
@@ -165,6 +164,8 @@ fn next_due_ms(hours: u64, now_ms: u64, waiting_ms: Option<u64>) -> Option<u64> 
 #[cfg(test)]
 mod tests {
     use oprc_types::wire::FieldWrite;
+
+    use oprc_types::error::Code;
 
     use super::*;
 

@@ -9,7 +9,7 @@ use oprc_types::limits::KIB;
 use oprc_types::wire::{FieldWrite, Precondition, Tag, WriteMode, WriteObject};
 use prost::Message as _;
 
-use super::request::FieldExpiry;
+use super::request::TurnSource;
 use super::snapshot::TurnSnapshot;
 use super::transaction::buffered_changes::FieldExpirations;
 use super::transaction::write_buffer::{ObjectChange, check_value, writes_bytes};
@@ -17,21 +17,6 @@ use super::write_set::{WriteSet, WriteSetBuilder, consume};
 
 /// Size of a request that its values may keep in memory, in addition to twice their own size.
 const REQUEST_OVERHEAD_BYTES_MAX: usize = KIB;
-
-/// The change that a write makes to the object. `None` if the object is already so.
-///
-/// # Errors
-/// `version-mismatch` if the precondition fails; `not-found` if there is nothing to delete or to merge into; `write-limit`.
-fn plan(write: &WriteObject, snapshot: &TurnSnapshot) -> Result<Option<ObjectChange>, Problem> {
-    check_precondition(write.precondition.as_ref(), snapshot.tag())?;
-    // before the reads, whose number it limits
-    check_size(&write.fields, &snapshot.location.limits)?;
-    let mut planned = change(write, snapshot)?;
-    if let Some(planned) = &mut planned {
-        detach(&mut planned.writes, write.encoded_len());
-    }
-    Ok(planned)
-}
 
 /// The times that a write sets. A value whose time is over already is not written: its field is deleted.
 ///
@@ -231,16 +216,22 @@ fn change(write: &WriteObject, snapshot: &TurnSnapshot) -> Result<Option<ObjectC
 /// The write set of a write from outside. `None` if the object is already as the write wants it.
 ///
 /// # Errors
-/// Those of [`plan`], [`check_state_version`] and [`WriteSetBuilder::of_write`].
+/// `version-mismatch` if the precondition fails; `not-found` if there is nothing to delete or to merge into; `write-limit`;
+/// those of [`check_state_version`] and [`WriteSetBuilder::of_write`].
 pub(super) fn write_set_of_write(
     builder: WriteSetBuilder<'_>,
     write: &WriteObject,
 ) -> Result<Option<WriteSet>, Problem> {
-    let Some(mut change) = plan(write, builder.snapshot)? else {
+    let snapshot = builder.snapshot;
+    check_precondition(write.precondition.as_ref(), snapshot.tag())?;
+    // before the reads, whose number it limits
+    check_size(&write.fields, &snapshot.location.limits)?;
+    let Some(mut change) = change(write, snapshot)? else {
         return Ok(None);
     };
-    check_state_version(builder.class, builder.snapshot, &change)?;
-    let expirations = expirations(write, builder.snapshot, &mut change)?;
+    detach(&mut change.writes, write.encoded_len());
+    check_state_version(builder.class, snapshot, &change)?;
+    let expirations = expirations(write, snapshot, &mut change)?;
     builder.of_write(change, expirations).map(Some)
 }
 
@@ -250,20 +241,21 @@ pub(super) fn write_set_of_write(
 /// Those of [`WriteSetBuilder::of_write`].
 pub(super) fn write_set_of_expiry(
     builder: WriteSetBuilder<'_>,
-    expiry: FieldExpiry<'_>,
+    field: &FieldKey,
+    source: TurnSource,
 ) -> Result<WriteSet, Problem> {
     let snapshot = builder.snapshot;
-    let key = expiry.key.as_str().to_owned();
+    let key = field.as_str().to_owned();
     let mut change = ObjectChange::none();
     let mut expirations = FieldExpirations::default();
     // The message shows that a time is over, whatever the clock of this host says. A newer time would have a timer.
     if snapshot.field_time(&key)?.is_some() && !snapshot.has_timer(&field_timer(&key))? {
-        expirations.set(expiry.key.clone(), None, &snapshot.location.limits)?;
+        expirations.set(field.clone(), None, &snapshot.location.limits)?;
         change.change = Change::Merge;
         change.writes.push(FieldWrite { key, value: None });
     }
     let mut write_set = builder.of_write(change, expirations)?;
-    write_set.messages.settle = consume(expiry.source);
+    write_set.messages.settle = consume(source);
     Ok(write_set)
 }
 

@@ -16,8 +16,7 @@ use oprc_wasm::logs::{GuestLogContext, GuestLogs};
 use oprc_wasm::{CallContext, CallOutput, HttpRequest, ObjectAccess, ScheduledCall};
 use uuid::Uuid;
 
-use super::atomic::transaction_scope::TransactionScope;
-use super::problems::{checked, final_failure, is_unfinished, not_run};
+use super::problems::{checked, final_failure, is_unfinished};
 use super::request::{MethodCall, TurnSource};
 use super::transaction::function_access::FunctionAccess;
 use super::transaction::object_client::ObjectClient;
@@ -35,13 +34,6 @@ pub(crate) struct GuestRunner {
 }
 
 impl GuestRunner {
-    pub(super) fn new(objects: Arc<ObjectClient>) -> Self {
-        Self {
-            objects,
-            logs: Arc::default(),
-        }
-    }
-
     /// Runs a method or function. Returns `access` with everything that the run did.
     pub(super) async fn call<A: ObjectAccess>(
         &self,
@@ -51,7 +43,7 @@ impl GuestRunner {
     ) -> (Result<CallOutput, Problem>, A) {
         let component = Arc::clone(&class.component);
         let run = |context| async move { component.call(context, access).await };
-        self.schedule(class, context, run).await
+        self.schedule(context, run).await
     }
 
     /// Like [`Self::call`], for a call that can be that of a message.
@@ -83,14 +75,12 @@ impl GuestRunner {
     /// Drives a run to its end, with its span and the host's logs.
     async fn schedule<T: Send + 'static, A: ObjectAccess, F>(
         &self,
-        class: &LoadedClass,
         mut context: CallContext,
         run: impl FnOnce(CallContext) -> F,
     ) -> F::Output
     where
         F: Future<Output = (Result<T, Problem>, A)> + Send + 'static,
     {
-        context.log.class_id = class.class.id;
         context.log.logs = Some(self.logs.clone());
         let scheduler = self.objects.runtime.scheduler();
         let call = ScheduledCall::new(&context);
@@ -126,7 +116,7 @@ fn replace_trace_headers(headers: &mut Vec<Header>, span: &Span) {
 }
 
 /// What the guest of a call is given.
-pub(super) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallContext {
+pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallContext {
     let invoke = call.invoke;
     let attempt = call.source.attempt_number();
     CallContext {
@@ -191,7 +181,7 @@ pub(crate) async fn run_function(
     if class.class.settings.is_atomic(call.method.as_str()) {
         let detail =
             "the method is atomic, so it needs an object, whose partition decides about the commit";
-        return Err(not_run(Code::Invalid, detail));
+        return Err(Problem::not_run(Code::Invalid, detail));
     }
     call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
     let access = FunctionAccess::new(guests.objects.clone(), class.is_readonly(call.method));
@@ -263,23 +253,7 @@ fn repeats_effects(
     }
     let detail = "a method of another team waits for the function, and a replay of the method would repeat the function's calls";
     let hint = "call a method instead, or have the function's owner list it in `readonly` or `deterministic`";
-    Err(not_run(Code::Denied, detail).hint(hint))
-}
-
-/// Runs a function that an atomic method has called. What it calls is part of the transaction.
-///
-/// # Errors
-/// `suspended`, and what the function fails with.
-pub(crate) async fn run_function_in_transaction(
-    guests: &GuestRunner,
-    class: &LoadedClass,
-    call: &MethodCall<'_>,
-    scope: Arc<TransactionScope>,
-) -> Result<Invoked, Problem> {
-    call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
-    let access = FunctionAccess::in_transaction(guests.objects.clone(), scope);
-    let (result, _) = guests.call(class, call_context(class, call), access).await;
-    Ok(reply(class, result?))
+    Err(Problem::not_run(Code::Denied, detail).hint(hint))
 }
 
 /// Runs a class's HTTP handler.
@@ -299,6 +273,6 @@ pub(crate) async fn run_http_handler(
     let access = FunctionAccess::new(guests.objects.clone(), false);
     let component = Arc::clone(&class.component);
     let run = |context| async move { component.serve(context, access, request).await };
-    let (result, access) = guests.schedule(class, context, run).await;
+    let (result, access) = guests.schedule(context, run).await;
     result.map_err(|problem| final_failure(access.effects(), problem))
 }

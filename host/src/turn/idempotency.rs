@@ -14,12 +14,12 @@ use oprc_types::limits::{
     STORED_RESULT_BYTES_MAX,
 };
 use oprc_types::wire::{Invoke, Invoked, Tag, WriteObject, Written};
+use oprc_wasm::journal::hash_parts;
 use prost::Message as _;
-use sha2::{Digest as _, Sha256};
+use sha2::Digest as _;
 use tokio::time::Instant;
 
 use super::mailbox::MailboxTicket;
-use super::problems::not_run;
 use super::snapshot::TurnSnapshot;
 
 /// Identifies a call that takes effect once.
@@ -169,7 +169,7 @@ pub(crate) fn key_mismatch(invocation: &str) -> Problem {
     let (key, _) = split_invocation_id(invocation);
     let detail =
         format!("another call, or the same with another payload, was made under the key {key:?}");
-    not_run(Code::IdempotencyMismatch, detail)
+    Problem::not_run(Code::IdempotencyMismatch, detail)
         .hint("take a new key for each call, and repeat a key only to retry the same call")
 }
 
@@ -199,12 +199,7 @@ fn bounded(result: StoredResult) -> StoredResult {
 
 /// SHA-256 over the parts, each preceded by its length.
 pub(super) fn fingerprint(parts: &[&[u8]]) -> Bytes {
-    let mut hash = Sha256::new();
-    for part in parts {
-        hash.update((part.len() as u64).to_le_bytes());
-        hash.update(part);
-    }
-    Bytes::copy_from_slice(&hash.finalize())
+    Bytes::copy_from_slice(&hash_parts(parts).finalize())
 }
 
 /// What is known of a call before an attempt.
@@ -212,7 +207,7 @@ pub(super) enum DuplicateCheck {
     /// Nothing: the attempt may begin.
     New,
     /// The call took effect.
-    Duplicate(TurnOutcome),
+    Duplicate(Box<TurnOutcome>),
     /// Check again from a new snapshot: an earlier commit of the same call was in flight and is decided now, or the
     /// snapshot cannot be built on.
     Again,
@@ -241,19 +236,20 @@ pub(super) async fn check_duplicate(
         decided.map_err(|problem| problem.with_execution(Execution::Unknown))?; // the earlier commit may take effect
         return Ok(DuplicateCheck::Again);
     }
-    Ok(stored_outcome(snapshot, key)?.map_or(DuplicateCheck::New, DuplicateCheck::Duplicate))
+    stored_outcome(snapshot, key)
 }
 
 /// The outcome of the call of `key`, if it has taken effect. A stored failure is the error.
 fn stored_outcome(
     snapshot: &TurnSnapshot,
     key: &IdempotencyKey<'_>,
-) -> Result<Option<TurnOutcome>, Problem> {
+) -> Result<DuplicateCheck, Problem> {
     let partition = &snapshot.location.partition;
     let (class, object, id) = (snapshot.location.class, &snapshot.object, key.invocation);
     if let Some(stored) = partition.reader().stored_outcome(class, object, id)? {
         key.check(&stored)?;
-        return TurnOutcome::replay(stored).map(Some);
+        return TurnOutcome::replay(stored)
+            .map(|outcome| DuplicateCheck::Duplicate(outcome.into()));
     }
     // An asynchronous invocation with the same key is the same call. If it is a dead letter, its last failure is the outcome.
     // If it still waits, either of the two may run it.
@@ -267,7 +263,7 @@ fn stored_outcome(
             return Err(as_replayed(dead.problem));
         }
     }
-    Ok(None)
+    Ok(DuplicateCheck::New)
 }
 
 /// Marks a failure as that of an earlier run.
@@ -279,30 +275,12 @@ fn as_replayed(mut problem: Problem) -> Problem {
 /// The result of a turn that is committed, or that wrote nothing and saw only committed state.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct TurnOutcome {
-    pub(super) reply: TurnReply,
+    /// The result of a method or of a write. Versions in it are not set: `tag` has them.
+    pub(super) reply: StoredResult,
     /// The object after the turn. `None` if it does not exist.
     pub(super) tag: Option<Tag>,
     /// The call took effect in an earlier attempt, and this is its stored outcome.
     pub(super) replayed: bool,
-}
-
-/// What the body of a turn gave. Versions in it are not set: [`TurnOutcome::tag`] has them.
-#[derive(Debug, Clone, PartialEq)]
-pub(super) enum TurnReply {
-    /// A method's result.
-    Invoked(Invoked),
-    /// A write from outside.
-    Written(Written),
-}
-
-impl TurnReply {
-    /// The form in which an outcome stores the reply.
-    pub(super) fn to_stored(&self) -> StoredResult {
-        match self {
-            Self::Invoked(invoked) => StoredResult::Invoked(invoked.clone()),
-            Self::Written(written) => StoredResult::Written(*written),
-        }
-    }
 }
 
 impl TurnOutcome {
@@ -313,8 +291,7 @@ impl TurnOutcome {
     /// `nondeterministic-replay` if a turn needs it.
     pub(crate) fn replay(stored: StoredOutcome) -> Result<Self, Problem> {
         let reply = match stored.outcome.result {
-            Some(StoredResult::Invoked(invoked)) => TurnReply::Invoked(invoked),
-            Some(StoredResult::Written(written)) => TurnReply::Written(written),
+            Some(reply @ (StoredResult::Invoked(_) | StoredResult::Written(_))) => reply,
             Some(StoredResult::Failed(problem)) => return Err(as_replayed(problem)),
             Some(StoredResult::TooLarge(bytes)) => {
                 return Err(no_result(bytes, "was too large to be stored"));
@@ -342,7 +319,7 @@ impl TurnOutcome {
     /// # Errors
     /// `internal` for the outcome of a write.
     pub(crate) fn into_invoked(self) -> Result<Invoked, Problem> {
-        let TurnReply::Invoked(invoked) = self.reply else {
+        let StoredResult::Invoked(invoked) = self.reply else {
             return Err(unexpected_kind());
         };
         let version = Some(self.tag.map_or(0, |tag| tag.version));
@@ -358,7 +335,7 @@ impl TurnOutcome {
     /// # Errors
     /// `internal` for the outcome of a method.
     pub(crate) fn into_written(self) -> Result<Written, Problem> {
-        let TurnReply::Written(written) = self.reply else {
+        let StoredResult::Written(written) = self.reply else {
             return Err(unexpected_kind());
         };
         Ok(Written {
@@ -532,11 +509,10 @@ mod outcome_tests {
     }
 
     fn stored(payload: Bytes) -> StoredResult {
-        TurnReply::Invoked(Invoked {
+        StoredResult::Invoked(Invoked {
             payload: Some(payload),
             ..Invoked::default()
         })
-        .to_stored()
     }
 
     #[test]

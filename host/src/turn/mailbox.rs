@@ -19,7 +19,6 @@ use oprc_types::wire::{InvocationState, Invoke, ListedCall, TurnAge, WaitingCall
 use parking_lot::Mutex;
 
 use super::commit_pipeline::CommitPipeline;
-use super::problems::not_run;
 use super::turn_queue::{QueuePosition, TurnPermit, TurnQueue};
 
 const SHARDS: usize = 64;
@@ -119,7 +118,7 @@ impl Mailboxes {
         let is_own_work = call.position == QueuePosition::ByAge && call.description.is_none();
         if calls.active > MAILBOX_CALLS_MAX && !call.may_yield && !is_own_work {
             let detail = format!("{MAILBOX_CALLS_MAX} calls wait for this object already");
-            return Err(not_run(Code::Overloaded, detail).retry_after_ms(RETRY_AFTER_MS));
+            return Err(Problem::not_run(Code::Overloaded, detail).retry_after_ms(RETRY_AFTER_MS));
         }
         calls.active += 1;
         calls.last_number += 1;
@@ -201,7 +200,7 @@ impl Mailboxes {
         page.map(|(number, call)| (*number, call.clone())).collect()
     }
 
-    pub(super) fn counts(&self) -> MailboxCounts {
+    pub(crate) fn counts(&self) -> MailboxCounts {
         let mut counts = MailboxCounts::default();
         for shard in &self.shards {
             let mailboxes: Vec<_> = shard.lock().values().filter_map(Weak::upgrade).collect();
@@ -280,7 +279,8 @@ impl MailboxTicket {
     /// Lets listings show whether the call has the turn.
     fn describe_turn(&self) {
         if let Some(description) = &self.call.description {
-            description.set_has_turn(self.permit.is_some());
+            let has_turn = self.permit.is_some();
+            description.has_turn.store(has_turn, Ordering::Relaxed);
         }
     }
 
@@ -366,10 +366,6 @@ impl MailboxCall {
             arrived_ms: now_ms(),
             ..Self::default()
         }
-    }
-
-    pub(super) fn set_has_turn(&self, has_turn: bool) {
-        self.has_turn.store(has_turn, Ordering::Relaxed);
     }
 
     /// The call as it is now, without its position and its object.

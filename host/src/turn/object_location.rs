@@ -105,7 +105,7 @@ impl ObjectLocator {
         let class = catalog.classes.get(name.as_str());
         let class = class.ok_or_else(|| not_found(name))?;
         let serving = class.serving(CallTarget::Object(object));
-        let location = self.locate_in(&catalog, serving, name, object)?;
+        let location = self.locate_for(serving, name, object)?;
         Ok((class.clone(), location))
     }
 
@@ -137,19 +137,15 @@ impl ObjectLocator {
         name: &ClassName,
         object: &ObjectId,
     ) -> Result<ObjectLocation, Problem> {
-        self.locate_in(&self.catalog(), class, name, object)
-    }
-
-    fn locate_in(
-        &self,
-        catalog: &CatalogView,
-        class: &Class,
-        name: &ClassName,
-        object: &ObjectId,
-    ) -> Result<ObjectLocation, Problem> {
+        let catalog = self.catalog();
         let group = catalog.locate(class, name, object).map(|info| info.group);
         let partition = self.partition(group.ok_or_else(|| no_replica(None))?)?;
-        Ok(self.location(catalog, class, object, partition))
+        Ok(self.location(&catalog, class, object, partition))
+    }
+
+    /// The Raft group of an object's partition, on whichever host.
+    pub(crate) fn group_of(&self, class: &Class, name: &ClassName, id: &ObjectId) -> Option<u64> {
+        Some(self.catalog().locate(class, name, id)?.group)
     }
 
     /// The location of an object that lives in `partition`. It has the revision of `class`.
@@ -193,11 +189,14 @@ pub(crate) fn check_class(expected: u64, found: u64) -> Result<(), Problem> {
     if expected == 0 || expected == found {
         return Ok(());
     }
-    let problem = Problem::new(Code::NotFound, "the class of the request was purged");
-    Err(problem.with_execution(Execution::NotRun))
+    Err(Problem::not_run(
+        Code::NotFound,
+        "the class of the request was purged",
+    ))
 }
 
-fn no_replica(leader: Option<NodeId>) -> Problem {
+/// The problem of a request for a partition that is not on this host.
+pub(crate) fn no_replica(leader: Option<NodeId>) -> Problem {
     let problem = Problem::new(Code::NotLeader, "this host has no replica of the partition");
     Problem {
         leader: leader.map_or(0, |node| node.0),

@@ -136,25 +136,25 @@ pub(super) fn check_deadline(deadline: Instant) -> Result<(), Problem> {
         return Ok(());
     }
     let detail = "the deadline passed before the turn began";
-    Err(not_run(Code::Deadline, detail))
+    Err(Problem::not_run(Code::Deadline, detail))
 }
 
 /// The message that the turn was run for is settled: there is nothing to repeat.
 pub(super) fn already_settled() -> Problem {
-    not_run(Code::Conflict, "the message was settled before")
+    Problem::not_run(Code::Conflict, "the message was settled before")
 }
 
 /// Another turn has locked the object for too long.
 pub(crate) fn still_locked() -> Problem {
     let detail =
         "an earlier turn of the object waits for calls of others, and was not finished in time";
-    not_run(Code::Deadline, detail)
+    Problem::not_run(Code::Deadline, detail)
 }
 
 /// The partition cannot store the decision of another transaction.
 pub(super) fn too_many_transactions() -> Problem {
     let detail = "the class or its team has too many durable turns and unfinished transactions in the partition";
-    not_run(Code::Overloaded, detail).retry_after_ms(1_000)
+    Problem::not_run(Code::Overloaded, detail).retry_after_ms(1_000)
 }
 
 /// The outcome of a call whose turn is given up. Callers take it as certain.
@@ -170,22 +170,34 @@ pub(super) fn purged() -> Problem {
     given_up("the class was purged during the call")
 }
 
+/// Checks an amount that a turn has used against the limit `max` of its class. `excess` describes the error for this limit, and
+/// `remedy` begins its hint.
+///
+/// # Errors
+/// `write-limit`
+pub(super) fn check_limit(
+    used: usize,
+    max: u64,
+    excess: impl FnOnce(u64) -> String,
+    remedy: &str,
+) -> Result<(), Problem> {
+    if used as u64 <= max {
+        return Ok(());
+    }
+    let hint = format!("{remedy} per call, or raise the limit in the manifest");
+    Err(Problem::new(Code::WriteLimit, excess(max)).hint(hint))
+}
+
 /// The turn ran often enough without an outcome.
 pub(super) fn keeps_changing() -> Problem {
     let detail = "the object's partition kept changing hands or code during the call";
-    not_run(Code::Unavailable, detail).retry_after_ms(100)
-}
-
-/// A problem of a request that has had no effect, so that its caller may send it again.
-pub(super) fn not_run(code: Code, detail: impl Into<String>) -> Problem {
-    let problem = Problem::new(code, detail.into());
-    problem.with_execution(Execution::NotRun)
+    Problem::not_run(Code::Unavailable, detail).retry_after_ms(100)
 }
 
 /// A commit that the turn has built on has failed, so the turn must run again.
 pub(super) fn not_committed() -> Problem {
     let detail = "the state that the turn started from was not committed";
-    not_run(Code::Unavailable, detail)
+    Problem::not_run(Code::Unavailable, detail)
 }
 
 #[cfg(test)]
@@ -207,9 +219,7 @@ mod tests {
                 "{code:?}"
             );
         }
-        let problem = after_external_effects(
-            Problem::new(Code::NoQuorum, "x").with_execution(Execution::NotRun),
-        );
+        let problem = after_external_effects(Problem::not_run(Code::NoQuorum, "x"));
         assert_eq!(
             (problem.kind(), problem.execution()),
             (Code::Unavailable, Execution::Unknown)
@@ -228,7 +238,7 @@ mod tests {
             .iter()
             .filter(|code| !matches!(code, Code::Yield | Code::CallTimeout))
         {
-            let problem = Problem::new(code, "x").with_execution(Execution::NotRun);
+            let problem = Problem::not_run(code, "x");
             if is_unfinished(&problem) {
                 assert_eq!(
                     after_external_effects(problem).execution(),
@@ -290,7 +300,7 @@ mod tests {
 
     #[test]
     fn final_failure_after_external_effects_is_uncertain() {
-        let full = || Problem::new(Code::Overloaded, "no memory").with_execution(Execution::NotRun);
+        let full = || Problem::not_run(Code::Overloaded, "no memory");
         let effect = |effects| final_failure(effects, full()).execution();
         assert_eq!(effect(ExternalEffects::default()), Execution::NotRun);
         assert_eq!(

@@ -1,11 +1,12 @@
 //! Confirms that a replica is new enough for a read, before the read takes its snapshot.
 
 use oprc_odgm::Partition;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::ObjectId;
 use oprc_types::wire::Consistency;
 use tokio::time::Instant;
 
-use super::atomic::undecided_reads::{StoredObject, wait_for_decision};
+use super::atomic::undecided_reads::wait_for_decision;
 
 /// A replica that may be read. A snapshot that is taken now has the requested consistency.
 #[derive(Debug, Clone, Copy)]
@@ -26,25 +27,17 @@ pub(crate) async fn confirm_read(
     consistency: Consistency,
 ) -> Result<ReadPermission, Problem> {
     let term = partition.confirm_leadership(consistency).await?;
-    if consistency != Consistency::Stale {
-        return Ok(ReadPermission {
-            term,
-            stale_ms: None,
-        });
+    let is_stale = consistency == Consistency::Stale;
+    if is_stale && partition.status().applied_index == 0 {
+        let detail = "this host's replica of the partition is new and empty";
+        return Err(Problem::not_run(Code::Unavailable, detail));
     }
-    if partition.status().applied_index == 0 {
-        return Err(unavailable(
-            "this host's replica of the partition is new and empty",
-        ));
-    }
-    if partition.is_starting() {
+    if is_stale && partition.is_starting() {
         let detail = "this host's replica of the partition has just started and has not heard from a leader yet";
-        return Err(unavailable(detail));
+        return Err(Problem::not_run(Code::Unavailable, detail));
     }
-    Ok(ReadPermission {
-        term,
-        stale_ms: partition.stale_ms(),
-    })
+    let stale_ms = is_stale.then(|| partition.stale_ms()).flatten();
+    Ok(ReadPermission { term, stale_ms })
 }
 
 /// Like [`confirm_read`], for a snapshot of one object. A read that is not stale also waits until no change of the object
@@ -53,21 +46,19 @@ pub(crate) async fn confirm_read(
 /// # Errors
 /// Those of [`confirm_read`] and [`wait_for_decision`].
 pub(crate) async fn confirm_object_read(
-    object: StoredObject<'_>,
+    partition: &Partition,
+    class: u64,
+    object: &ObjectId,
     consistency: Consistency,
     deadline: Instant,
 ) -> Result<ReadPermission, Problem> {
     loop {
-        let permission = confirm_read(object.partition, consistency).await?;
+        let permission = confirm_read(partition, consistency).await?;
         // After a wait, another host may lead.
-        let is_decided =
-            consistency == Consistency::Stale || !wait_for_decision(object, deadline).await?;
+        let is_decided = consistency == Consistency::Stale
+            || !wait_for_decision(partition, class, object, deadline).await?;
         if is_decided {
             return Ok(permission);
         }
     }
-}
-
-fn unavailable(detail: &str) -> Problem {
-    Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun)
 }

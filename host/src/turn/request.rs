@@ -16,7 +16,6 @@ use tokio::time::Instant;
 
 use super::idempotency::IdempotencyKey;
 use super::mailbox::{MailboxCall, QueuedCall};
-use super::problems::not_run;
 use super::turn_queue::QueuePosition;
 
 /// A turn to be run on an object.
@@ -45,18 +44,7 @@ pub(crate) enum TurnBody<'a> {
     /// A write of fields from outside. It needs no guest: see [`super::external_write`].
     Write(&'a WriteObject),
     /// The deletion of a field whose time is over. It needs no guest either.
-    FieldExpiry(FieldExpiry<'a>),
-}
-
-/// The deletion of a field whose time is over.
-#[derive(Clone, Copy)]
-pub(crate) struct FieldExpiry<'a> {
-    pub(crate) key: &'a FieldKey,
-    /// See [`Invoke::class_id`].
-    pub(crate) class_id: u64,
-    /// The message of the field's timer.
-    pub(crate) source: TurnSource,
-    pub(crate) deadline: Instant,
+    FieldExpiry(&'a FieldKey),
 }
 
 /// A call of a method or function.
@@ -104,6 +92,17 @@ pub(crate) struct Delivery {
 }
 
 impl MethodCall<'_> {
+    /// Checks that the caller knows whether the method only reads. It decides by that whether it may repeat the call.
+    ///
+    /// # Errors
+    /// `stale-class` if a deployment has changed it.
+    pub(crate) fn check_readonly(&self, is_readonly: bool) -> Result<(), Problem> {
+        if self.invoke.readonly == Some(!is_readonly) {
+            return Err(readonly_changed());
+        }
+        Ok(())
+    }
+
     /// Checks that the method is public if its caller is an outside one, and that it is not quarantined.
     ///
     /// The sender has checked the first too, but a deployment can overtake a call that waits.
@@ -174,22 +173,25 @@ impl<'a> TurnRequest<'a> {
         }
     }
 
-    /// A turn that deletes a field whose time is over.
+    /// A turn that deletes a field whose time is over. `source` is the message of the field's timer.
     pub(crate) fn field_expiry(
         class: &'a ClassName,
         object: &'a ObjectId,
-        expiry: FieldExpiry<'a>,
+        key: &'a FieldKey,
+        class_id: u64,
+        source: TurnSource,
+        deadline: Instant,
     ) -> Self {
         Self {
             class,
             object,
-            body: TurnBody::FieldExpiry(expiry),
+            body: TurnBody::FieldExpiry(key),
             key: None,
             age: new_age(""),
-            source: expiry.source,
-            class_id: expiry.class_id,
+            source,
+            class_id,
             consistency: Consistency::Lease,
-            deadline: expiry.deadline,
+            deadline,
         }
     }
 
@@ -316,7 +318,7 @@ pub(crate) fn receiver(message: &Message) -> Result<Option<ObjectId>, Problem> {
 
 /// The error for a caller that expects the method to write although it only reads, or the reverse.
 pub(crate) fn readonly_changed() -> Problem {
-    not_run(
+    Problem::not_run(
         Code::StaleClass,
         "a deployment changed whether the method only reads",
     )
@@ -343,6 +345,6 @@ pub(crate) fn check_trigger_depth(message: &Message, call_depth: u64) -> Result<
     let detail = format!(
         "a chain of {triggers} triggers led to this message; the class allows call_depth = {call_depth}"
     );
-    Err(not_run(Code::Invalid, detail)
+    Err(Problem::not_run(Code::Invalid, detail)
         .hint("make sure that the changes of a triggered method do not fire its own trigger"))
 }

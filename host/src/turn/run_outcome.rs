@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oprc_odgm::Rejection;
+use oprc_odgm::{Rejection, StoredResult};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::Written;
 use oprc_wasm::{CallOutput, InstanceLease};
@@ -10,7 +10,6 @@ use oprc_wasm::{CallOutput, InstanceLease};
 use super::durable::registry::ReplayCause;
 use super::durable::state_machine::{DurableTurn, TurnState};
 use super::guest_run::reply;
-use super::idempotency::TurnReply;
 use super::problems::{checked, is_outcome, is_undecided, is_unfinished};
 use super::request::{MethodCall, TurnRequest};
 use super::retry_policy::RetryPolicy;
@@ -39,7 +38,7 @@ pub(super) struct CompletedRun {
     /// The object as the run found it.
     pub(super) snapshot: TurnSnapshot,
     /// What the caller gets once the turn is committed, or its snapshot is known to be current.
-    pub(super) reply: Result<TurnReply, Problem>,
+    pub(super) reply: Result<StoredResult, Problem>,
     /// `None` if there is nothing to commit.
     pub(super) write_set: Option<WriteSet>,
     pub(super) mode: RunMode,
@@ -119,7 +118,7 @@ impl RunOutcome {
                 failed
             }
         };
-        let reply = result.map(|output| TurnReply::Invoked(reply(class, output)));
+        let reply = result.map(|output| StoredResult::Invoked(reply(class, output)));
         let failure = reply.as_ref().err();
         if let (Some(turn), Some(lock)) = (turn, state.lock()) {
             let write_set = write_set.get_or_insert_with(WriteSet::unchanged);
@@ -196,7 +195,7 @@ impl RunOutcome {
             ..Written::default()
         };
         let (reply, mut write_set) = match planned {
-            Ok(write_set) => (Ok(TurnReply::Written(written)), write_set),
+            Ok(write_set) => (Ok(StoredResult::Written(written)), write_set),
             Err(problem) => (Err(problem), None),
         };
         if let Some(write_set) = &mut write_set {

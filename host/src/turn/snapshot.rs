@@ -272,8 +272,6 @@ impl TurnSnapshot {
     /// # Errors
     /// The database cannot be read.
     pub(super) fn has_timer(&self, name: &str) -> Result<bool, Problem> {
-        Ok(self
-            .reader
-            .has_timer(self.location.class, &self.object, name)?)
+        Ok(self.timer_due_ms(name)?.is_some())
     }
 }

@@ -23,8 +23,6 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-use super::problems::not_run;
-
 /// How long a call that can abort waits for one turn that calls others.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(2);
 
@@ -151,7 +149,7 @@ impl CallingTurn {
 
 /// The problem of a nested call that must not wait. [`name_busy_object`] adds the object.
 pub(super) fn must_yield() -> Problem {
-    not_run(Code::Yield, "the object waits for calls of another turn")
+    Problem::not_run(Code::Yield, "the object waits for calls of another turn")
 }
 
 /// Adds to a `yield` which object is busy, unless it is known: that may be an object further down in the chain of calls.

@@ -9,7 +9,6 @@ use oprc_odgm::{
 };
 use oprc_types::catalog::{CatalogView, Class, ClassAccess, ClassUse};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::{
     OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX, RELEASED_ARGUMENTS_BYTES_MAX,
 };
@@ -17,7 +16,6 @@ use oprc_types::wire::{Emitted, TurnEffects};
 use oprc_wasm::{CallOutput, GuestMessage};
 
 use super::expiry_timer::FieldTimes;
-use super::idempotency::TurnReply;
 use super::problems::purged;
 use super::request::{MethodCall, TurnRequest, TurnSource, payload_form};
 use super::retry_policy::{decide_retry, settle};
@@ -170,11 +168,6 @@ impl<'a> WriteSetBuilder<'a> {
         let (catalog, partition) = (location.catalog(), &location.partition);
         let unlimited = ClassAccess::default();
         let access = self.class.settings.access.as_ref().unwrap_or(&unlimited);
-        let sender = MessageSender {
-            class: from,
-            object: &self.snapshot.object,
-            group: partition.group(),
-        };
         let depth = self.source.trigger_depth() + u32::from(triggered);
         for message in messages {
             // Access rules go by names, so a purged class must not get the rights of the next class with its name.
@@ -185,7 +178,11 @@ impl<'a> WriteSetBuilder<'a> {
             let object = message.object.as_ref();
             catalog.check_use(from, access, &message.class, ClassUse::Call)?;
             catalog.check_public_for(from, access, &message.class, object, &message.method)?;
-            let mut outgoing = sender.address(&catalog, message, depth, triggered);
+            let mut outgoing = address(&catalog, message, partition.group());
+            outgoing.message.from_class = from.to_string();
+            outgoing.message.from_object = self.snapshot.object.to_string();
+            outgoing.message.depth = depth;
+            outgoing.message.triggered = triggered;
             partition.bind_to_receiver(&mut outgoing.message, location.class);
             set.messages.sends.push(outgoing);
         }
@@ -211,14 +208,14 @@ impl WriteSet {
         &mut self,
         request: &TurnRequest<'_>,
         snapshot: &TurnSnapshot,
-        reply: Result<&TurnReply, &Problem>,
+        reply: Result<&StoredResult, &Problem>,
     ) {
         let action = self.messages.settle.as_ref().map(SettleMessage::action);
         if let Some(key) = &request.key
             && (!request.is_message() || action == Some(SettleAction::Consumed))
         {
             let result = match reply {
-                Ok(reply) => reply.to_stored(),
+                Ok(reply) => reply.clone(),
                 Err(problem) => StoredResult::Failed(problem.clone()),
             };
             self.outcome = Some(key.outcome(result, &snapshot.location.limits));
@@ -365,52 +362,32 @@ fn kept_arguments(arguments: &Bytes) -> Bytes {
     }
 }
 
-/// The object that sends.
-struct MessageSender<'a> {
-    class: &'a ClassName,
-    object: &'a ObjectId,
-    /// The Raft group of the sender's partition.
-    group: u64,
-}
+/// Addresses a message to the partition of its receiver. A message to a function stays in the sender's partition. So
+/// does one to a class that is not deployed: it fails there until the class is.
+fn address(catalog: &CatalogView, message: GuestMessage, own_group: u64) -> OutgoingMessage {
+    let located = message.object.as_ref().and_then(|object| {
+        let class = catalog.class(message.class.as_str())?;
+        catalog.locate(class, &message.class, object)
+    });
+    let to_group = located.map_or(own_group, |info| info.group);
 
-impl MessageSender<'_> {
-    /// Addresses a message to the partition of its receiver. A message to a function stays in the sender's partition. So
-    /// does one to a class that is not deployed: it fails there until the class is.
-    fn address(
-        &self,
-        catalog: &CatalogView,
-        message: GuestMessage,
-        trigger_depth: u32,
-        triggered: bool,
-    ) -> OutgoingMessage {
-        let located = message.object.as_ref().and_then(|object| {
-            let class = catalog.class(message.class.as_str())?;
-            catalog.locate(class, &message.class, object)
-        });
-        let to_group = located.map_or(self.group, |info| info.group);
-
-        let due_ms = message.due_ms;
-        let key = message.key.map(|key| key.as_str().to_owned());
-        let message = Message {
-            from_class: self.class.as_str().to_owned(),
-            from_object: self.object.as_str().to_owned(),
-            class: message.class.as_str().to_owned(),
-            object: message
-                .object
-                .map_or_else(String::new, |object| object.as_str().to_owned()),
-            method: message.method.as_str().to_owned(),
-            form: payload_form(&message.payload) as i32,
-            payload: message.payload,
-            depth: trigger_depth,
-            triggered,
-            ..Message::default()
-        };
-        OutgoingMessage {
-            message,
-            to_group,
-            due_ms,
-            key,
-        }
+    let due_ms = message.due_ms;
+    let key = message.key.map(|key| key.as_str().to_owned());
+    let message = Message {
+        class: message.class.as_str().to_owned(),
+        object: message
+            .object
+            .map_or_else(String::new, |object| object.as_str().to_owned()),
+        method: message.method.as_str().to_owned(),
+        form: payload_form(&message.payload) as i32,
+        payload: message.payload,
+        ..Message::default()
+    };
+    OutgoingMessage {
+        message,
+        to_group,
+        due_ms,
+        key,
     }
 }
 
@@ -422,7 +399,7 @@ mod tests;
 #[allow(clippy::unwrap_used)]
 mod message_address_tests {
     use super::*;
-    use oprc_types::id::MethodName;
+    use oprc_types::id::{ClassName, MethodName, ObjectId};
     use oprc_types::wire::PayloadForm;
 
     #[test]
@@ -436,18 +413,10 @@ mod message_address_tests {
             key: None,
         };
         let catalog = CatalogView::default();
-        let class = ClassName::parse("S").unwrap();
-        let object = ObjectId::parse("s").unwrap();
-        let sender = MessageSender {
-            class: &class,
-            object: &object,
-            group: 5,
-        };
-        let depth = 3;
-        let outgoing = sender.address(&catalog, message("{}"), depth, false);
-        assert_eq!((outgoing.to_group, outgoing.message.depth), (5, 3));
+        let outgoing = address(&catalog, message("{}"), 5);
+        assert_eq!(outgoing.to_group, 5);
         assert_eq!(outgoing.message.form, PayloadForm::Json as i32);
-        let raw = sender.address(&catalog, message("x"), depth, true);
+        let raw = address(&catalog, message("x"), 5);
         assert_eq!(raw.message.form, PayloadForm::Raw as i32);
     }
 }

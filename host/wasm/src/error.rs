@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::path::PathBuf;
 
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use wasmtime::WasmBacktrace;
 
 /// When a caller that was rejected with `overloaded` may retry.
@@ -39,9 +39,7 @@ pub(crate) fn export_is_a_type() -> Problem {
 
 /// Returns the problem `overloaded` of a call that has not run.
 pub(crate) fn busy(detail: &str) -> Problem {
-    Problem::new(Code::Overloaded, detail)
-        .with_execution(Execution::NotRun)
-        .retry_after_ms(RETRY_AFTER_MS)
+    Problem::not_run(Code::Overloaded, detail).retry_after_ms(RETRY_AFTER_MS)
 }
 
 /// Returns the problem of an import that the guest called in a wrong way.

@@ -46,8 +46,8 @@ pub mod value;
 
 pub use call::{
     BucketRead, BucketWrite, CallContext, CallOutcome, Callee, ClassRevision, EffectPermission,
-    GuestMessage, InstanceLease, InstanceReuse, ObjectAccess, OutgoingContext, OutputGateCheck,
-    RemoteObjects, RequestEffect, call_deadline,
+    GuestMessage, InstanceLease, InstanceReuse, ObjectAccess, ObjectRead, OutgoingContext,
+    OutputGateCheck, RequestEffect, call_deadline,
 };
 pub use compiler::{
     Compiler, CompilerConfig, CompilerProgram, ComponentStore, LoadPurpose, restore_component,

@@ -191,7 +191,7 @@ fn large_cancellation_needs_space() {
 }
 
 #[test]
-fn each_step_of_a_object_lock_needs_space() {
+fn each_step_of_an_object_lock_needs_space() {
     let steps = [
         LockChange::Begin(BeginLock::default()),
         LockChange::AddInputs(NewInputs::default()),

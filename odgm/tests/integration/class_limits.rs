@@ -182,7 +182,7 @@ async fn change(partition: &Partition, class: &Class, commit: Commit) -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn class_at_its_quota_can_delete_and_finish_a_object_lock() {
+async fn class_at_its_quota_can_delete_and_finish_an_object_lock() {
     let (_dir, host, partition) = start().await;
     let red = deploy(&host, "Red", |limits| limits.storage_mib = 1).await;
     let blue = deploy(&host, "Blue", |_| {}).await;

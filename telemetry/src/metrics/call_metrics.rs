@@ -10,7 +10,7 @@ use std::time::Duration;
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 
-use super::cardinality_limit::{OVERFLOW, SeriesBudget, SeriesLimits};
+use super::cardinality_limit::{OVERFLOW, SERIES_LIMITS, SeriesBudget, SeriesLimits};
 use super::encoder::Encoder;
 use super::histogram::{Histogram, SIZES};
 use super::method_metrics::MethodMetrics;
@@ -42,6 +42,12 @@ pub struct CallMetricNames {
     pub source_label: &'static str,
     /// Its values, by index.
     pub sources: &'static [&'static str],
+}
+
+impl Default for CallMetrics {
+    fn default() -> Self {
+        Self::new(SERIES_LIMITS)
+    }
 }
 
 impl CallMetrics {

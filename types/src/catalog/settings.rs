@@ -292,6 +292,13 @@ impl ClassSettings {
         names.any(|name| name.as_deref() == Some(method))
     }
 
+    /// Whether the manifest lists a method as read-only. Its parser sorts the list.
+    pub fn is_readonly(&self, method: &str) -> bool {
+        self.readonly
+            .binary_search_by(|name| name.as_str().cmp(method))
+            .is_ok()
+    }
+
     /// Whether a method commits together with everything that it calls.
     pub fn is_atomic(&self, method: &str) -> bool {
         self.atomic

@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use oprc_odgm::{Commit, ObjectWrite, Partition, TimerTotals};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{NodeId, ObjectId};
 use oprc_types::limits::{
     ATOMIC_ITEMS_MAX, ATOMIC_OBJECTS_MAX, ATOMIC_WRITE_BYTES_MAX, OBJECT_TIMERS_BYTES_MAX,
@@ -479,11 +479,10 @@ fn check_totals(all: TimerTotals) -> Result<(), Problem> {
 
 /// The error for changes that a host has lost. The method must run again.
 pub(super) fn lost_branch() -> Problem {
-    Problem::new(
+    Problem::not_run(
         Code::Unavailable,
         "a host that took part in the transaction has lost its changes",
     )
-    .with_execution(Execution::NotRun)
 }
 
 /// The error for a transaction with too many objects.

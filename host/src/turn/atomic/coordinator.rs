@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use futures::future::try_join_all;
-use oprc_odgm::{BeginLock, Commit, LockChange, Rejection};
+use oprc_odgm::{BeginLock, Commit, LockChange};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, NodeId, ObjectId};
@@ -24,8 +24,8 @@ use crate::turn::commit::{
 };
 use crate::turn::durable::lock_record::{CommittedTransaction, LockRecord, TransactionRecord};
 use crate::turn::durable::registry::{DurableTurns, LockKey, new_lock_id};
-use crate::turn::idempotency::IdempotencyKey;
 use crate::turn::mailbox::MailboxTicket;
+use crate::turn::request::TurnRequest;
 use crate::turn::snapshot::TurnSnapshot;
 use crate::turn::write_set::WriteSet;
 
@@ -49,16 +49,6 @@ impl Drop for UndecidedCommit {
 /// The class number of records that belong to a partition, and to no class.
 pub(super) const NO_CLASS: u64 = 0;
 
-/// The end of a run of an atomic method.
-pub(in crate::turn) struct AtomicCommit<'a> {
-    pub(in crate::turn) snapshot: &'a TurnSnapshot,
-    pub(in crate::turn) write_set: WriteSet,
-    pub(in crate::turn) key: Option<&'a IdempotencyKey<'a>>,
-    /// The method has failed: nothing that it called is changed, but what it read must be current.
-    pub(in crate::turn) has_failed: bool,
-    pub(in crate::turn) deadline: Instant,
-}
-
 impl Transactions {
     /// The transaction of a run of an atomic method. It costs nothing until the method calls others.
     pub(in crate::turn) fn begin(
@@ -80,37 +70,36 @@ impl Transactions {
         };
         self.scope(transaction, Some(method))
     }
+}
 
-    /// Commits what an atomic method and everything that it called have changed.
+impl TransactionScope {
+    /// Commits what an atomic method and everything that it called have changed. If the method `has_failed`, nothing that it called
+    /// is changed, but what it read must be current.
     ///
     /// # Errors
     /// Those of [`crate::turn::commit::commit_together`]; `write-limit`; `overloaded`.
     pub(in crate::turn) async fn commit(
         &self,
-        scope: &TransactionScope,
+        request: &TurnRequest<'_>,
         ticket: &mut MailboxTicket,
-        commit: AtomicCommit<'_>,
+        snapshot: &TurnSnapshot,
+        write_set: WriteSet,
+        has_failed: bool,
     ) -> Result<CommitResult, Problem> {
-        let AtomicCommit {
-            snapshot,
-            write_set,
-            key,
-            has_failed,
-            deadline,
-        } = commit;
-        let transaction = &scope.transaction;
+        let (host, key) = (&self.host, request.key.as_ref());
+        let transaction = &self.transaction;
         // From here on nothing waits for a locked object.
         ticket.pipeline().calling_turn.clear();
-        let reads_only = has_failed || (write_set.is_empty() && !scope.has_written());
+        let reads_only = has_failed || (write_set.is_empty() && !self.has_written());
         let mut participants = Participants::default();
         let mut objects = Vec::new();
         let mut awaiting = Vec::new();
         let mut is_cross_partition = false;
-        for branch in scope.branches() {
+        for branch in self.branches() {
             let local = if branch.group == transaction.coordinator {
-                self.branches.remove(&transaction.id, branch.group)
+                host.branches.remove(&transaction.id, branch.group)
             } else if !ticket.needs_two_phases
-                && let Some(local) = self.branches.remove_if_in_log(
+                && let Some(local) = host.branches.remove_if_in_log(
                     &transaction.id,
                     branch.group,
                     &snapshot.location.partition,
@@ -136,7 +125,7 @@ impl Transactions {
             turns => participants.turns = turns?,
         }
         let awaiting = match self
-            .prepare_all(transaction, awaiting, reads_only, deadline)
+            .prepare_all(awaiting, reads_only, request.deadline)
             .await
         {
             Ok(awaiting) => awaiting,
@@ -155,19 +144,19 @@ impl Transactions {
             });
         }
         participants.until_decided = Some(Box::new(UndecidedCommit {
-            _running: scope.registration(),
+            _running: self.registration(),
             record,
-            durable: self.durable.clone(),
+            durable: host.durable.clone(),
         }));
         // If this future is dropped after the commit was proposed, the branches must not be rolled back.
-        scope.take_branches();
-        let tasks = &self.durable.tasks;
+        self.take_branches();
+        let tasks = &host.durable.tasks;
         let result = commit_together(tasks, ticket, snapshot, write_set, key, participants).await;
         match &result {
             Ok(CommitResult::Committed(_)) => {}
             Err(problem) if problem.execution() == Execution::Unknown => {} // the branches will ask
             Ok(CommitResult::Duplicate(_) | CommitResult::Rejected(_)) | Err(_) => {
-                self.roll_back(transaction, awaiting);
+                host.roll_back(transaction, awaiting);
             }
         }
         result
@@ -176,15 +165,14 @@ impl Transactions {
     /// Prepares the branches that need entries of their own. Returns those that wait for the decision.
     async fn prepare_all(
         &self,
-        transaction: &Transaction,
         branches: Vec<Branch>,
         reads_only: bool,
         until: Instant,
     ) -> Result<Vec<Branch>, Problem> {
         let prepare = |branch: Branch| async move {
             let step = TransactionStep::Prepare(PrepareBranch { branch, reads_only });
-            let (node, op) = (NodeId(branch.node), step_op(transaction, step));
-            let prepared = self.objects.send_to_host(node, op, until).await;
+            let (node, op) = (NodeId(branch.node), step_op(&self.transaction, step));
+            let prepared = self.host.objects.mesh.call(node, op, until).await;
             // Whatever has become of it, nothing has taken effect.
             match prepared.map_err(|problem| problem.with_execution(Execution::NotRun))? {
                 Answer::Transaction(TransactionResult {
@@ -223,9 +211,7 @@ fn participant_turns(
 }
 
 fn run_again(snapshot: &TurnSnapshot) -> CommitResult {
-    CommitResult::Rejected(Rejection::Base {
-        current: snapshot.base(),
-    })
+    CommitResult::Rejected(snapshot.outdated())
 }
 
 /// Whether another run of the method may succeed where a branch could not be prepared.

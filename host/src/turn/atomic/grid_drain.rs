@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oprc_odgm::{Commit, CommitReply, Partition, Rejection};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{DrainPartition, Transaction, TransactionStep};
 use tokio::time::Instant;
@@ -83,7 +83,7 @@ async fn fence(partition: &Partition, request: DrainPartition) -> Result<(), Pro
         CommitReply::Committed(_) | CommitReply::Rejected(Rejection::Revision { .. }) => Ok(()),
         CommitReply::Rejected(_) | CommitReply::Duplicate(_) => {
             let detail = "the leader of the partition has changed";
-            Err(Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun))
+            Err(Problem::not_run(Code::Unavailable, detail))
         }
     }
 }

@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_types::canary::CallTarget;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{
     CalledInTransaction, Empty, Invoke, Invoked, Transaction, TransactionRequest,
     TransactionResult, TransactionStep, TransactionStepResult,
 };
-use tokio::task::JoinError;
 use tokio::time::Instant;
 
 use super::branch::{LocalBranch, LockedObject, check_bytes};
@@ -18,13 +17,14 @@ use super::transaction_scope::TransactionScope;
 use crate::metrics::CallSource;
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::{grid_drain, recovery, two_phase};
-use crate::turn::guest_run::{call_context, reply, run_function_in_transaction};
+use crate::turn::guest_run::{call_context, reply};
 use crate::turn::object_location::check_class;
 use crate::turn::problems::check_deadline;
-use crate::turn::request::{MethodCall, TurnRequest, TurnSource, readonly_changed};
+use crate::turn::request::{MethodCall, TurnRequest, TurnSource};
 use crate::turn::snapshot::TurnSnapshot;
 use crate::turn::transaction::buffered_changes::BufferedChanges;
 use crate::turn::transaction::external_access::RunMode;
+use crate::turn::transaction::function_access::FunctionAccess;
 use crate::turn::transaction::turn_transaction::TurnTransaction;
 use crate::turn::triggers::event_of;
 use crate::turn::wait_die::name_busy_object;
@@ -47,8 +47,11 @@ pub(crate) async fn run_step(
             // If the caller is lost meanwhile, this host still has to know what it has prepared.
             let turns = turns.clone();
             let prepare = async move { two_phase::prepare(&turns, transaction, branch).await };
-            let prepared = tokio::spawn(prepare).await;
-            TransactionStepResult::Prepared(prepared.map_err(|error| broken_off(&error))??)
+            let prepared = tokio::spawn(prepare).await.map_err(|error| {
+                let detail = format!("the branch of a transaction could not be prepared: {error}");
+                Problem::new(Code::Internal, detail)
+            })?;
+            TransactionStepResult::Prepared(prepared?)
         }
         Some(TransactionStep::Finish(branch)) => {
             two_phase::finish_branch(turns, &transaction, branch, deadline).await?;
@@ -63,19 +66,12 @@ pub(crate) async fn run_step(
         }
         None => {
             let detail = "this host does not know the step of the transaction";
-            return Err(Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun));
+            return Err(Problem::not_run(Code::Unavailable, detail));
         }
     };
     Ok(TransactionResult {
         result: Some(result),
     })
-}
-
-fn broken_off(error: &JoinError) -> Problem {
-    Problem::new(
-        Code::Internal,
-        format!("the branch of a transaction could not be prepared: {error}"),
-    )
 }
 
 /// Runs a call within a transaction. Nothing of it is committed yet.
@@ -111,19 +107,12 @@ pub(crate) async fn call(
         Ok(called) => called.problem.as_ref().map(Problem::kind),
         Err(problem) => Some(problem.kind()),
     };
-    let view = turns.locator.catalog();
-    let elapsed = begun.elapsed();
-    turns.metrics.record_call(
-        &view,
-        class.as_str(),
-        method.as_str(),
-        CallSource::Call,
-        error,
-        elapsed,
-    );
+    let (class, method) = (class.as_str(), method.as_str());
+    turns.record_call(class, method, CallSource::Call, error, begun);
     called
 }
 
+/// Runs a function. What it calls is part of the transaction.
 async fn call_function(
     turns: &TurnExecutor,
     scope: &Arc<TransactionScope>,
@@ -133,7 +122,13 @@ async fn call_function(
     let target = CallTarget::Function(&call.invoke.invocation);
     let class = turns.classes.resolve(name, target).await?;
     check_class(call.invoke.class_id, class.class.id)?;
-    let result = run_function_in_transaction(&turns.guests, &class, &call, scope.clone()).await;
+    if let Err(problem) = call.check_allowed(&turns.locator.catalog(), name, None) {
+        return Ok(called(scope, Err(problem), false));
+    }
+    let access = FunctionAccess::in_transaction(turns.guests.objects.clone(), scope.clone());
+    let context = call_context(&class, &call);
+    let (result, _) = turns.guests.call(&class, context, access).await;
+    let result = result.map(|output| reply(&class, output));
     Ok(called(scope, result, false))
 }
 
@@ -239,7 +234,7 @@ async fn lock(
     call: &MethodCall<'_>,
 ) -> Result<LockedObject, Problem> {
     let request = &TurnRequest::in_transaction(name, object, *call);
-    let queued = turns.queue(request).await?;
+    let queued = turns.queue(request, None).await?;
     let (mut ticket, location) = (queued.ticket, queued.location);
     loop {
         let speculative = turns
@@ -253,13 +248,7 @@ async fn lock(
         check_class(location.class, class.class.id)?;
         // again, because the call may have waited for the object
         call.check_allowed(&location.catalog(), name, Some(object))?;
-        if call
-            .invoke
-            .readonly
-            .is_some_and(|expected| expected != class.is_readonly(call.method))
-        {
-            return Err(readonly_changed());
-        }
+        call.check_readonly(class.is_readonly(call.method))?;
         let location = turns.locator.locate_for(&class.class, name, object)?;
         let snapshot = TurnSnapshot::for_turn(name, object, location, speculative)?;
         if snapshot.is_of_earlier_term() {

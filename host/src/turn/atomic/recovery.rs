@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{Commit, ObjectLock, Partition};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{
     Answer, Consistency, FinishBranch, Transaction, TransactionDecision, TransactionResult,
@@ -68,25 +68,6 @@ pub(in crate::turn) async fn finish_transaction(
     end_locks(turns, partition, locks, is_committed).await
 }
 
-/// Drops a stored change without a decision. The rest of its transaction may have committed.
-///
-/// # Errors
-/// Why the object may still be locked.
-pub(in crate::turn) async fn drop_change(
-    turns: &TurnExecutor,
-    partition: &Arc<Partition>,
-    key: &LockKey,
-    ticket: &MailboxTicket,
-    held: &ObjectLock,
-    change: &PreparedChange,
-) -> Result<(), Problem> {
-    let (group, name, object) = (key.group, &key.name, &key.object);
-    let transaction = &change.transaction.id;
-    tracing::warn!(group, class = %name, %object, transaction, "dropped a change of an undecided transaction");
-    let locks = vec![(ticket, held.id, Commit::from_bytes(&change.commit)?)];
-    end_locks(turns, partition, locks, false).await
-}
-
 /// Whether a transaction commits, for the partition that coordinates it. No record of an earlier leader can be missing: this
 /// host has applied an entry of its own term. And a method that still runs here is listed until its commit is certain.
 ///
@@ -124,15 +105,14 @@ async fn ask_for_decision(
         return Ok(false); // it stored no decision when it was deleted: see `grid_drain`
     }
     let step = TransactionStep::ReadDecision(oprc_types::wire::Empty {});
-    match request(turns, transaction, transaction.coordinator, step).await? {
-        TransactionStepResult::Decision(decision) => {
-            match TransactionDecision::try_from(decision) {
-                Ok(TransactionDecision::Committed) => Ok(true),
-                Ok(TransactionDecision::RolledBack) => Ok(false),
-                Ok(TransactionDecision::Open) | Err(_) => Err(undecided()),
-            }
-        }
-        _ => Err(unanswered()),
+    let answer = request(turns, transaction, transaction.coordinator, step).await?;
+    let TransactionStepResult::Decision(decision) = answer else {
+        return Err(unanswered());
+    };
+    match TransactionDecision::try_from(decision) {
+        Ok(TransactionDecision::Committed) => Ok(true),
+        Ok(TransactionDecision::RolledBack) => Ok(false),
+        Ok(TransactionDecision::Open) | Err(_) => Err(undecided()),
     }
 }
 
@@ -169,8 +149,7 @@ async fn request(
 }
 
 fn undecided() -> Problem {
-    Problem::new(Code::Unavailable, "the transaction is not decided yet")
-        .with_execution(Execution::NotRun)
+    Problem::not_run(Code::Unavailable, "the transaction is not decided yet")
 }
 
 /// Ends the branches whose transaction is lost: the host of the atomic method is gone, its time is over, or it has ended without

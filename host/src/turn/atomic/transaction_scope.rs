@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use oprc_odgm::Odgm;
 use oprc_types::error::Problem;
 use oprc_types::id::{NodeId, ObjectId};
 use oprc_types::limits::ATOMIC_OBJECTS_MAX;
@@ -25,7 +24,7 @@ const REQUEST_MAX: Duration = Duration::from_secs(2);
 pub(crate) struct TransactionScope {
     pub(crate) transaction: Transaction,
     used: Mutex<UsedBranches>,
-    host: Arc<Transactions>,
+    pub(super) host: Arc<Transactions>,
     /// `None` for a call.
     method: Option<AtomicMethod>,
 }
@@ -176,12 +175,12 @@ pub(crate) struct Transactions {
 
 impl Transactions {
     pub(in crate::turn) fn new(
-        odgm: &Odgm,
+        node: NodeId,
         objects: Arc<ObjectClient>,
         durable: Arc<DurableTurns>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            node: odgm.node_id(),
+            node,
             branches: LocalBranches::default(),
             running: Arc::default(),
             objects,
@@ -217,14 +216,14 @@ impl Transactions {
             let objects = self.objects.clone();
             self.durable.tasks.spawn(async move {
                 let until = Instant::now() + REQUEST_MAX;
-                let _ = objects.send_to_host(NodeId(node), op, until).await; // see `REQUEST_MAX`
+                let _ = objects.mesh.call(NodeId(node), op, until).await; // see `REQUEST_MAX`
             });
         }
     }
 }
 
 /// The operation that asks a host for a step of a transaction.
-pub(super) fn step_op(transaction: &Transaction, step: TransactionStep) -> Op {
+pub(in crate::turn) fn step_op(transaction: &Transaction, step: TransactionStep) -> Op {
     Op::Transaction(TransactionRequest {
         transaction: transaction.clone(),
         step: Some(step),

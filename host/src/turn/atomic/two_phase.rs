@@ -8,7 +8,7 @@ use std::time::Duration;
 use oprc_odgm::{
     Change, Commit, CommitReply, LockChange, MessageEffects, OtherCommit, Partition, Rejection,
 };
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{
     BranchPrepared, Consistency, FinishBranch, Invoke, PrepareBranch, Transaction,
@@ -102,12 +102,7 @@ async fn store(
         });
         prepared.push(PreparedObject {
             ticket: turn.ticket,
-            key: LockKey {
-                group: partition.group(),
-                class: snapshot.location.class,
-                name: snapshot.class.clone(),
-                object: snapshot.object.clone(),
-            },
+            key: LockKey::at(&snapshot.location, &snapshot.class, &snapshot.object),
             lock,
             change,
         });
@@ -193,7 +188,7 @@ async fn wait_until_free(
 ///
 /// # Errors
 /// Why the objects may still be locked.
-pub(super) async fn end_locks(
+pub(in crate::turn) async fn end_locks(
     turns: &TurnExecutor,
     partition: &Arc<Partition>,
     locks: Vec<(&MailboxTicket, u64, Commit)>,
@@ -294,5 +289,5 @@ pub(crate) async fn prepared_objects(
 /// The error if another partition does not say what has become of a transaction.
 pub(super) fn unanswered() -> Problem {
     let detail = "another partition of the transaction gave no answer";
-    Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun)
+    Problem::not_run(Code::Unavailable, detail)
 }

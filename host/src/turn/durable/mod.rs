@@ -1,6 +1,6 @@
 //! Durable turns: a turn that calls others is finished whatever happens to its run, its client or its host.
 //!
-//! Before its first effect, a turn locks its object ([`state_machine`]). The grid calls this lock a hold
+//! Before its first effect, a turn locks its object ([`state_machine`]). The grid stores the lock
 //! (`oprc_odgm::LockChange`). If the run is lost before its commit, [`recovery`] replays the turn from its [`lock_record`]: on
 //! the same state, with the same code and the same inputs. Its calls have the same ids, so the callees' stored outcomes answer them.
 //!

@@ -65,10 +65,7 @@ pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: Cancell
     };
     let tasks = TaskTracker::new();
     let search = odgm.while_leading(
-        |partition, _| {
-            let turns = turns.clone();
-            async move { search(&turns, &partition).await }
-        },
+        |partition, _| search(turns.clone(), partition),
         stop.clone(),
     );
     let finish_all = async {
@@ -86,12 +83,12 @@ pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: Cancell
 }
 
 /// Finds the durable turns of a partition that this host leads.
-async fn search(turns: &TurnExecutor, partition: &Partition) {
+async fn search(turns: Arc<TurnExecutor>, partition: Arc<Partition>) {
     let mut after = None;
     loop {
         let mut page = partition.locked_ids(after.as_ref(), SEARCH_ITEMS);
         for (class, object) in &page {
-            if let Err(problem) = report(turns, partition, *class, object).await {
+            if let Err(problem) = report(&turns, &partition, *class, object).await {
                 tracing::error!(group = partition.group(), %problem, "a durable turn cannot be read");
             }
         }
@@ -224,10 +221,10 @@ fn depth_of(call: &LockRecord) -> usize {
 }
 
 /// A durable turn as its partition stores it. To change it, a caller needs the turn of the object's mailbox.
-pub(super) struct StoredTurn<'a> {
-    turns: &'a TurnExecutor,
-    partition: &'a Arc<Partition>,
-    key: &'a LockKey,
+pub(crate) struct StoredTurn<'a> {
+    pub(super) turns: &'a TurnExecutor,
+    pub(super) partition: &'a Arc<Partition>,
+    pub(super) key: &'a LockKey,
     pub(super) held: ObjectLock,
     pub(super) record: LockRecord,
 }
@@ -237,7 +234,7 @@ impl<'a> StoredTurn<'a> {
     ///
     /// # Errors
     /// The database or the record cannot be read.
-    pub(super) fn read(
+    pub(crate) fn read(
         turns: &'a TurnExecutor,
         partition: &'a Arc<Partition>,
         key: &'a LockKey,
@@ -313,6 +310,12 @@ impl<'a> StoredTurn<'a> {
         ended
     }
 
+    /// Whether the callees may have dropped the outcomes of the turn's calls.
+    pub(super) fn is_too_old(&self) -> bool {
+        // Not `clock_ms`: that is the time of the last entry, and stands still while the partition has no other work.
+        is_past_deadline(self.held.begun_ms, self.partition.now_ms())
+    }
+
     /// Why the turn must not run again, if so.
     fn why_stuck(&self, runs: &Replays) -> Option<String> {
         if self.record.lost_replays >= LOST_REPLAYS_MAX {
@@ -320,7 +323,7 @@ impl<'a> StoredTurn<'a> {
                 "the host stopped or lost its leadership during the last {LOST_REPLAYS_MAX} replays of the call"
             ));
         }
-        if runs.repeats_calls || !is_too_old(self.partition, &self.held) {
+        if runs.repeats_calls || !self.is_too_old() {
             return None;
         }
         let reason = "the call was lost, and too much time has passed to repeat what it called";
@@ -360,7 +363,7 @@ impl<'a> StoredTurn<'a> {
         let journal = Arc::new(self.record.journal(&inputs)?.with_effects(effects));
         drop(inputs);
         // The loads can outlast the deadline. The next attempt gives the turn up, or leaves it to an operator.
-        if is_too_old(partition, &self.held) && !runs.repeats_calls {
+        if self.is_too_old() && !runs.repeats_calls {
             let detail = "the durable turn became too old while its code and inputs were loaded";
             return Err(Problem::new(Code::Unavailable, detail));
         }
@@ -453,12 +456,6 @@ impl<'a> StoredTurn<'a> {
         location.class = key.class;
         TurnSnapshot::for_turn(&key.name, &key.object, location, None)
     }
-}
-
-/// Whether the callees may have dropped the outcomes of the turn's calls.
-pub(super) fn is_too_old(partition: &Partition, held: &ObjectLock) -> bool {
-    // Not `clock_ms`: that is the time of the last entry, and stands still while the partition has no other work.
-    is_past_deadline(held.begun_ms, partition.now_ms())
 }
 
 /// Whether the log of the process may get a line about the problem of a durable turn. The code of a class can cause many.

@@ -12,8 +12,6 @@ use oprc_types::limits::KIB;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::turn::problems::not_run;
-
 /// The unfinished turns of a class at which it can begin no further ones.
 const UNFINISHED_MAX: usize = 512;
 /// The slots for the replays of a class at one call depth.
@@ -43,7 +41,7 @@ impl RecoveryQueue {
         let detail = format!(
             "class {name} has too many unfinished turns on this host; the limit is {UNFINISHED_MAX}"
         );
-        Err(not_run(Code::Overloaded, detail)
+        Err(Problem::not_run(Code::Overloaded, detail)
             .retry_after_ms(1_000)
             .hint(format!("see `oprc locks ls {name}`")))
     }

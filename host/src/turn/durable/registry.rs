@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use oprc_odgm::{ObjectLock, Partition};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::DEADLINE_MS_MAX;
 use oprc_wasm::journal::{EffectList, stored_effects};
@@ -19,7 +19,6 @@ use super::recovery_queue::RecoveryQueue;
 use crate::metrics::Metrics;
 use crate::turn::mailbox::Mailboxes;
 use crate::turn::object_location::ObjectLocation;
-use crate::turn::problems::not_run;
 
 /// What all durable turns of a host have in common.
 pub(crate) struct DurableTurns {
@@ -63,7 +62,7 @@ pub(in crate::turn) fn too_many_locks(class: &str) -> Problem {
         "too many turns of class {class} or its team wait for others: all classes of a partition share its room for such \
          turns, and one class or team can use up to half of it"
     );
-    not_run(Code::Overloaded, detail).retry_after_ms(1_000)
+    Problem::not_run(Code::Overloaded, detail).retry_after_ms(1_000)
 }
 
 /// An object that a turn has locked, or may have.
@@ -246,8 +245,7 @@ impl UnfinishedTurn {
              release it: see `oprc locks ls {name}`"
         );
         // Callers must not try again by themselves.
-        let problem = Problem::new(Code::Unavailable, detail).retry_after_ms(DEADLINE_MS_MAX);
-        problem.with_execution(Execution::NotRun)
+        Problem::not_run(Code::Unavailable, detail).retry_after_ms(DEADLINE_MS_MAX)
     }
 }
 
@@ -369,6 +367,8 @@ impl EffectLists {
 #[allow(clippy::unwrap_used)]
 mod unfinished_turns_tests {
     use futures::FutureExt as _;
+
+    use oprc_types::error::Execution;
 
     use super::*;
 

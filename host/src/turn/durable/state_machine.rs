@@ -273,7 +273,7 @@ impl DurableTurn {
         if let Some(id) = self.state().lock() {
             let unlocked = self.commit(LockChange::End(id), |_| {}).await;
             unlocked.map_err(|problem| problem.with_execution(Execution::Unknown))?;
-            self.turns.metrics.holds_given_up.increment();
+            self.turns.metrics.aborted_locks.increment();
         }
         self.finish();
         Ok(())
@@ -337,7 +337,7 @@ impl DurableTurn {
         let (failure, rejection) = match reply {
             Ok(CommitReply::Committed(_)) => {
                 if locks {
-                    self.turns.metrics.holds.increment();
+                    self.turns.metrics.locks.increment();
                 }
                 return Ok(());
             }

@@ -4,17 +4,13 @@
 use std::sync::Arc;
 
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::wire::{
-    Answer, Invoke, Op, TransactionRequest, TransactionResult, TransactionStep,
-    TransactionStepResult,
-};
+use oprc_types::wire::{Answer, Invoke, TransactionResult, TransactionStep, TransactionStepResult};
 use oprc_wasm::CallOutcome;
 use tokio::time::{Instant, sleep};
 
 use super::nested_calls::{OVERLOADED_PAUSE, OutgoingCall, failure, is_visible_to_guest};
 use super::object_client::{ObjectClient, receive_until, unexpected_answer};
-use crate::turn::atomic::transaction_scope::TransactionScope;
-use crate::turn::problems::not_run;
+use crate::turn::atomic::transaction_scope::{TransactionScope, step_op};
 
 /// Makes a call within the transaction.
 ///
@@ -36,10 +32,7 @@ pub(super) async fn call(
     };
     let subject = callee.to_string();
     loop {
-        let op = Op::Transaction(TransactionRequest {
-            transaction: scope.transaction.clone(),
-            step: Some(TransactionStep::Call(invoke.clone())),
-        });
+        let op = step_op(&scope.transaction, TransactionStep::Call(invoke.clone()));
         let (client, to) = (client.clone(), callee.clone());
         let call = async move { client.send(&to.class, to.object.as_ref(), op, until).await };
         scope.await_answer();
@@ -102,7 +95,7 @@ fn rolled_back(subject: &str, problem: Problem) -> Problem {
     let detail = format!(
         "{subject} failed after it had changed other objects, so the atomic method was rolled back: {problem}"
     );
-    not_run(Code::Conflict, detail).hint(
+    Problem::not_run(Code::Conflict, detail).hint(
         "let the called method check before it calls others, or let the atomic method fail itself",
     )
 }
@@ -114,7 +107,7 @@ mod tests {
     #[test]
     fn rollback_for_lack_of_memory_or_time_is_not_a_conflict() {
         let kind = |code| {
-            let problem = Problem::new(code, "x").with_execution(Execution::NotRun);
+            let problem = Problem::not_run(code, "x");
             rolled_back("C/o.m", problem).kind()
         };
         assert_eq!(kind(Code::Overloaded), Code::Overloaded);

@@ -10,6 +10,7 @@ use oprc_types::wire::Emitted;
 use oprc_wasm::GuestMessage;
 
 use super::write_buffer::WriteBuffer;
+use crate::turn::problems::check_limit;
 
 /// The memory of an item besides its contents: its entry in a half-full B-tree node, and the allocations of its key and value.
 pub(crate) const ITEM_MEMORY_BYTES: usize = 192;
@@ -103,15 +104,9 @@ impl FieldExpirations {
         if self.due_ms.insert(key, due_ms).is_none() {
             self.bytes += bytes;
         }
-        if self.due_ms.len() as u64 <= limits.write_keys {
-            return Ok(());
-        }
-        let detail = format!(
-            "the turn sets the expiry of more than write_keys = {} fields",
-            limits.write_keys
-        );
-        Err(Problem::new(Code::WriteLimit, detail)
-            .hint("set fewer per call, or raise the limit in the manifest"))
+        let excess =
+            |max| format!("the turn sets the expiry of more than write_keys = {max} fields");
+        check_limit(self.due_ms.len(), limits.write_keys, excess, "set fewer")
     }
 
     /// The fields with their times.
@@ -168,27 +163,17 @@ impl SentMessages {
         }
         self.bytes += bytes(&message);
         self.messages.insert(number, message);
-        if self.messages.len() as u64 > limits.messages_max {
-            let detail = format!(
-                "the turn sends more than messages_max = {} messages",
-                limits.messages_max
-            );
-            return Err(Problem::new(Code::WriteLimit, detail)
-                .hint("send fewer per call, or raise the limit in the manifest"));
-        }
+        let count = self.messages.len();
+        let excess = |max| format!("the turn sends more than messages_max = {max} messages");
+        check_limit(count, limits.messages_max, excess, "send fewer")?;
         self.check_bytes(limits)
     }
 
     fn check_bytes(&self, limits: &ClassLimits) -> Result<(), Problem> {
-        if self.bytes as u64 > limits.write_kib * 1024 {
-            let detail = format!(
-                "the messages and cancelled timers of the turn take more than write_kib = {} KiB",
-                limits.write_kib
-            );
-            return Err(Problem::new(Code::WriteLimit, detail)
-                .hint("send or cancel less per call, or raise the limit in the manifest"));
-        }
-        Ok(())
+        let what = "the messages and cancelled timers of the turn";
+        let excess = |max| format!("{what} take more than write_kib = {max} KiB");
+        let kib = self.bytes.div_ceil(1024);
+        check_limit(kib, limits.write_kib, excess, "send or cancel less")
     }
 
     /// Cancels the timer of that name. `committed` says whether the committed state has one. Returns whether there was one.

@@ -12,13 +12,12 @@ use oprc_telemetry::failpoint::failpoint;
 use oprc_types::error::Problem;
 use oprc_wasm::{
     CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse, OutgoingContext,
-    OutputGateCheck, RemoteObjects, RequestEffect,
+    OutputGateCheck, RequestEffect,
 };
 use tokio::time::Instant;
 
 use super::atomic_calls;
 use super::durable_calls::DurableCall;
-use super::guest_reads::GuestReads;
 use super::nested_calls::{CallPlan, CallingRun, arguments_digest, send};
 use super::object_client::ObjectClient;
 use crate::turn::atomic::transaction_scope::TransactionScope;
@@ -197,16 +196,5 @@ impl ExternalAccess {
             may_be_replayed,
             gate,
         }
-    }
-
-    /// Committed reads of other objects. A durable turn records their results in its journal.
-    pub(super) fn remote_objects(&self, call: &CallContext) -> Arc<dyn RemoteObjects> {
-        Arc::new(GuestReads {
-            client: self.client.clone(),
-            class: call.class.clone(),
-            class_id: call.class_id,
-            access: call.access.clone(),
-            journal: self.mode.durable().map(LazyTurn::journal),
-        })
     }
 }

@@ -7,18 +7,19 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::ClassName;
 use oprc_types::wire::{Answer, Consistency, FieldPage, ListFields, Op, WriteMode, WriteObject};
 use oprc_wasm::{
     BucketRead, BucketWrite, CallContext, CallOutcome, Callee, InstanceReuse, ObjectAccess,
-    OutgoingContext, RemoteObjects,
+    ObjectRead, OutgoingContext, journal,
 };
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::external_access::{ExternalAccess, RunMode};
 use super::nested_calls::{OVERLOADED_PAUSE, failure};
-use super::object_client::{ObjectClient, ReadTarget, deployed, receive_until, unexpected_answer};
+use super::object_client::{ObjectClient, ReadTarget, receive_until, unexpected_answer};
+use crate::components::class_registry::find_class;
 use crate::turn::atomic::transaction_scope::TransactionScope;
 use crate::turn::external_write::{check_fields, check_size};
 use crate::turn::problems::ExternalEffects;
@@ -140,7 +141,22 @@ impl ObjectAccess for FunctionAccess {
                 consistency: Consistency::Lease as i32,
                 ..WriteObject::default()
             });
-            match receive_until(send_write(client, class, write.object, op, until), until).await {
+            let object = write.object;
+            // The write is repeated while the leader of its object is overloaded.
+            let send = async move {
+                let mut pause = OVERLOADED_PAUSE;
+                loop {
+                    match client.send(&class, Some(&object), op.clone(), until).await {
+                        Err(busy)
+                            if busy.kind() == Code::Overloaded
+                                && Instant::now() + pause < until => {}
+                        answer => return answer,
+                    }
+                    sleep(pause).await;
+                    pause = (2 * pause).min(PAUSE_MAX);
+                }
+            };
+            match receive_until(send, until).await {
                 Ok(Answer::Written(_)) => Ok(true),
                 Ok(_) => Err(unexpected_answer()),
                 Err(problem) if problem.kind() == Code::VersionMismatch => Ok(false),
@@ -174,35 +190,26 @@ impl ObjectAccess for FunctionAccess {
         self.external.client.record_memory(class, bytes);
     }
 
-    fn remote_objects(&self, call: &CallContext) -> Arc<dyn RemoteObjects> {
-        self.external.remote_objects(call)
+    fn signature(&self, call: &CallContext, class: &ClassName, method: &str) -> Option<String> {
+        self.external.signature(call, class, method)
+    }
+
+    fn read<'a>(
+        &self,
+        call: &'a CallContext,
+        class: &'a ClassName,
+        read: ObjectRead,
+        until: Instant,
+    ) -> BoxFuture<'a, Result<journal::Answer, Problem>> {
+        self.external.read(call, None, class, read, until)
     }
 }
 
 /// The pause between the attempts of a write doubles up to this.
 const PAUSE_MAX: Duration = Duration::from_millis(320);
 
-/// Sends a write to the leader of its object, and repeats it while that is overloaded.
-async fn send_write(
-    client: Arc<ObjectClient>,
-    class: ClassName,
-    object: ObjectId,
-    op: Op,
-    until: Instant,
-) -> Result<Answer, Problem> {
-    let mut pause = OVERLOADED_PAUSE;
-    loop {
-        match client.send(&class, Some(&object), op.clone(), until).await {
-            Err(busy) if busy.kind() == Code::Overloaded && Instant::now() + pause < until => {}
-            answer => return answer,
-        }
-        sleep(pause).await;
-        pause = (2 * pause).min(PAUSE_MAX);
-    }
-}
-
 fn revision(client: &ObjectClient, class: &ClassName, class_id: u64) -> Result<u64, Problem> {
     let catalog = client.catalog();
     client.check_not_purged(class_id)?;
-    Ok(deployed(&catalog, class)?.revision)
+    Ok(find_class(&catalog, class)?.revision)
 }

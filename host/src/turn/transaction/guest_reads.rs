@@ -3,134 +3,124 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::{FutureExt as _, TryFutureExt as _};
-use oprc_types::catalog::{ClassAccess, ClassUse};
+use oprc_types::catalog::ClassUse;
 use oprc_types::error::Problem;
-use oprc_types::id::{ClassName, FieldKey, ObjectId};
-use oprc_types::indexes::ObjectQuery;
-use oprc_types::wire::{ObjectEntry, ObjectPage, QueryPage};
-use oprc_wasm::RemoteObjects;
+use oprc_types::id::ClassName;
 use oprc_wasm::journal::{Answer, Asked, Journal, OptionalBytes};
+use oprc_wasm::{CallContext, ObjectRead};
 use tokio::time::Instant;
 
+use super::external_access::ExternalAccess;
 use super::object_client::ObjectClient;
+use crate::turn::durable::state_machine::LazyTurn;
+use crate::turn::output_gate::OutputGate;
+use crate::turn::snapshot::TurnSnapshot;
 
-/// Reads other objects for the guest of one run.
-pub(super) struct GuestReads {
-    pub(super) client: Arc<ObjectClient>,
-    pub(super) class: ClassName,
-    pub(super) class_id: u64,
-    pub(super) access: Arc<ClassAccess>,
-    /// Records what the turn was told. `None` if it never runs again.
-    pub(super) journal: Option<Arc<Journal>>,
-}
-
-impl GuestReads {
-    /// Answers a read in `class`: from the journal if an earlier run has asked this `question`, otherwise by `read` if it is allowed.
-    async fn answer(
+impl ExternalAccess {
+    /// See [`oprc_wasm::ObjectAccess::signature`].
+    pub(super) fn signature(
         &self,
+        call: &CallContext,
         class: &ClassName,
-        question: &[&[u8]],
-        read: BoxFuture<'_, Result<Answer, Problem>>,
-    ) -> Result<Answer, Problem> {
-        let asked = self.journal.as_ref().map(|journal| journal.ask(question));
-        let question = match asked.transpose()? {
-            Some(Asked::Recorded(answer)) => return Ok(answer),
-            Some(Asked::New(question)) => Some(question),
-            None => None,
-        };
-        self.client.check_not_purged(self.class_id)?;
-        self.check_use(class, ClassUse::Read)?;
-        let answer = read.await;
-        // The read has looked up the name itself, in a catalog that may be newer.
-        self.client.check_not_purged(self.class_id)?;
-        let answer = answer?;
-        if let (Some(journal), Some(question)) = (&self.journal, question) {
-            journal.record(question, answer.clone())?;
-        }
-        Ok(answer)
+        method: &str,
+    ) -> Option<String> {
+        let catalog = self.client.catalog();
+        let allowed = catalog.check_use(&call.class, &call.access, class, ClassUse::Call);
+        let class = allowed.ok().and(catalog.class(class.as_str()))?;
+        Some(class.method_like(method)?.signature())
     }
 
-    fn check_use(&self, class: &ClassName, kind: ClassUse) -> Result<(), Problem> {
-        let catalog = self.client.catalog();
-        catalog.check_use(&self.class, &self.access, class, kind)
+    /// Answers a read in `class`: from the journal if an earlier run has made it, otherwise from the grid if it is allowed.
+    pub(super) fn read<'a>(
+        &self,
+        call: &'a CallContext,
+        own: Option<&TurnSnapshot>,
+        class: &'a ClassName,
+        read: ObjectRead,
+        until: Instant,
+    ) -> BoxFuture<'a, Result<Answer, Problem>> {
+        let client = self.client.clone();
+        let journal = self.mode.durable().map(LazyTurn::journal);
+        // A read that can include the turn's own object waits for the commits in flight. It would otherwise see an older state.
+        let gate = own
+            .filter(|own| own.speculative.is_some() && own.class == *class)
+            .filter(|own| !matches!(&read, ObjectRead::Field(id, _) if *id != own.object))
+            .map(OutputGate::of);
+        Box::pin(async move {
+            if let Some(gate) = gate {
+                gate.pass(until).await?;
+            }
+            let asked = journal.as_ref().map(|journal| ask(journal, class, &read));
+            let question = match asked.transpose()? {
+                Some(Asked::Recorded(answer)) => return Ok(answer),
+                Some(Asked::New(question)) => Some(question),
+                None => None,
+            };
+            client.check_not_purged(call.class_id)?;
+            client
+                .catalog()
+                .check_use(&call.class, &call.access, class, ClassUse::Read)?;
+            let answer = fetch(&client, class, read, until).await;
+            // The read has looked up the name itself, in a catalog that may be newer.
+            client.check_not_purged(call.class_id)?;
+            let answer = answer?;
+            if let (Some(journal), Some(question)) = (journal, question) {
+                journal.record(question, answer.clone())?;
+            }
+            Ok(answer)
+        })
     }
 }
 
-impl RemoteObjects for GuestReads {
-    fn signature(&self, class: &ClassName, method: &str) -> Option<String> {
-        let catalog = self.client.catalog();
-        self.check_use(class, ClassUse::Call).ok()?;
-        let method = catalog.class(class.as_str())?.method_like(method)?;
-        Some(method.signature())
-    }
-
-    fn read<'a>(
-        &'a self,
-        class: &'a ClassName,
-        object: &'a ObjectId,
-        key: &'a FieldKey,
-        until: Instant,
-    ) -> BoxFuture<'a, Result<Option<Bytes>, Problem>> {
-        Box::pin(async move {
-            let question =
-                ["get", class.as_str(), object.as_str(), key.as_str()].map(str::as_bytes);
-            let read = self.client.read_field(class, object, key, until);
-            let read = read.map_ok(|value| Answer::Field(OptionalBytes { value }));
-            match self.answer(class, &question, read.boxed()).await? {
-                Answer::Field(field) => Ok(field.value),
-                _ => Err(Answer::unexpected()),
-            }
-        })
-    }
-
-    fn list<'a>(
-        &'a self,
-        class: &'a ClassName,
-        prefix: &'a str,
-        after: &'a str,
-        limit: usize,
-        until: Instant,
-    ) -> BoxFuture<'a, Result<(Vec<ObjectEntry>, bool), Problem>> {
-        Box::pin(async move {
-            let parts = [class.as_str(), prefix, after].map(str::as_bytes);
-            let question = [b"list", parts[0], parts[1], parts[2], &limit.to_le_bytes()];
-            let read = self.client.list_objects(class, prefix, after, limit, until);
-            let read = read.map_ok(|(items, more)| {
-                Answer::Objects(ObjectPage {
-                    items,
-                    more,
-                    stale_ms: None,
-                })
-            });
-            match self.answer(class, &question, read.boxed()).await? {
-                Answer::Objects(page) => Ok((page.items, page.more)),
-                _ => Err(Answer::unexpected()),
-            }
-        })
-    }
-
-    fn find<'a>(
-        &'a self,
-        class: &'a ClassName,
-        query: ObjectQuery,
-        limit: usize,
-        until: Instant,
-    ) -> BoxFuture<'a, Result<QueryPage, Problem>> {
-        Box::pin(async move {
-            let counts = [limit, query.conditions.len()].map(usize::to_le_bytes);
-            let mut question = Vec::from(["find", class.as_str(), &query.order].map(str::as_bytes));
+/// Looks for a read in the journal. Durable turns store the hashes of these parts, so they must never change.
+fn ask(journal: &Journal, class: &ClassName, read: &ObjectRead) -> Result<Asked, Problem> {
+    let class = class.as_str();
+    match read {
+        ObjectRead::Field(object, key) => {
+            journal.ask(&["get", class, object.as_str(), key.as_str()].map(str::as_bytes))
+        }
+        ObjectRead::List {
+            prefix,
+            after,
+            limit,
+        } => {
+            let parts = [class, prefix, after].map(str::as_bytes);
+            journal.ask(&[b"list", parts[0], parts[1], parts[2], &limit.to_le_bytes()])
+        }
+        ObjectRead::Find { query, limit } => {
+            let counts = [*limit, query.conditions.len()].map(usize::to_le_bytes);
+            let mut question = Vec::from(["find", class, &query.order].map(str::as_bytes));
             question.extend([&query.after[..], &counts[0], &counts[1]]);
             let texts = query.conditions.iter().chain(&query.fields);
             question.extend(texts.map(String::as_bytes));
-            let read = self.client.find_objects(class, query.clone(), limit, until);
-            let read = read.map_ok(Answer::Matches);
-            match self.answer(class, &question, read.boxed()).await? {
-                Answer::Matches(page) => Ok(page),
-                _ => Err(Answer::unexpected()),
-            }
-        })
+            journal.ask(&question)
+        }
+    }
+}
+
+async fn fetch(
+    client: &Arc<ObjectClient>,
+    class: &ClassName,
+    read: ObjectRead,
+    until: Instant,
+) -> Result<Answer, Problem> {
+    match read {
+        ObjectRead::Field(object, key) => {
+            let value = client.read_field(class, &object, &key, until).await?;
+            Ok(Answer::Field(OptionalBytes { value }))
+        }
+        ObjectRead::List {
+            prefix,
+            after,
+            limit,
+        } => {
+            let page = client.list_objects(class, &prefix, &after, limit, until);
+            page.await.map(Answer::Objects)
+        }
+        ObjectRead::Find { query, limit } => {
+            let page = client.find_objects(class, query, limit, until);
+            page.await.map(Answer::Matches)
+        }
     }
 }

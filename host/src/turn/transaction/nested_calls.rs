@@ -13,15 +13,16 @@ use oprc_types::access::Team;
 use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{CatalogView, Class, ClassUse};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{MethodName, ObjectId};
+use oprc_types::id::ObjectId;
 use oprc_types::limits::KIB;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op, PayloadForm, WaitingCaller};
 use oprc_wasm::{CallContext, CallOutcome, Callee, call_deadline};
 use tokio::time::{Instant, sleep};
 
-use super::object_client::{ObjectClient, no_class, receive_until, unexpected_answer};
+use super::object_client::{ObjectClient, receive_until, unexpected_answer};
+use crate::components::class_registry::find_class;
 use crate::turn::idempotency::fingerprint;
-use crate::turn::problems::{is_outcome, not_run};
+use crate::turn::problems::is_outcome;
 use crate::turn::request::payload_form;
 
 /// The pause before an overloaded callee is called again.
@@ -100,18 +101,13 @@ impl CallingRun<'_> {
         if let Err(denied) = allowed.and(public) {
             return Ok(CallPlan::Reject(denied.with_execution(Execution::NotRun)));
         }
-        if self.waits_for_this_run(&callee) {
-            return Ok(CallPlan::Reject(reentrant(&callee)));
-        }
-        let Some(class) = catalog.class(callee.class.as_str()) else {
-            let problem = no_class(&callee.class).with_execution(Execution::NotRun);
-            return Ok(CallPlan::Reject(problem));
+        let class = match self.check_chain(&callee, catalog) {
+            Ok(class) => class,
+            Err(problem) => return Ok(CallPlan::Reject(problem.with_execution(Execution::NotRun))),
         };
-        if let Err(problem) = self.check_depth(&callee) {
-            return Ok(CallPlan::Reject(problem));
-        }
         let serving = object.map(|object| class.serving(CallTarget::Object(object)));
-        let readonly = serving.is_some_and(|serving| is_readonly(serving, &callee.method));
+        let readonly =
+            serving.is_some_and(|class| class.settings.is_readonly(callee.method.as_str()));
         if self.reads_only && !readonly {
             return Err(not_readonly(&callee));
         }
@@ -121,16 +117,26 @@ impl CallingRun<'_> {
         Ok(CallPlan::Send(self.outgoing(callee, class, readonly)))
     }
 
-    /// Checks the length of the chain against the `call_depth` of the calling class.
-    fn check_depth(&self, callee: &Callee) -> Result<(), Problem> {
+    /// Checks that the callee can extend the chain of calls, within the `call_depth` of the calling class. Returns its class.
+    fn check_chain<'v>(
+        &self,
+        callee: &Callee,
+        view: &'v CatalogView,
+    ) -> Result<&'v Class, Problem> {
+        if self.waits_for_this_run(callee) {
+            let detail =
+                format!("{callee} cannot be called from here: its object waits for this very call");
+            return Err(Problem::not_run(Code::ReentrantCall, detail));
+        }
+        let class = find_class(view, &callee.class)?;
         let depth = self.call.chain.len() as u64 + 1;
         let depth_max = self.call.limits.call_depth;
         if depth <= depth_max {
-            return Ok(());
+            return Ok(class);
         }
         let detail =
             format!("{callee} would be call {depth} of the chain; call_depth = {depth_max}");
-        Err(not_run(Code::CallDepth, detail))
+        Err(Problem::not_run(Code::CallDepth, detail))
     }
 
     /// Whether the callee's object is in the chain of callers. It would wait for itself.
@@ -336,23 +342,10 @@ pub(super) fn is_visible_to_guest(problem: &Problem) -> bool {
 
 /// The failure of a call that gave no answer in time, and never takes effect.
 pub(super) fn cancelled(subject: &str) -> Problem {
-    not_run(
+    Problem::not_run(
         Code::CallTimeout,
         format!("{subject} gave no answer in time, and was cancelled"),
     )
-}
-
-fn is_readonly(class: &Class, method: &MethodName) -> bool {
-    // sorted by the manifest's parser
-    let names = &class.settings.readonly;
-    let found = names.binary_search_by(|name| name.as_str().cmp(method.as_str()));
-    found.is_ok()
-}
-
-fn reentrant(callee: &Callee) -> Problem {
-    let detail =
-        format!("{callee} cannot be called from here: its object waits for this very call");
-    not_run(Code::ReentrantCall, detail)
 }
 
 /// Keeps arguments off the mesh that no version of the class accepts.
@@ -368,7 +361,7 @@ fn check_size(callee: &Callee, class: &Class) -> Result<(), Problem> {
     let detail = format!(
         "the request for {callee} has {bytes} bytes; the limit of the class is {bytes_max}"
     );
-    Err(not_run(Code::PayloadTooLarge, detail))
+    Err(Problem::not_run(Code::PayloadTooLarge, detail))
 }
 
 fn not_readonly(callee: &Callee) -> Problem {

@@ -6,7 +6,7 @@ use crate::tests::support::call as sample;
 use bytes::Bytes;
 use oprc_types::access::{ClassPattern, ClassPatterns, ClassReach};
 use oprc_types::catalog::{Canary, ClassAccess, ClassSettings};
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassName, MethodName};
 use oprc_types::wire::Header;
 
 use super::*;

@@ -18,16 +18,16 @@ use oprc_types::id::{ClassName, FieldKey, NodeId, ObjectId};
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::wire::{
-    Answer, Consistency, FieldRead, ListObjects, ObjectEntry, Op, QueryObjects, QueryPage,
-    ReadField,
+    Answer, Consistency, FieldRead, ListObjects, ObjectEntry, ObjectPage, Op, QueryObjects,
+    QueryPage, ReadField,
 };
 use oprc_wasm::Runtime;
 use oprc_wasm::limits::ClassPool;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::components::class_registry::find_class;
 use crate::metrics::Metrics;
-use crate::turn::atomic::undecided_reads::StoredObject;
 use crate::turn::problems::{is_transient, purged};
 use crate::turn::read_consistency::confirm_object_read;
 
@@ -43,7 +43,7 @@ pub(super) enum ReadTarget {
 /// Reads and calls objects on any host.
 pub(crate) struct ObjectClient {
     odgm: Arc<Odgm>,
-    mesh: Mesh,
+    pub(in crate::turn) mesh: Mesh,
     cluster: ClusterClient,
     metrics: Arc<Metrics>,
     pub(in crate::turn) runtime: Runtime,
@@ -152,19 +152,6 @@ impl ObjectClient {
             .await
     }
 
-    /// Sends an operation to one host, once.
-    ///
-    /// # Errors
-    /// What the operation fails with.
-    pub(in crate::turn) async fn send_to_host(
-        &self,
-        node: NodeId,
-        op: Op,
-        until: Instant,
-    ) -> Result<Answer, Problem> {
-        self.mesh.call(node, op, until).await
-    }
-
     /// Whether another host is alive.
     pub(in crate::turn) fn is_alive(&self, node: NodeId) -> bool {
         self.mesh.directory().is_alive(node)
@@ -190,19 +177,16 @@ impl ObjectClient {
         until: Instant,
     ) -> Result<Option<Bytes>, Problem> {
         let catalog = self.catalog();
-        let known = deployed(&catalog, class)?;
+        let known = find_class(&catalog, class)?;
         let class_id = known.id;
         let revision = known.revision;
         let group = catalog.locate(known, class, object).map(|info| info.group);
         let group = group.ok_or_else(|| no_partition(class))?;
         drop(catalog);
         if let Some(partition) = self.odgm.partition(group) {
-            let stored = StoredObject {
-                partition: &partition,
-                class: class_id,
-                id: object,
-            };
-            if is_confirmed(confirm_object_read(stored, Consistency::Lease, until).await)? {
+            let confirmed =
+                confirm_object_read(&partition, class_id, object, Consistency::Lease, until);
+            if is_confirmed(confirmed.await)? {
                 let reader = partition.object_snapshot(class_id, object)?;
                 let Some(head) = reader.head(class_id, object)? else {
                     return Ok(None);
@@ -239,10 +223,10 @@ impl ObjectClient {
         after: &str,
         limit: usize,
         until: Instant,
-    ) -> Result<(Vec<ObjectEntry>, bool), Problem> {
+    ) -> Result<ObjectPage, Problem> {
         let limit = limit.min(PAGE_ITEMS_MAX);
         let catalog = self.catalog();
-        let known = deployed(&catalog, class)?;
+        let known = find_class(&catalog, class)?;
         let class_id = known.id;
         let revision = known.revision;
         let grid = catalog
@@ -274,7 +258,11 @@ impl ObjectClient {
             .collect();
         drop(catalog);
         let page = merge_pages(sets, &after.to_owned(), limit, fetch).await?;
-        Ok((page.items, page.more))
+        Ok(ObjectPage {
+            items: page.items,
+            more: page.more,
+            stale_ms: None,
+        })
     }
 
     async fn list_partition(
@@ -293,6 +281,53 @@ impl ObjectClient {
             Answer::Objects(page) => Ok((page.items, page.more)),
             _ => Err(unexpected_answer()),
         }
+    }
+
+    /// A page of the objects that a query finds. It may have fewer than `limit` objects, but has at least one if more follow.
+    ///
+    /// # Errors
+    /// `not-found` for the class; `invalid` for a scan beyond its limits; `call-timeout` if a partition gives no answer, or is still
+    /// building the index.
+    pub(crate) async fn find_objects(
+        self: &Arc<Self>,
+        class: &ClassName,
+        query: ObjectQuery,
+        limit: usize,
+        until: Instant,
+    ) -> Result<QueryPage, Problem> {
+        let catalog = self.catalog();
+        let known = find_class(&catalog, class)?;
+        let grid = catalog
+            .grid(&known.grid)
+            .ok_or_else(|| no_partition(class))?;
+        let plan = query
+            .plan(known)
+            .map_err(|problem| cannot_find(class, problem))?;
+        let plan = &QueryObjects {
+            consistency: Consistency::Lease as i32,
+            revision: known.revision,
+            class_id: known.id,
+            ..plan
+        };
+        let send = |group, query| async move {
+            let target = ReadTarget::Group(group);
+            let read = self.remote_read(target, Op::QueryObjects(query), until);
+            match read.await? {
+                Answer::Matches(page) if page.is_built => Ok(page),
+                Answer::Matches(_) => Err(index_not_ready(class, plan)),
+                _ => Err(unexpected_answer()),
+            }
+        };
+        let sets = partition_sets(grid, plan);
+        drop(catalog);
+        let mut page = find_page(plan, sets, &plan.after, limit, send).await?;
+        plan.end_page(&mut page.items);
+        Ok(QueryPage {
+            items: page.items,
+            more: page.more,
+            is_built: true,
+            ..QueryPage::default()
+        })
     }
 
     /// Sends a read to the leader of a partition.
@@ -380,21 +415,6 @@ fn is_confirmed<T>(confirmation: Result<T, Problem>) -> Result<bool, Problem> {
     }
 }
 
-/// The class that a read names.
-///
-/// # Errors
-/// `not-found`
-pub(super) fn deployed<'v>(
-    catalog: &'v CatalogView,
-    name: &ClassName,
-) -> Result<&'v Class, Problem> {
-    catalog.class(name.as_str()).ok_or_else(|| no_class(name))
-}
-
-pub(super) fn no_class(class: &ClassName) -> Problem {
-    Problem::new(Code::NotFound, format!("class {class} is not deployed"))
-}
-
 pub(super) fn no_partition(class: &ClassName) -> Problem {
     Problem::new(
         Code::Internal,
@@ -407,55 +427,6 @@ pub(super) fn unexpected_answer() -> Problem {
         Code::Internal,
         "a host answered another operation than the requested one",
     )
-}
-
-impl ObjectClient {
-    /// A page of the objects that a query finds. It may have fewer than `limit` objects, but has at least one if more follow.
-    ///
-    /// # Errors
-    /// `not-found` for the class; `invalid` for a scan beyond its limits; `call-timeout` if a partition gives no answer, or is still
-    /// building the index.
-    pub(crate) async fn find_objects(
-        self: &Arc<Self>,
-        class: &ClassName,
-        query: ObjectQuery,
-        limit: usize,
-        until: Instant,
-    ) -> Result<QueryPage, Problem> {
-        let catalog = self.catalog();
-        let known = deployed(&catalog, class)?;
-        let grid = catalog
-            .grid(&known.grid)
-            .ok_or_else(|| no_partition(class))?;
-        let plan = query
-            .plan(known)
-            .map_err(|problem| cannot_find(class, problem))?;
-        let plan = &QueryObjects {
-            consistency: Consistency::Lease as i32,
-            revision: known.revision,
-            class_id: known.id,
-            ..plan
-        };
-        let send = |group, query| async move {
-            let target = ReadTarget::Group(group);
-            let read = self.remote_read(target, Op::QueryObjects(query), until);
-            match read.await? {
-                Answer::Matches(page) if page.is_built => Ok(page),
-                Answer::Matches(_) => Err(index_not_ready(class, plan)),
-                _ => Err(unexpected_answer()),
-            }
-        };
-        let sets = partition_sets(grid, plan);
-        drop(catalog);
-        let mut page = find_page(plan, sets, &plan.after, limit, send).await?;
-        plan.end_page(&mut page.items);
-        Ok(QueryPage {
-            items: page.items,
-            more: page.more,
-            is_built: true,
-            ..QueryPage::default()
-        })
-    }
 }
 
 /// The error of a query that needs an index which a partition does not have.

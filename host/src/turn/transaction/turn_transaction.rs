@@ -3,16 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::limits::{PAGE_BYTES_MAX, PAGE_ITEMS_MAX};
 use oprc_types::wire::{Emitted, Field};
-use oprc_wasm::journal::Journal;
+use oprc_wasm::journal::{Answer, Journal};
 use oprc_wasm::{
     CallContext, CallOutcome, Callee, GuestMessage, InstanceLease, InstanceReuse, ObjectAccess,
-    OutgoingContext, RemoteObjects,
+    ObjectRead, OutgoingContext,
 };
 use tokio::time::Instant;
 
@@ -21,7 +20,6 @@ use super::external_access::{ExternalAccess, RunMode};
 use super::object_client::ObjectClient;
 use super::write_buffer::Lookup;
 use crate::turn::durable::state_machine::LazyTurn;
-use crate::turn::output_gate::OutputGate;
 use crate::turn::snapshot::TurnSnapshot;
 
 /// A method's run on its object.
@@ -61,43 +59,6 @@ impl TurnTransaction {
             Problem::new(Code::Invalid, format!("{operation} in a read-only method"))
                 .hint("remove the method from `readonly` in the manifest, or do not write in it"),
         )
-    }
-
-    /// See [`ObjectAccess::list`]. The fields that the run has deleted are read too, so this can take several steps.
-    async fn list_fields(
-        &mut self,
-        prefix: &str,
-        after: &str,
-        limit: usize,
-    ) -> Result<(Vec<Field>, bool), Problem> {
-        let limit = limit.min(PAGE_ITEMS_MAX);
-        let mut found = Vec::new();
-        let mut bytes = 0;
-        let mut after = after.to_owned();
-        loop {
-            tokio::task::coop::consume_budget().await; // the run may have deleted many pages of fields
-            // one more than requested: only then it is certain that a field follows which this run has not deleted
-            let missing = limit + 1 - found.len();
-            let (page, more) = if self.changes.fields.shows_committed() {
-                self.snapshot.live_fields(prefix, &after, missing)?
-            } else {
-                (Vec::new(), false)
-            };
-            let written = &self.changes.fields;
-            let merged = written.merge(&page, more, prefix, &after, missing);
-            for field in merged.items {
-                bytes += field.key.len() + field.value.len();
-                found.push(field);
-            }
-            match merged.resume {
-                Some(key) if found.is_empty() || bytes < PAGE_BYTES_MAX => after = key,
-                _ => {
-                    let more = merged.more || found.len() > limit;
-                    found.truncate(limit);
-                    return Ok((found, more));
-                }
-            }
-        }
     }
 }
 
@@ -146,13 +107,43 @@ impl ObjectAccess for TurnTransaction {
         Ok(exists)
     }
 
+    /// The fields that the run has deleted are read too, so this can take several steps.
     fn list<'a>(
         &'a mut self,
         prefix: &'a str,
         after: &'a str,
         limit: usize,
     ) -> BoxFuture<'a, Result<(Vec<Field>, bool), Problem>> {
-        self.list_fields(prefix, after, limit).boxed()
+        Box::pin(async move {
+            let limit = limit.min(PAGE_ITEMS_MAX);
+            let mut found = Vec::new();
+            let mut bytes = 0;
+            let mut after = after.to_owned();
+            loop {
+                tokio::task::coop::consume_budget().await; // the run may have deleted many pages of fields
+                // one more than requested: only then it is certain that a field follows which this run has not deleted
+                let missing = limit + 1 - found.len();
+                let (page, more) = if self.changes.fields.shows_committed() {
+                    self.snapshot.live_fields(prefix, &after, missing)?
+                } else {
+                    (Vec::new(), false)
+                };
+                let written = &self.changes.fields;
+                let merged = written.merge(&page, more, prefix, &after, missing);
+                for field in merged.items {
+                    bytes += field.key.len() + field.value.len();
+                    found.push(field);
+                }
+                match merged.resume {
+                    Some(key) if found.is_empty() || bytes < PAGE_BYTES_MAX => after = key,
+                    _ => {
+                        let more = merged.more || found.len() > limit;
+                        found.truncate(limit);
+                        return Ok((found, more));
+                    }
+                }
+            }
+        })
     }
 
     fn clear(&mut self) -> Result<(), Problem> {
@@ -218,14 +209,6 @@ impl ObjectAccess for TurnTransaction {
         self.external.mode.durable().map(LazyTurn::journal)
     }
 
-    fn wait_committed(&self, until: Instant) -> BoxFuture<'static, Result<(), Problem>> {
-        // without commits in flight, the snapshot is the committed state
-        if self.snapshot.speculative.is_none() {
-            return std::future::ready(Ok(())).boxed();
-        }
-        OutputGate::of(&self.snapshot).pass(until).boxed()
-    }
-
     fn buffered_bytes(&self) -> usize {
         let durable = self.external.mode.durable();
         let journal = durable.and_then(|turn| turn.journal.get());
@@ -256,7 +239,18 @@ impl ObjectAccess for TurnTransaction {
         self.external.client.record_memory(class, bytes);
     }
 
-    fn remote_objects(&self, call: &CallContext) -> Arc<dyn RemoteObjects> {
-        self.external.remote_objects(call)
+    fn signature(&self, call: &CallContext, class: &ClassName, method: &str) -> Option<String> {
+        self.external.signature(call, class, method)
+    }
+
+    fn read<'a>(
+        &self,
+        call: &'a CallContext,
+        class: &'a ClassName,
+        read: ObjectRead,
+        until: Instant,
+    ) -> BoxFuture<'a, Result<Answer, Problem>> {
+        self.external
+            .read(call, Some(&self.snapshot), class, read, until)
     }
 }

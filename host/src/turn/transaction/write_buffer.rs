@@ -12,6 +12,8 @@ use oprc_types::id::FieldKey;
 use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, PAGE_BYTES_MAX};
 use oprc_types::wire::{Field, FieldWrite};
 
+use crate::turn::problems::check_limit;
+
 /// The fields that a turn has written so far.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct WriteBuffer {
@@ -118,22 +120,10 @@ impl WriteBuffer {
         let old = self.writes.get(&key);
         let keys = self.writes.len() + usize::from(old.is_none());
         let bytes = self.bytes - old.map_or(0, size) + size(&value);
-        if keys as u64 > limits.write_keys {
-            let detail = format!(
-                "the turn writes more than write_keys = {} fields",
-                limits.write_keys
-            );
-            return Err(Problem::new(Code::WriteLimit, detail)
-                .hint("write less per call, or raise the limit in the manifest"));
-        }
-        if bytes as u64 > limits.write_kib * 1024 {
-            let detail = format!(
-                "the turn writes more than write_kib = {} KiB",
-                limits.write_kib
-            );
-            return Err(Problem::new(Code::WriteLimit, detail)
-                .hint("write less per call, or raise the limit in the manifest"));
-        }
+        let excess = |max| format!("the turn writes more than write_keys = {max} fields");
+        check_limit(keys, limits.write_keys, excess, "write less")?;
+        let excess = |max| format!("the turn writes more than write_kib = {max} KiB");
+        check_limit(bytes.div_ceil(1024), limits.write_kib, excess, "write less")?;
         self.bytes = bytes;
         self.writes.insert(key, value);
         Ok(())

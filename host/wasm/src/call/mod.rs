@@ -7,5 +7,5 @@ pub use context::{CallContext, ClassRevision, call_deadline};
 pub(crate) use object_access::NoAccess;
 pub use object_access::{
     BucketRead, BucketWrite, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease,
-    InstanceReuse, ObjectAccess, OutgoingContext, OutputGateCheck, RemoteObjects, RequestEffect,
+    InstanceReuse, ObjectAccess, ObjectRead, OutgoingContext, OutputGateCheck, RequestEffect,
 };

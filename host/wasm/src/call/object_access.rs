@@ -15,7 +15,7 @@ use oprc_types::wire;
 use tokio::time::Instant;
 
 use super::context::CallContext;
-use crate::journal::Journal;
+use crate::journal::{Answer, Journal};
 
 /// The grid as one run of a guest sees it: its own object with the run's buffered writes, other objects, messages and HTTP.
 ///
@@ -132,15 +132,6 @@ pub trait ObjectAccess: Any + Send {
         None
     }
 
-    /// Waits until the state that the turn started from is committed, so that a committed read of its own object is not
-    /// older.
-    ///
-    /// # Errors
-    /// If the commit fails or `deadline` passes. The error ends the run.
-    fn wait_committed(&self, _deadline: Instant) -> BoxFuture<'static, Result<(), Problem>> {
-        Box::pin(std::future::ready(Ok(())))
-    }
-
     /// Size of what the run has written and sent so far, and of what others have told it, as far as the host stores it.
     fn buffered_bytes(&self) -> usize {
         0
@@ -162,9 +153,21 @@ pub trait ObjectAccess: Any + Send {
         lease.release();
     }
 
-    /// Committed reads of other objects, as far as the run of `call` may read them.
-    fn remote_objects(&self, _call: &CallContext) -> Arc<dyn RemoteObjects> {
-        Arc::new(NoAccess)
+    /// The signature of a method in WIT, if the run of `call` may call its class; see `objects.signature`.
+    fn signature(&self, _call: &CallContext, _class: &ClassName, _method: &str) -> Option<String> {
+        None
+    }
+
+    /// Reads committed objects of `class`, if the run of `call` may. They can be on other hosts, so this takes up to `deadline`.
+    /// The answer is never older than the state that the turn started from.
+    fn read<'a>(
+        &self,
+        _call: &'a CallContext,
+        _class: &'a ClassName,
+        _read: ObjectRead,
+        _deadline: Instant,
+    ) -> BoxFuture<'a, Result<Answer, Problem>> {
+        no_access()
     }
 }
 
@@ -202,8 +205,6 @@ impl InstanceLease {
 pub(crate) struct NoAccess;
 
 impl ObjectAccess for NoAccess {}
-
-impl RemoteObjects for NoAccess {}
 
 fn no_access<T>() -> BoxFuture<'static, Result<T, Problem>> {
     let detail = "the component used other objects or HTTP while it described its state";
@@ -317,45 +318,17 @@ pub enum CallOutcome {
     Failed(Problem),
 }
 
-/// Committed reads of any object. The object may be on another host, so a read takes up to its `deadline`.
-pub trait RemoteObjects: Send + Sync + 'static {
-    /// The signature of a method in WIT; see `objects.signature`.
-    fn signature(&self, _class: &ClassName, _method: &str) -> Option<String> {
-        None
-    }
-
-    /// Reads a field of an object.
-    fn read<'a>(
-        &'a self,
-        _class: &'a ClassName,
-        _object: &'a ObjectId,
-        _key: &'a FieldKey,
-        _deadline: Instant,
-    ) -> BoxFuture<'a, Result<Option<Bytes>, Problem>> {
-        no_access()
-    }
-
-    /// Lists the objects of a class in id order, starting after `after`. Also returns whether more follow.
-    fn list<'a>(
-        &'a self,
-        _class: &'a ClassName,
-        _prefix: &'a str,
-        _after: &'a str,
-        _limit: usize,
-        _deadline: Instant,
-    ) -> BoxFuture<'a, Result<(Vec<wire::ObjectEntry>, bool), Problem>> {
-        no_access()
-    }
-
-    /// Finds objects of a class by the values of their fields. The page may have fewer than `limit` objects, but has at least
-    /// one if more follow.
-    fn find<'a>(
-        &'a self,
-        _class: &'a ClassName,
-        _query: ObjectQuery,
-        _limit: usize,
-        _deadline: Instant,
-    ) -> BoxFuture<'a, Result<wire::QueryPage, Problem>> {
-        no_access()
-    }
+/// A committed read of the objects of a class.
+pub enum ObjectRead {
+    /// One field of an object. The answer is [`Answer::Field`].
+    Field(ObjectId, FieldKey),
+    /// The objects whose ids begin with `prefix` and are greater than `after`, in id order. The answer is [`Answer::Objects`].
+    List {
+        prefix: String,
+        after: String,
+        limit: usize,
+    },
+    /// The objects whose fields match a query. The answer is [`Answer::Matches`]. It may have fewer than `limit` objects, but has
+    /// at least one if more follow.
+    Find { query: ObjectQuery, limit: usize },
 }

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::temporary_file::TemporaryFile;
 use crate::error::{blocking, internal};
 
-/// Concurrent uploads of one [`Uploader`]. A further one replaces an idle upload, or is rejected with `overloaded`.
+/// Concurrent uploads. A further one of a client replaces an idle upload, or is rejected with `overloaded`.
 const UPLOADS_MAX: usize = 16;
 /// An upload is idle after this time without a chunk.
 const UPLOAD_IDLE: Duration = Duration::from_secs(30);
@@ -46,22 +46,8 @@ struct Shared {
     unused_since: Mutex<HashMap<Digest, Instant>>,
 }
 
-/// Identifies an upload. Several clients may upload one component at the same time.
-#[derive(Clone, PartialEq, Eq, Hash)]
-struct UploadKey {
-    uploader: Uploader,
-    digest: Digest,
-    /// The uploader's id of the upload.
-    id: String,
-}
-
-/// The party that an upload counts for. A client can abandon its uploads, so the host has slots of its own.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Uploader {
-    Client,
-    /// This host, which fetches components from other hosts.
-    Fetcher,
-}
+/// Identifies an upload: the component, and the uploader's id. Several clients may upload one component at the same time.
+type UploadKey = (Digest, String);
 
 /// An unfinished upload. Dropping it deletes its file, unless the file was renamed to the component.
 struct Upload {
@@ -115,13 +101,14 @@ impl ComponentStore {
     /// if the disk fails.
     pub async fn put(&self, chunk: PutChunk) -> Result<ChunkStored, Problem> {
         let store = self.clone();
-        blocking(move || store.write_chunk(Uploader::Client, &chunk)).await
+        blocking(move || store.write_chunk(&chunk, UPLOADS_MAX)).await
     }
 
-    /// As [`Self::put`], for a chunk that this host has fetched from another one.
+    /// As [`Self::put`], for a chunk that this host has fetched from another one. It has a higher limit, so that the uploads
+    /// which clients have abandoned do not block it.
     pub async fn put_fetched(&self, chunk: PutChunk) -> Result<ChunkStored, Problem> {
         let store = self.clone();
-        blocking(move || store.write_chunk(Uploader::Fetcher, &chunk)).await
+        blocking(move || store.write_chunk(&chunk, 2 * UPLOADS_MAX)).await
     }
 
     /// Reads a chunk of a component for another host.
@@ -226,19 +213,15 @@ impl ComponentStore {
     }
 
     /// Writes a chunk. An error ends its upload.
-    fn write_chunk(&self, uploader: Uploader, chunk: &PutChunk) -> Result<ChunkStored, Problem> {
+    fn write_chunk(&self, chunk: &PutChunk, uploads_max: usize) -> Result<ChunkStored, Problem> {
         let digest = check_chunk(chunk)?;
-        let key = UploadKey {
-            uploader,
-            digest,
-            id: chunk.upload.clone(),
-        };
+        let key = (digest, chunk.upload.clone());
         let waiting = self.0.uploads.lock().remove(&key);
         if self.renew(&digest) {
             return Ok(ChunkStored { complete: true });
         }
         let mut upload = match chunk.offset {
-            0 => self.begin(uploader, chunk.size)?,
+            0 => self.begin(chunk.size, uploads_max)?,
             _ => waiting.ok_or_else(|| out_of_order("there is no such upload"))?,
         };
         upload.append(chunk)?;
@@ -251,13 +234,12 @@ impl ComponentStore {
         Ok(ChunkStored { complete })
     }
 
-    fn begin(&self, uploader: Uploader, size: u64) -> Result<Upload, Problem> {
+    fn begin(&self, size: u64, uploads_max: usize) -> Result<Upload, Problem> {
         let mut uploads = self.0.uploads.lock();
         if uploads.len() >= UPLOADS_MAX {
             uploads.retain(|_, upload| upload.last_chunk.elapsed() < UPLOAD_IDLE);
         }
-        let own = uploads.keys().filter(|key| key.uploader == uploader);
-        if own.count() >= UPLOADS_MAX {
+        if uploads.len() >= uploads_max {
             let detail =
                 "the uploader has its share of the component uploads in progress on this host";
             return Err(Problem::new(Code::Overloaded, detail).retry_after_ms(RETRY_AFTER_MS));

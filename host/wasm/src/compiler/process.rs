@@ -174,7 +174,7 @@ fn broken(reason: impl Display) -> CompileError {
 
 pub(super) fn disk_problem(error: impl Display) -> Problem {
     let detail = format!("this host cannot write compiled code to its disk: {error}");
-    Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun)
+    Problem::not_run(Code::Unavailable, detail)
 }
 
 #[cfg(test)]

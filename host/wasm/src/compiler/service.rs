@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use futures::future::{BoxFuture, FutureExt as _, Shared};
 use oprc_telemetry::metrics::Counter;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -238,5 +238,5 @@ impl Compiler {
 }
 
 fn stopping() -> Problem {
-    Problem::new(Code::Unavailable, "the host is stopping").with_execution(Execution::NotRun)
+    Problem::not_run(Code::Unavailable, "the host is stopping")
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_types::catalog::EncryptedSecret;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -127,8 +127,7 @@ fn context(class: &ClassName, name: &str) -> Aad<String> {
 }
 
 fn no_key() -> Problem {
-    Problem::new(Code::Conflict, "the host has no key to encrypt secrets with")
-        .with_execution(Execution::NotRun)
+    Problem::not_run(Code::Conflict, "the host has no key to encrypt secrets with")
         .hint(
             "create one, `(umask 077; openssl rand -hex 32 > FILE)`, outside the data directory, and start each host with \
              --secrets-key-file FILE or OPRC_SECRETS_KEY_FILE=FILE",

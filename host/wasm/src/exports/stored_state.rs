@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use oprc_types::catalog::{STATE_VERSION_FIELD, StateShape, stored_state_version};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
 use wasmtime::Store;
 use wasmtime::component::{Component, ComponentExportIndex, ComponentType, Instance, Lift};
@@ -111,9 +111,7 @@ fn too_new(stored: u32, current: u32) -> Problem {
     let detail = format!(
         "the object has the state version {stored}, and the deployed code knows only {current}"
     );
-    Problem::new(Code::Conflict, detail)
-        .with_execution(Execution::NotRun)
-        .hint(format!(
-            "deploy code with the state version {stored} or a higher one"
-        ))
+    Problem::not_run(Code::Conflict, detail).hint(format!(
+        "deploy code with the state version {stored} or a higher one"
+    ))
 }

@@ -16,5 +16,5 @@ mod response_tests;
 mod turn_state;
 
 pub(crate) use client::HttpClient;
-pub(crate) use outgoing_handler::headers_bytes;
+pub(crate) use outgoing_handler::{OutgoingRequests, headers_bytes};
 pub(super) use turn_state::HttpState;

@@ -30,7 +30,7 @@ use super::exchange::{REQUEST_TOO_LARGE, ResponseHead, Timeouts};
 use super::recording::{BodySink, Recording, fail_run, replay};
 use crate::call::{CallContext, EffectPermission, ObjectAccess, OutgoingContext, RequestEffect};
 use crate::error::busy;
-use crate::journal::{Journal, NextRequest, PendingEffect};
+use crate::journal::{Journal, NextRequest, PendingEffect, hash_parts};
 
 /// The header that identifies a repeated request.
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -65,7 +65,7 @@ pub(super) type PendingResponse = Box<dyn Future<Output = Result<ResponseHead, E
 
 impl OutgoingRequests {
     /// Creates the state of a turn without requests.
-    pub(super) fn new(
+    pub(crate) fn new(
         client: HttpClient,
         call: Arc<CallContext>,
         access: &dyn ObjectAccess,
@@ -324,19 +324,14 @@ fn as_possibly_sent(error: Error) -> Error {
 /// Hashes what identifies a call. Callers of a function may use one invocation id for different calls, so the hash includes the
 /// caller and the payload.
 fn hash_call(call: &CallContext, object: &str) -> Sha256 {
-    let mut hash = Sha256::new();
-    let names = [
-        call.class.as_str(),
-        object,
-        call.method.as_str(),
-        call.effects_id(),
-        &call.caller,
-    ];
-    for part in names.map(str::as_bytes).into_iter().chain([&*call.payload]) {
-        hash.update((part.len() as u64).to_le_bytes());
-        hash.update(part);
-    }
-    hash
+    hash_parts(&[
+        call.class.as_str().as_bytes(),
+        object.as_bytes(),
+        call.method.as_str().as_bytes(),
+        call.effects_id().as_bytes(),
+        call.caller.as_bytes(),
+        &call.payload,
+    ])
 }
 
 fn parse_destination(uri: &Uri) -> Result<Destination, Error> {

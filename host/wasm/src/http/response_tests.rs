@@ -26,7 +26,7 @@ use wasmtime_wasi_http::{Error, WasiHttpHooks as _};
 
 use super::HttpClient;
 use super::outgoing_handler::OutgoingRequests;
-use crate::call::{CallContext, CallOutcome, Callee, ObjectAccess, OutgoingContext, RemoteObjects};
+use crate::call::{CallContext, CallOutcome, Callee, ObjectAccess, OutgoingContext};
 use crate::journal::Journal;
 use crate::tests::{MapObject, call};
 
@@ -58,10 +58,6 @@ impl ObjectAccess for DurableObject {
 
     fn journal(&self) -> Option<Arc<Journal>> {
         Some(self.journal.clone())
-    }
-
-    fn remote_objects(&self, call: &CallContext) -> Arc<dyn RemoteObjects> {
-        self.object.remote_objects(call)
     }
 }
 

@@ -13,14 +13,11 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use hyper::Request;
 use hyper::body::{Body, Frame};
-use tokio::time::Instant;
 use wasmtime_wasi::runtime::spawn;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpCtx, WasiHttpHooks};
 
-use super::client::HttpClient;
 use super::exchange::ResponseHead;
 use super::outgoing_handler::{BODY_CHUNK_BYTES, OutgoingRequests, PendingResponse};
-use crate::call::{CallContext, ObjectAccess};
 use crate::journal::{Event, EventOrder};
 
 /// The context of `wasi:http`, and the requests that the turn sends. It belongs to the turn's store, so no other turn
@@ -31,14 +28,7 @@ pub(crate) struct HttpState {
 }
 
 impl HttpState {
-    /// Creates the state of a turn that ends by `turn_end`.
-    pub(crate) fn new(
-        client: HttpClient,
-        call: Arc<CallContext>,
-        access: &dyn ObjectAccess,
-        turn_end: Instant,
-    ) -> Self {
-        let requests = OutgoingRequests::new(client, call, access, turn_end);
+    pub(crate) fn new(requests: OutgoingRequests) -> Self {
         Self {
             ctx: WasiHttpCtx::new(),
             outgoing: AsyncRequests {

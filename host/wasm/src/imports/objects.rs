@@ -1,7 +1,7 @@
 //! Implements `oprc:odgm/objects`: committed reads of any object, and nested calls.
 
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::limits::OBJECT_ID_BYTES_MAX;
 use oprc_types::wire::QueryMatch;
@@ -9,9 +9,10 @@ use wasmtime::Result;
 
 use super::arguments::{callee, check_range, field_key, page_limit};
 use super::bindings::oprc::odgm::objects::{self, FoundPage, ObjectRef, Query};
-use crate::call::{CallOutcome, Callee, call_deadline};
+use crate::call::{CallOutcome, Callee, ObjectRead, call_deadline};
 use crate::error::misuse;
 use crate::instance::StoreData;
+use crate::journal::Answer;
 
 /// The result of a nested call. The guest gets the inner error; the outer one ends the turn.
 type CallResult = Result<Result<Vec<u8>, objects::Error>>;
@@ -19,10 +20,7 @@ type CallResult = Result<Result<Vec<u8>, objects::Error>>;
 impl objects::Host for StoreData {
     fn signature(&mut self, class_name: String, method: String) -> Result<Option<String>> {
         let class = class(&class_name, "objects.signature")?;
-        Ok(self
-            .access
-            .remote_objects(&self.call)
-            .signature(&class, &method))
+        Ok(self.access.signature(&self.call, &class, &method))
     }
 
     async fn get(&mut self, object: ObjectRef, name: String) -> Result<Option<Vec<u8>>> {
@@ -30,12 +28,7 @@ impl objects::Host for StoreData {
         let class = class(&object.class, operation)?;
         let id = ObjectId::parse(&object.id).map_err(|error| misuse(operation, error))?;
         let key = field_key(&name, operation)?;
-        let objects = self.access.remote_objects(&self.call);
-        if self.access.object() == Some((&class, &id)) {
-            self.access.wait_committed(self.deadline).await?;
-        }
-        let value = objects.read(&class, &id, &key, self.deadline).await?;
-        Ok(value.map(Vec::from))
+        Ok(self.read_field(&class, id, key).await?)
     }
 
     async fn list(
@@ -49,20 +42,21 @@ impl objects::Host for StoreData {
         let class = class(&class_name, operation)?;
         let limit = page_limit(limit, operation)?;
         check_range(&prefix, &after, OBJECT_ID_BYTES_MAX, operation)?;
-        let objects = self.access.remote_objects(&self.call);
-        if self.access.object().is_some_and(|(own, _)| *own == class) {
-            self.access.wait_committed(self.deadline).await?;
-        }
-        let (items, more) = objects
-            .list(&class, &prefix, &after, limit, self.deadline)
-            .await?;
-        let items = items.into_iter().map(|entry| objects::Entry {
+        let read = ObjectRead::List {
+            prefix,
+            after,
+            limit,
+        };
+        let Answer::Objects(page) = self.read(&class, read).await? else {
+            return Err(Answer::unexpected().into());
+        };
+        let items = page.items.into_iter().map(|entry| objects::Entry {
             id: entry.id,
             version: entry.tag.version,
         });
         Ok(objects::Page {
             items: items.collect(),
-            more,
+            more: page.more,
         })
     }
 
@@ -76,11 +70,10 @@ impl objects::Host for StoreData {
             fields: query.fields,
             after: query.after.unwrap_or_default().into(),
         };
-        let objects = self.access.remote_objects(&self.call);
-        if self.access.object().is_some_and(|(own, _)| *own == class) {
-            self.access.wait_committed(self.deadline).await?;
-        }
-        let page = objects.find(&class, query, limit, self.deadline).await?;
+        let read = ObjectRead::Find { query, limit };
+        let Answer::Matches(page) = self.read(&class, read).await? else {
+            return Err(Answer::unexpected().into());
+        };
         let last = page.items.last().filter(|_| page.more);
         let next = last.map(|last| last.position.to_vec());
         Ok(FoundPage {
@@ -101,6 +94,24 @@ impl objects::Host for StoreData {
 }
 
 impl StoreData {
+    async fn read(&mut self, class: &ClassName, read: ObjectRead) -> Result<Answer, Problem> {
+        let answer = self.access.read(&self.call, class, read, self.deadline);
+        answer.await
+    }
+
+    /// The committed value of a field of any object.
+    pub(super) async fn read_field(
+        &mut self,
+        class: &ClassName,
+        object: ObjectId,
+        key: FieldKey,
+    ) -> Result<Option<Vec<u8>>, Problem> {
+        match self.read(class, ObjectRead::Field(object, key)).await? {
+            Answer::Field(field) => Ok(field.value.map(Vec::from)),
+            _ => Err(Answer::unexpected()),
+        }
+    }
+
     /// Calls a method or function for the guest. The wait counts towards the turn's `wall_ms`, but not its `cpu_ms`.
     async fn nested_call(&mut self, callee: Callee) -> CallResult {
         self.check_effect()?;

@@ -63,7 +63,7 @@ pub(crate) fn with_spin_imports<'l>(
                     define_variables(&mut instance, func.async_())?;
                 }
                 ComponentItem::ComponentFunc(func) => {
-                    define_failure(&mut instance, item, func.async_(), missing_service(name))?;
+                    define_failure(&mut instance, item, func.async_(), name)?;
                 }
                 // no function returns a handle, so one type serves for all
                 ComponentItem::Resource(_) => {
@@ -98,23 +98,20 @@ fn variable(
     Ok((store::Host::get(data, name)??.ok_or(undefined),))
 }
 
-/// Defines a function that ends the turn with `problem`.
+/// Defines a function of `interface` that ends the turn.
 fn define_failure(
     instance: &mut LinkerInstance<'_, StoreData>,
     name: &str,
     is_async: bool,
-    problem: Problem,
+    interface: &str,
 ) -> wasmtime::Result<()> {
+    let detail = format!("the function called `{interface}`, which only Spin provides");
+    let problem = Problem::new(Code::Trap, detail)
+        .hint("keep data in the fields of objects, and reach other services with wasi:http");
     let fail = move || Err(problem.clone().into());
     if is_async {
         return instance
             .func_new_concurrent(name, move |_, _, _, _| Box::pin(std::future::ready(fail())));
     }
     instance.func_new(name, move |_, _, _, _| fail())
-}
-
-fn missing_service(interface: &str) -> Problem {
-    let detail = format!("the function called `{interface}`, which only Spin provides");
-    Problem::new(Code::Trap, detail)
-        .hint("keep data in the fields of objects, and reach other services with wasi:http")
 }

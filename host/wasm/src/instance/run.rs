@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use tokio::time::Instant;
 use wasmtime::component::Instance;
 use wasmtime::{Engine, Store};
@@ -15,7 +15,7 @@ use super::trap::to_problem;
 use crate::call::{CallContext, ObjectAccess};
 use crate::http::HttpClient;
 use crate::limits::{
-    CallPermit, CallPermits, EpochTicker, ExecutionTime, PermitRequest, TickerGuard, queued_time,
+    CallPermit, CallPermits, EpochTicker, ExecutionTime, TickerGuard, queued_time,
 };
 use crate::value::too_large;
 
@@ -36,29 +36,13 @@ pub(crate) struct RunResources {
     pub(crate) http_client: HttpClient,
 }
 
-impl RunResources {
-    /// Takes the permit of a call whose component needs these `slots`. Fails like [`CallPermits::acquire`].
-    pub(crate) fn permit(&self, call: &CallContext, slots: u32) -> Result<CallPermit, Problem> {
-        self.permits.acquire(PermitRequest {
-            class: &call.class,
-            slots,
-            depth: call.chain.len(),
-            is_recovery: call.is_part_of_recovery(),
-            concurrency: call.limits.concurrency,
-        })
-    }
-}
-
 /// One run. The caller polls its work with [`crate::limits::run_metered`] until `deadline`, and then calls [`Self::end`].
 pub(crate) struct InstanceRun<'p> {
     _ticker_guard: TickerGuard<'p>,
     pub(crate) store: Store<StoreData>,
     pub(crate) execution_time: Arc<ExecutionTime>,
-    /// The earlier of `wall_deadline` and the caller's deadline. The guest never sees it.
+    /// The earlier of [`StoreData::deadline`] and the caller's deadline. The guest never sees it.
     pub(crate) deadline: Instant,
-    /// The end of [`CallContext::wall_time`].
-    wall_deadline: Instant,
-    call: Arc<CallContext>,
 }
 
 /// The result of a run, and the access that it was started with.
@@ -78,14 +62,8 @@ impl<'p> InstanceRun<'p> {
         let wall_deadline = Instant::now() + call.wall_time();
         let deadline = wall_deadline.min(call.deadline);
         let execution_time = Arc::new(ExecutionTime::new());
-        let call = Arc::clone(call);
-        let data = StoreData::new(
-            &limits.http_client,
-            Arc::clone(&call),
-            access,
-            wall_deadline,
-            &execution_time,
-        );
+        let (call, time) = (Arc::clone(call), Arc::clone(&execution_time));
+        let data = StoreData::new(&limits.http_client, call, access, wall_deadline, time);
         let mut store = match idle {
             Some(mut store) => {
                 store.data_mut().replace_turn(data);
@@ -99,8 +77,6 @@ impl<'p> InstanceRun<'p> {
             store,
             execution_time,
             deadline,
-            wall_deadline,
-            call,
         }
     }
 
@@ -112,24 +88,24 @@ impl<'p> InstanceRun<'p> {
             (None, Some(Ok(value))) => Ok(value),
             (None, Some(Err(error))) => Err(limit_error_size(
                 to_problem(&error, &data.memory),
-                &self.call,
+                &data.call,
             )),
             (None, None) => Err(timeout_problem(
-                &self.call,
-                self.wall_deadline,
+                &data.call,
+                data.deadline,
                 data.pending_callee.as_deref(),
                 data.has_waited(),
                 queued_time(),
             )),
         };
         let memory_bytes = data.memory.bytes();
-        let StoreData { access, .. } = self.store.into_data();
+        let StoreData { access, call, .. } = self.store.into_data();
         if let Err(problem) = &result {
-            stdio::log_interruption(problem, &self.call, &*access);
+            stdio::log_interruption(problem, &call, &*access);
         }
         // a call with wrong arguments has no instance
         if memory_bytes > 0 {
-            access.record_memory(&self.call.class, memory_bytes);
+            access.record_memory(&call.class, memory_bytes);
         }
         (result, access)
     }
@@ -137,9 +113,9 @@ impl<'p> InstanceRun<'p> {
     /// Ends a successful run, and keeps its instance. [`StoreData::is_reusable`] must be true.
     pub(crate) fn suspend(mut self, instance: Instance) -> (IdleInstance, Box<dyn ObjectAccess>) {
         let idle = self.store.data().without_turn();
-        let StoreData { access, .. } = self.store.data_mut().replace_turn(idle);
+        let StoreData { access, call, .. } = self.store.data_mut().replace_turn(idle);
         self.store.data_mut().memory.end_call();
-        access.record_memory(&self.call.class, self.store.data().memory.bytes());
+        access.record_memory(&call.class, self.store.data().memory.bytes());
         (IdleInstance::new(self.store, instance), access)
     }
 }
@@ -210,7 +186,11 @@ fn timeout_problem(
     }
     if wall_deadline <= call.deadline {
         if queued > call.wall_time() / QUEUED_TIME_DIVISOR {
-            return queue_timeout(call);
+            if call.is_replay {
+                return Problem::new(Code::CallTimeout, QUEUE_TIMEOUT);
+            }
+            return Problem::not_run(Code::Overloaded, QUEUE_TIMEOUT)
+                .retry_after_ms(RETRY_AFTER_MS);
         }
         let detail = format!("the function took longer than {} ms", call.limits.wall_ms);
         Problem::new(Code::WallLimit, detail)
@@ -221,15 +201,6 @@ fn timeout_problem(
             "the caller's deadline passed while the function ran",
         )
     }
-}
-
-fn queue_timeout(call: &CallContext) -> Problem {
-    if call.is_replay {
-        return Problem::new(Code::CallTimeout, QUEUE_TIMEOUT);
-    }
-    Problem::new(Code::Overloaded, QUEUE_TIMEOUT)
-        .with_execution(Execution::NotRun)
-        .retry_after_ms(RETRY_AFTER_MS)
 }
 
 /// Whether a first run was late because it was queued.

@@ -33,7 +33,7 @@ const WRITE_BYTES_MAX: usize = 64 * 1024;
 pub(crate) fn guest_logger(call: &CallContext, access: &dyn ObjectAccess) -> GuestLogger {
     let source = LogSource {
         class: call.class.to_string(),
-        class_id: call.log.class_id,
+        class_id: call.class_id,
         object: access
             .object()
             .map(|(_, id)| id.to_string())

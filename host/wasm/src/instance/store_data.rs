@@ -19,7 +19,7 @@ use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView};
 
 use super::stdio::{GuestOutput, guest_logger};
 use crate::call::{CallContext, NoAccess, ObjectAccess};
-use crate::http::{HttpClient, HttpState};
+use crate::http::{HttpClient, HttpState, OutgoingRequests};
 use crate::journal::{EventOrder, MonotonicClock, WallClock};
 use crate::limits::{CallPermit, ExecutionTime, MemoryLimiter, TICK, mark_preempted};
 
@@ -158,7 +158,7 @@ impl StoreData {
         call: Arc<CallContext>,
         access: Box<dyn ObjectAccess>,
         deadline: Instant,
-        execution_time: &Arc<ExecutionTime>,
+        execution_time: Arc<ExecutionTime>,
     ) -> Self {
         let mut table = ResourceTable::new();
         table.set_max_capacity(RESOURCES_MAX);
@@ -170,7 +170,7 @@ impl StoreData {
             signature: None,
             pending_callee: None,
             has_polled: false,
-            execution_time: Arc::clone(execution_time),
+            execution_time,
             was_interrupted: false,
             config: None,
             http_method: None,
@@ -186,13 +186,9 @@ impl StoreData {
 
     /// Creates empty data for the instance after its turn.
     pub(crate) fn without_turn(&self) -> Self {
-        Self::new(
-            &self.http_client,
-            Arc::clone(&IDLE_CALL),
-            Box::new(NoAccess),
-            self.deadline,
-            &self.execution_time,
-        )
+        let (call, access) = (Arc::clone(&IDLE_CALL), Box::new(NoAccess));
+        let time = Arc::clone(&self.execution_time);
+        Self::new(&self.http_client, call, access, self.deadline, time)
     }
 
     /// Gives the instance to the turn of `next`, and returns the data of the previous one. Only what belongs to the instance
@@ -250,7 +246,8 @@ impl StoreData {
         let state = self.http.get_or_insert_with(|| {
             let client = self.http_client.clone();
             let call = Arc::clone(&self.call);
-            Box::new(HttpState::new(client, call, &*self.access, self.deadline))
+            let requests = OutgoingRequests::new(client, call, &*self.access, self.deadline);
+            Box::new(HttpState::new(requests))
         });
         (state, &mut self.table)
     }
@@ -336,7 +333,7 @@ mod tests {
             Arc::clone(&call),
             Box::new(MapObject::default()),
             call.deadline,
-            &Arc::new(ExecutionTime::new()),
+            Arc::new(ExecutionTime::new()),
         );
         let mut store = new_store(&new_compiler_engine(0, true).unwrap(), data);
         let order = Arc::new(EventOrder::new(Arc::new(Journal::new([0; 32]))));

@@ -22,5 +22,5 @@ pub(crate) use self::effect_list::PendingEffect;
 pub use self::record::{Answer, OptionalBytes};
 pub(crate) use self::response_journal::{NextRequest, ResponseJournal, ResponseRecorder};
 pub(crate) use self::response_record::{BodyComparison, BodyHasher, ResponseRecord};
-pub use self::turn_journal::{Asked, Clock, Journal, Question, stored_effects};
+pub use self::turn_journal::{Asked, Clock, Journal, Question, hash_parts, stored_effects};
 pub(crate) use event_order::{Event, EventOrder};

@@ -41,13 +41,6 @@ pub(super) struct InputsRecord {
     pub(super) effects: Vec<TurnEffect>,
 }
 
-/// The effects of an [`InputsRecord`]. Decoding skips its other fields.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct EffectsRecord {
-    #[prost(message, repeated, tag = "11")]
-    pub(super) effects: Vec<TurnEffect>,
-}
-
 /// The configuration of a class, with encrypted secrets.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct ConfigRecord {

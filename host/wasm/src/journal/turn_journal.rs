@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::effect_list::EffectList;
 use super::polls::Polls;
 use super::record::{
-    Answer, AnswerRecord, ClockReading, ConfigRecord, EffectsRecord, InputsRecord, other_question,
+    Answer, AnswerRecord, ClockReading, ConfigRecord, InputsRecord, other_question,
 };
 use super::response_journal::{NextRequest, ResponseJournal};
 
@@ -33,9 +33,8 @@ pub struct Journal {
 
 #[derive(Default)]
 struct Inputs {
-    wall_clock: Readings,
-    monotonic_clock: Readings,
-    deadline: Readings,
+    /// In the order of [`Clock`].
+    clocks: [Readings; 3],
     /// Answers that an earlier run got and this run has not, encoded and ordered by number.
     recorded: VecDeque<(u32, Bytes)>,
     /// Number of questions of this run.
@@ -139,14 +138,6 @@ impl Inputs {
         }
         found.map(|(_, encoded)| encoded)
     }
-
-    fn clock(&mut self, clock: Clock) -> &mut Readings {
-        match clock {
-            Clock::Wall => &mut self.wall_clock,
-            Clock::Monotonic => &mut self.monotonic_clock,
-            Clock::Deadline => &mut self.deadline,
-        }
-    }
 }
 
 impl Journal {
@@ -169,12 +160,10 @@ impl Journal {
         let mut responses = Vec::new();
         for record in stored {
             let record: InputsRecord = decode(record)?;
-            inputs.wall_clock.recorded.extend(record.wall_clock);
-            inputs
-                .monotonic_clock
-                .recorded
-                .extend(record.monotonic_clock);
-            inputs.deadline.recorded.extend(record.deadline);
+            let readings = [record.wall_clock, record.monotonic_clock, record.deadline];
+            for (clock, readings) in inputs.clocks.iter_mut().zip(readings) {
+                clock.recorded.extend(readings);
+            }
             for encoded in record.answers {
                 let answer: AnswerRecord = decode(&encoded)?;
                 inputs.bytes += answer.bytes();
@@ -219,18 +208,13 @@ impl Journal {
         } else {
             10_000_000
         };
-        self.inputs.lock().clock(clock).read(step, live)
+        self.inputs.lock().clocks[clock as usize].read(step, live)
     }
 
     /// The last value that the turn has read from a clock.
     pub(super) fn last_reading(&self, clock: Clock) -> Option<u64> {
-        let mut inputs = self.inputs.lock();
-        let readings = inputs.clock(clock);
-        readings
-            .recorded
-            .is_empty()
-            .then_some(readings.last)
-            .flatten()
+        let readings = &self.inputs.lock().clocks[clock as usize];
+        readings.last.filter(|_| readings.recorded.is_empty())
     }
 
     /// The configuration that an earlier run has read. If there was none, this run reads `current`.
@@ -309,13 +293,9 @@ impl Journal {
     /// The approximate size in memory: answers, HTTP responses, polls and readings of clocks.
     pub fn bytes(&self) -> usize {
         let inputs = self.inputs.lock();
-        let clocks = [
-            &inputs.wall_clock,
-            &inputs.monotonic_clock,
-            &inputs.deadline,
-        ];
+        let clocks = inputs.clocks.iter();
         let readings = clocks.map(|clock| clock.recorded.capacity() + clock.new.capacity());
-        let clock_bytes = readings.iter().sum::<usize>() * size_of::<ClockReading>();
+        let clock_bytes = readings.sum::<usize>() * size_of::<ClockReading>();
         inputs.bytes + inputs.polls.bytes() + clock_bytes + self.responses.bytes()
     }
 
@@ -370,30 +350,23 @@ impl Journal {
         })
     }
 
-    fn encode(&self, inputs: InputsRecord) -> Bytes {
-        InputsRecord {
-            effects: self.effects.take_new(),
-            ..inputs
-        }
-        .encode_to_vec()
-        .into()
+    fn encode(&self, mut inputs: InputsRecord) -> Bytes {
+        inputs.effects = self.effects.take_new();
+        inputs.encode_to_vec().into()
     }
 
     fn take_inputs(&self) -> InputsRecord {
         let mut inputs = self.inputs.lock();
         let has_new_config = std::mem::take(&mut inputs.has_new_config);
+        let [wall, monotonic, deadline] = &mut inputs.clocks;
         InputsRecord {
-            wall_clock: std::mem::take(&mut inputs.wall_clock.new),
-            monotonic_clock: std::mem::take(&mut inputs.monotonic_clock.new),
-            deadline: std::mem::take(&mut inputs.deadline.new),
+            wall_clock: std::mem::take(&mut wall.new),
+            monotonic_clock: std::mem::take(&mut monotonic.new),
+            deadline: std::mem::take(&mut deadline.new),
             answers: std::mem::take(&mut inputs.new),
             polls: inputs.polls.take_new(),
             start_ms: None,
-            config: if has_new_config {
-                inputs.config.clone()
-            } else {
-                None
-            },
+            config: inputs.config.as_ref().filter(|_| has_new_config).cloned(),
             // Last, and under the same lock: a response that a poll has shown is recorded.
             responses: self.responses.take_new(),
             effects: Vec::new(),
@@ -406,14 +379,19 @@ impl Journal {
     }
 }
 
-/// Identifies a question or a request: the beginning of the SHA-256 over the parts, each preceded by its length.
+/// Identifies a question or a request.
 fn hash(parts: &[&[u8]]) -> Bytes {
+    Bytes::copy_from_slice(&hash_parts(parts).finalize()[..HASH_BYTES])
+}
+
+/// Begins a SHA-256 with the parts, each preceded by its length. Stored ids depend on it, so it must never change.
+pub fn hash_parts(parts: &[&[u8]]) -> Sha256 {
     let mut hash = Sha256::new();
     for part in parts {
         hash.update((part.len() as u64).to_le_bytes());
         hash.update(part);
     }
-    Bytes::copy_from_slice(&hash.finalize()[..HASH_BYTES])
+    hash
 }
 
 fn decode<R: Message + Default>(stored: &Bytes) -> Result<R, Problem> {
@@ -427,7 +405,7 @@ fn decode<R: Message + Default>(stored: &Bytes) -> Result<R, Problem> {
 pub fn stored_effects(stored: &[Bytes]) -> EffectList {
     let records = stored
         .iter()
-        .filter_map(|record| decode::<EffectsRecord>(record).ok());
+        .filter_map(|record| decode::<InputsRecord>(record).ok());
     EffectList::of_stored(records.flat_map(|record| record.effects))
 }
 

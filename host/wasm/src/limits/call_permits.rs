@@ -14,6 +14,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::class_pool::{ClassPool, LimitReached, PoolUsage, Reservation};
 use super::keyed_semaphores::KeyedSemaphores;
+use crate::call::CallContext;
 use crate::error::{RETRY_AFTER_MS, busy};
 
 /// The slots of a component with the most linear memories and tables. Nearly all components need one.
@@ -38,19 +39,6 @@ pub(crate) struct CallPermits {
     limited_calls: Arc<KeyedSemaphores<(ClassName, usize)>>,
 }
 
-/// The call that asks for a permit.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct PermitRequest<'c> {
-    pub class: &'c ClassName,
-    pub slots: u32,
-    /// The number of callers that wait for it.
-    pub depth: usize,
-    /// The call, or one of its callers, finishes an unfinished turn.
-    pub(crate) is_recovery: bool,
-    /// The limit `concurrency` of the class; 0 for none. It applies neither to nested calls nor to recovery.
-    pub(crate) concurrency: u64,
-}
-
 /// What one call holds. Dropping it returns all.
 #[derive(Debug)]
 pub(crate) struct CallPermit {
@@ -71,34 +59,34 @@ impl CallPermits {
         }
     }
 
-    /// Returns a permit that has no bytes yet.
+    /// Returns a permit with these `slots` and no bytes yet. The limit `concurrency` applies neither to nested calls nor to recovery.
     ///
     /// # Errors
     /// `overloaded` if the class has its quota of the slots, or is at its limit `concurrency`.
-    pub(crate) fn acquire(&self, request: PermitRequest<'_>) -> Result<CallPermit, Problem> {
-        let (level, reserve_bytes) = match request.depth {
-            depth if request.is_recovery => (depth + RECOVERY_LEVELS, self.reserve_bytes),
+    pub(crate) fn acquire(&self, call: &CallContext, slots: u32) -> Result<CallPermit, Problem> {
+        let (level, reserve_bytes) = match call.chain.len() {
+            depth if call.is_part_of_recovery() => (depth + RECOVERY_LEVELS, self.reserve_bytes),
             0 => (0, 0),
             depth => (depth, self.reserve_bytes / 2),
         };
-        let is_limited = level == 0 && request.concurrency > 0;
-        let limited_call = is_limited.then(|| self.count_call(request)).transpose()?;
-        let slots = self.slots.reservation(request.class);
-        let mut slots = slots.with_reserve(reserve_slots(level));
-        slots.grow(request.slots as usize).map_err(|reached| {
+        let is_limited = level == 0 && call.limits.concurrency > 0;
+        let limited_call = is_limited.then(|| self.count_call(call)).transpose()?;
+        let taken = self.slots.reservation(&call.class);
+        let mut taken = taken.with_reserve(reserve_slots(level));
+        taken.grow(slots as usize).map_err(|reached| {
             let problem = reached.problem("running functions");
             problem.retry_after_ms(RETRY_AFTER_MS)
         })?;
-        let memory = self.memory.reservation(request.class);
+        let memory = self.memory.reservation(&call.class);
         Ok(CallPermit {
-            _slots: slots,
+            _slots: taken,
             memory: memory.with_reserve(reserve_bytes),
             limited_call,
         })
     }
 
-    fn count_call(&self, request: PermitRequest<'_>) -> Result<OwnedSemaphorePermit, Problem> {
-        let (class, max) = (request.class, request.concurrency as usize);
+    fn count_call(&self, call: &CallContext) -> Result<OwnedSemaphorePermit, Problem> {
+        let (class, max) = (&call.class, call.limits.concurrency as usize);
         let calls = self.limited_calls.with_permits(&(class.clone(), max), max);
         calls.try_acquire_owned().map_err(|_| {
             busy(&format!(
@@ -173,23 +161,23 @@ fn no_memory(reached: &LimitReached, bytes: usize) -> Problem {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use oprc_types::wire::WaitingCaller;
+
     use super::*;
     use crate::limits::test_class;
 
-    fn request(class: &ClassName, depth: usize, is_recovery: bool) -> PermitRequest<'_> {
-        PermitRequest {
-            class,
-            slots: 1,
-            depth,
-            is_recovery,
-            concurrency: 0,
+    fn request(class: &ClassName, depth: usize, is_recovery: bool) -> CallContext {
+        CallContext {
+            chain: vec![WaitingCaller::default(); depth],
+            is_replay: is_recovery,
+            ..CallContext::blank(class.as_str(), "m").unwrap()
         }
     }
 
     /// Takes permits of one MiB until there are no more.
-    fn take_all(permits: &CallPermits, request: PermitRequest<'_>) -> Vec<CallPermit> {
+    fn take_all(permits: &CallPermits, call: &CallContext) -> Vec<CallPermit> {
         let take = || {
-            let mut permit = permits.acquire(request).ok()?;
+            let mut permit = permits.acquire(call, 1).ok()?;
             permit.grow_to(MIB).is_ok().then_some(permit)
         };
         std::iter::from_fn(take).collect()
@@ -201,7 +189,7 @@ mod tests {
         let class = test_class("A");
         let levels = [(0, false), (1, false), (16, false), (0, true), (1, true)];
         let taken = levels
-            .map(|(depth, is_recovery)| take_all(&permits, request(&class, depth, is_recovery)));
+            .map(|(depth, is_recovery)| take_all(&permits, &request(&class, depth, is_recovery)));
         assert_eq!(taken.each_ref().map(Vec::len), [4, 4, 60, 4, 4]);
     }
 
@@ -215,7 +203,7 @@ mod tests {
             request(&full, 0, true),
             request(&other, 0, false),
         ];
-        let taken = requests.map(|request| take_all(&permits, request));
+        let taken = requests.map(|request| take_all(&permits, &request));
         assert_eq!(taken.each_ref().map(Vec::len), [42, 4, 4, 10]);
         drop(taken);
         assert_eq!(permits.memory_usage().in_use, 0);
@@ -225,8 +213,8 @@ mod tests {
     fn call_is_overloaded_only_if_a_retry_can_succeed() {
         let permits = CallPermits::new(1_000, 64 * MIB);
         let class = test_class("A");
-        let _others = take_all(&permits, request(&class, 0, false));
-        let mut permit = permits.acquire(request(&class, 0, false)).unwrap();
+        let _others = take_all(&permits, &request(&class, 0, false));
+        let mut permit = permits.acquire(&request(&class, 0, false), 1).unwrap();
         let codes = [42, 43].map(|mib| permit.grow_to(mib * MIB).unwrap_err().kind());
         assert_eq!(codes, [Code::Overloaded, Code::MemoryLimit]);
     }
@@ -235,15 +223,16 @@ mod tests {
     fn concurrency_limits_only_new_outermost_calls() {
         let permits = CallPermits::new(1_000, 64 * MIB);
         let class = test_class("A");
-        let limited = |depth, is_recovery| PermitRequest {
-            concurrency: 3,
-            ..request(&class, depth, is_recovery)
+        let limited = |depth, is_recovery| {
+            let mut call = request(&class, depth, is_recovery);
+            call.limits.concurrency = 3;
+            call
         };
-        let mut running = take_all(&permits, limited(0, false));
+        let mut running = take_all(&permits, &limited(0, false));
         assert_eq!(running.len(), 3);
-        let _nested = permits.acquire(limited(1, false)).unwrap();
-        let _recovery = permits.acquire(limited(0, true)).unwrap();
+        let _nested = permits.acquire(&limited(1, false), 1).unwrap();
+        let _recovery = permits.acquire(&limited(0, true), 1).unwrap();
         running[0].end_call();
-        permits.acquire(limited(0, false)).unwrap();
+        permits.acquire(&limited(0, false), 1).unwrap();
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -213,7 +213,7 @@ impl LimitReached {
         let detail = format!(
             "class {class} uses its quota of the slots for {purpose} on this host: {held} of {max}"
         );
-        Problem::new(Code::Overloaded, detail).with_execution(Execution::NotRun)
+        Problem::not_run(Code::Overloaded, detail)
     }
 }
 

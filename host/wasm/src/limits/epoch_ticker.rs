@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::thread::{JoinHandle, Thread};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -22,7 +22,6 @@ const WAKE_TICKS: u32 = 10;
 pub(crate) struct EpochTicker {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
-    handle: Thread,
 }
 
 #[derive(Default)]
@@ -50,12 +49,8 @@ impl EpochTicker {
                     .filter(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
                 move || shared.tick(&engine, runtime.as_ref())
             })?;
-        let handle = thread.thread().clone();
-        Ok(Self {
-            shared,
-            thread: Some(thread),
-            handle,
-        })
+        let thread = Some(thread);
+        Ok(Self { shared, thread })
     }
 
     /// Also interrupts the guests of the async engine, which starts later.
@@ -68,8 +63,10 @@ impl EpochTicker {
         // Sequentially consistent with `asleep` below: either this sees that the thread goes to sleep and wakes it, or the
         // thread sees the turn and stays awake.
         self.shared.turns.fetch_add(1, Ordering::SeqCst);
-        if self.shared.asleep.load(Ordering::SeqCst) {
-            self.handle.unpark();
+        if self.shared.asleep.load(Ordering::SeqCst)
+            && let Some(thread) = &self.thread
+        {
+            thread.thread().unpark();
         }
         TickerGuard(&self.shared)
     }
@@ -121,8 +118,8 @@ impl Shared {
 impl Drop for EpochTicker {
     fn drop(&mut self) {
         self.shared.stop.store(true, Ordering::SeqCst);
-        self.handle.unpark();
         if let Some(thread) = self.thread.take() {
+            thread.thread().unpark();
             // the thread panics only if the engine does, which has been reported
             drop(thread.join());
         }

@@ -13,7 +13,7 @@ mod scheduler;
 mod threads;
 mod total_memory;
 
-pub(crate) use call_permits::{CallPermit, CallPermits, PermitRequest, SLOTS_PER_CALL_MAX};
+pub(crate) use call_permits::{CallPermit, CallPermits, SLOTS_PER_CALL_MAX};
 pub use class_pool::{ClassPool, LimitReached, Reservation};
 pub(crate) use cpu_time::{ExecutionTime, run_metered};
 pub(crate) use epoch_ticker::{EpochTicker, TICK, TickerGuard};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_telemetry::trace::{KeyValue, Span};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::limits::{KIB, LOG_CLASSES_MAX, LOG_PAGE_BYTES_MAX, LOG_TAIL_MAX, LOG_WAIT_MS_MAX};
 use oprc_types::wire::{LogPage, LogStream, ReadLogs};
@@ -35,8 +35,6 @@ const LINE_BYTES: usize = KIB / 2;
 pub struct GuestLogContext {
     /// The host's memory. `None` in tests and benchmarks.
     pub logs: Option<Arc<GuestLogs>>,
-    /// The number of the class.
-    pub class_id: u64,
     /// The span of the run.
     pub span: Span,
 }
@@ -190,7 +188,7 @@ impl GuestLogs {
         let tail = read.tail as usize;
         if tail > LOG_TAIL_MAX {
             let detail = format!("{tail} lines were requested; the limit is {LOG_TAIL_MAX}");
-            return Err(Problem::new(Code::Invalid, detail).with_execution(Execution::NotRun));
+            return Err(Problem::not_run(Code::Invalid, detail));
         }
         let mut after = read.after;
         let wait = Duration::from_millis(read.wait_ms.min(LOG_WAIT_MS_MAX));
@@ -281,9 +279,7 @@ fn now_us() -> u64 {
 }
 
 fn stopping() -> Problem {
-    Problem::new(Code::Unavailable, "the host is stopping")
-        .with_execution(Execution::NotRun)
-        .retry_after_ms(RETRY_AFTER_MS)
+    Problem::not_run(Code::Unavailable, "the host is stopping").retry_after_ms(RETRY_AFTER_MS)
 }
 
 #[cfg(test)]

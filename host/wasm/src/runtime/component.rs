@@ -18,8 +18,8 @@ use crate::call::{CallContext, NoAccess, ObjectAccess};
 use crate::engine_config::slots_of;
 use crate::error::{error_chain, invalid};
 use crate::exports::{
-    ComponentExports, ComponentInterface, ExportedFunction, Guest, HttpHandler, StateExport,
-    check_imports, names, record_version, unknown_method,
+    ComponentExports, ComponentInterface, ExportedFunction, Guest, StateExport, check_imports,
+    names, record_version, unknown_method,
 };
 use crate::imports::with_spin_imports;
 use crate::instance::{
@@ -38,9 +38,7 @@ pub struct LoadedComponent {
     pub(crate) pre: InstancePre<StoreData>,
     /// The slots that each turn takes.
     pub(crate) slots: u32,
-    pub(crate) interface: ComponentInterface,
-    pub(crate) http_handler: Option<HttpHandler>,
-    state: Option<StateExport>,
+    pub(crate) exports: ComponentExports,
     pub(crate) limits: RunResources,
 }
 
@@ -83,9 +81,7 @@ impl LoadedComponent {
             engine,
             pre,
             slots: slots_of(component),
-            interface: exports.interface,
-            http_handler: exports.http_handler,
-            state: exports.state,
+            exports,
             limits,
         })
     }
@@ -95,17 +91,17 @@ impl LoadedComponent {
     /// # Errors
     /// `invalid-component` if `readonly` names a method that the component does not export.
     pub fn methods(&self, readonly: &[String]) -> Result<Vec<Method>, Problem> {
-        self.interface.describe(readonly)
+        self.exports.interface.describe(readonly)
     }
 
     /// Returns whether the component exports `oprc:odgm/handler`, which gets the calls of all methods.
     pub fn is_generic(&self) -> bool {
-        matches!(self.interface, ComponentInterface::Generic(_))
+        matches!(self.exports.interface, ComponentInterface::Generic(_))
     }
 
     /// Returns whether the component exports this method, or accepts any.
     pub fn has_method(&self, name: &str) -> bool {
-        let ComponentInterface::Typed(methods) = &self.interface else {
+        let ComponentInterface::Typed(methods) = &self.exports.interface else {
             return self.is_generic();
         };
         methods.contains_key(name)
@@ -113,7 +109,7 @@ impl LoadedComponent {
 
     /// Returns whether the component exports a handler of `wasi:http`.
     pub fn serves_http(&self) -> bool {
-        self.http_handler.is_some()
+        self.exports.http_handler.is_some()
     }
 
     /// Asks the component what the objects of `class` store. `None` if it does not export `oprc:odgm/stored-state`.
@@ -125,7 +121,7 @@ impl LoadedComponent {
         class: &ClassName,
         settings: &ClassSettings,
     ) -> Result<Option<StateShape>, Problem> {
-        if self.state.is_none() {
+        if self.exports.state.is_none() {
             return Ok(None);
         }
         let mut call = CallContext::blank(class.as_str(), DESCRIBE_METHOD)?;
@@ -164,14 +160,14 @@ impl LoadedComponent {
         call: &CallContext,
         memory: &mut ArgumentMemory,
     ) -> Result<CallPlan<'_>, Problem> {
-        match (&self.state, call.method.as_str()) {
+        match (&self.exports.state, call.method.as_str()) {
             (Some(state), DESCRIBE_METHOD) if call.state_version == 0 => {
                 return Ok(CallPlan::Describe(state));
             }
             (Some(_), UPGRADE_METHOD) => return Ok(CallPlan::Upgrade),
             _ => {}
         }
-        let methods = match &self.interface {
+        let methods = match &self.exports.interface {
             ComponentInterface::Generic(index) => return Ok(CallPlan::Handler(index)),
             ComponentInterface::Typed(methods) => methods,
         };
@@ -205,7 +201,7 @@ impl LoadedComponent {
                 ControlFlow::Continue(unused) => access = unused,
             }
         }
-        let permit = match self.limits.permit(call, self.slots) {
+        let permit = match self.limits.permits.acquire(call, self.slots) {
             Ok(permit) => permit,
             Err(problem) => return (Err(problem), access),
         };
@@ -244,7 +240,7 @@ impl LoadedComponent {
         if let CallPlan::Bytes(export, _) | CallPlan::Values(export, _) = &plan {
             store.data_mut().signature = Some(export.signature_text.clone());
         }
-        if let Some(state) = &self.state {
+        if let Some(state) = &self.exports.state {
             state
                 .upgrade(store, instance, matches!(plan, CallPlan::Upgrade))
                 .await?;

@@ -31,7 +31,7 @@ impl LoadedComponent {
         if needs_fresh || self.engine.get_concurrency_support() {
             return ControlFlow::Continue(access);
         }
-        let permit = match limits.permit(call, self.slots) {
+        let permit = match limits.permits.acquire(call, self.slots) {
             Ok(permit) => permit,
             Err(problem) => return ControlFlow::Break((Err(problem), access)),
         };

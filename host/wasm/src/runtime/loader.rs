@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use oprc_telemetry::metrics::Counter;
 use oprc_types::access::Team;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest};
 use tokio::sync::Semaphore;
 
@@ -163,49 +163,42 @@ impl Runtime {
         team: Option<Team>,
         purpose: LoadPurpose,
     ) -> Result<Arc<LoadedComponent>, Problem> {
-        let loaded = self.load_once(*digest, class, team, purpose).await;
-        loaded.map_err(|problem| problem.on("load", digest))
-    }
-
-    async fn load_once(
-        &self,
-        digest: Digest,
-        class: &ClassName,
-        team: Option<Team>,
-        purpose: LoadPurpose,
-    ) -> Result<Arc<LoadedComponent>, Problem> {
-        // The blocking threads go on if this future is dropped, so they own the lock and the permit.
-        let lock = self.0.loading.of(&digest).acquire_owned().await;
-        if let Some(component) = self.loaded(&digest) {
-            self.0
-                .check_engine(team, component.engine.get_concurrency_support())?;
-            self.0.loads.memory.increment();
-            return Ok(component);
-        }
-        let permit = Arc::clone(&self.0.disk_loads).acquire_owned().await;
-        let shared = Arc::clone(&self.0);
-        let (stored, lock) = blocking(move || {
-            let _permit = permit;
-            Ok((shared.load_stored(&digest, team)?, lock))
-        })
-        .await?;
-        if let Some(component) = stored {
-            self.0.loads.disk.increment();
-            return Ok(component);
-        }
-        let code = self.0.compiler.start(digest, class, purpose)?.await?;
-        self.0.loads.compiled.increment();
-        let shared = Arc::clone(&self.0);
-        blocking(move || {
-            let _lock = lock;
-            shared.link(&digest, &code, team)?.map_err(|reason| {
-                shared.compiler.cache.remove(&digest);
-                invalid(format!(
-                    "the component exceeds a limit of this host: {reason}"
-                ))
+        let digest = *digest;
+        let load = async {
+            // The blocking threads go on if this future is dropped, so they own the lock and the permit.
+            let lock = self.0.loading.of(&digest).acquire_owned().await;
+            if let Some(component) = self.loaded(&digest) {
+                self.0
+                    .check_engine(team, component.engine.get_concurrency_support())?;
+                self.0.loads.memory.increment();
+                return Ok(component);
+            }
+            let permit = Arc::clone(&self.0.disk_loads).acquire_owned().await;
+            let shared = Arc::clone(&self.0);
+            let (stored, lock) = blocking(move || {
+                let _permit = permit;
+                Ok((shared.load_stored(&digest, team)?, lock))
             })
-        })
-        .await
+            .await?;
+            if let Some(component) = stored {
+                self.0.loads.disk.increment();
+                return Ok(component);
+            }
+            let code = self.0.compiler.start(digest, class, purpose)?.await?;
+            self.0.loads.compiled.increment();
+            let shared = Arc::clone(&self.0);
+            blocking(move || {
+                let _lock = lock;
+                shared.link(&digest, &code, team)?.map_err(|reason| {
+                    shared.compiler.cache.remove(&digest);
+                    invalid(format!(
+                        "the component exceeds a limit of this host: {reason}"
+                    ))
+                })
+            })
+            .await
+        };
+        load.await.map_err(|problem| problem.on("load", digest))
     }
 
     /// Returns whether components may be loaded before their first call. Half of the memory is left for those with calls.
@@ -314,7 +307,6 @@ impl Shared {
         }
         let detail = "the component uses async functions or WASI 0.3, which this host does not allow for the classes of teams";
         let hint = "build it for WASI 0.2, deploy it with a key for all classes, or start all hosts with --allow-team-async";
-        let problem = Problem::new(Code::Denied, detail).hint(hint);
-        Err(problem.with_execution(Execution::NotRun))
+        Err(Problem::not_run(Code::Denied, detail).hint(hint))
     }
 }

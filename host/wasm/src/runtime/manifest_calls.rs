@@ -20,7 +20,7 @@ impl LoadedComponent {
     /// # Errors
     /// `invalid-component` for a missing method, `invalid` for wrong arguments, `payload-too-large` for large ones.
     pub fn check_calls(&self, settings: &ClassSettings) -> Result<(), Problem> {
-        let ComponentInterface::Typed(methods) = &self.interface else {
+        let ComponentInterface::Typed(methods) = &self.exports.interface else {
             return Ok(());
         };
         let bytes_max = arguments_bytes_max(&settings.limits);

@@ -49,9 +49,6 @@ type HandlerParams = (
     Resource<HostResponseOutparam>,
 );
 
-/// The response that a handler has set, or the problem for its error.
-type HandlerResponse = Result<Response<WasiBody>, Problem>;
-
 impl HttpRequest {
     /// Converts a request from its wire format. Its response goes to `response`.
     ///
@@ -60,12 +57,11 @@ impl HttpRequest {
     pub fn from_wire(wire: HandleHttp, response: Arc<ReceivedResponse>) -> Result<Self, Problem> {
         let invalid =
             |part: &str| Problem::new(Code::Invalid, format!("the request's {part} is invalid"));
-        let scheme = if wire.secure {
-            Scheme::Https
+        let (scheme, scheme_name) = if wire.secure {
+            (Scheme::Https, "https")
         } else {
-            Scheme::Http
+            (Scheme::Http, "http")
         };
-        let scheme_name = if wire.secure { "https" } else { "http" };
         let uri = Uri::builder()
             .scheme(scheme_name)
             .authority(wire.authority)
@@ -125,9 +121,10 @@ impl LoadedComponent {
     ) -> (Result<(), Problem>, A) {
         let call = Arc::new(call);
         let access: Box<dyn ObjectAccess> = Box::new(access);
+        let handler = self.exports.http_handler.as_ref();
         let admitted = check_request(&call, request.body_bytes)
-            .and_then(|()| self.http_handler.as_ref().ok_or_else(|| no_handler(&call)))
-            .and_then(|handler| Ok((handler, self.limits.permit(&call, self.slots)?)))
+            .and_then(|()| handler.ok_or_else(|| no_handler(&call)))
+            .and_then(|handler| Ok((handler, self.limits.permits.acquire(&call, self.slots)?)))
             .map_err(|problem| problem.with_execution(Execution::NotRun));
         let (handler, permit) = match admitted {
             Ok(admitted) => admitted,
@@ -170,12 +167,18 @@ impl LoadedComponent {
             .data_mut()
             .http()
             .new_incoming_request(scheme, request)?;
-        let outparam = store
-            .data_mut()
-            .http()
-            .new_response_outparam_from_callback(move |value| send_response(sender, value))?;
+        let outparam = store.data_mut().http().new_response_outparam(sender)?;
         // the handler blocks while it writes its response, so the host reads the response meanwhile
-        let response = Box::pin(read_response(receiver, bytes_max, &target));
+        let response = Box::pin(async {
+            let no_response = |_| handler_failed("the HTTP handler returned without a response");
+            let response = receiver.await.map_err(no_response)?;
+            copy_response(
+                response.map_err(|code| set_error(&code))?,
+                bytes_max,
+                &target,
+            )
+            .await
+        });
         let call = Box::pin(func.call_async(&mut *store, (request, outparam)));
         let response = match select(response, call).await {
             Either::Left((response, call)) => {
@@ -207,32 +210,6 @@ fn add_spin_headers<B>(request: &mut Request<B>) -> Result<(), hyper::http::Erro
     headers.try_insert("spin-component-route", HeaderValue::from_static(""))?;
     headers.remove("spin-client-addr"); // hosts do not know the address
     Ok(())
-}
-
-/// Passes on the value of `response-outparam.set`. The text of an error is truncated.
-fn send_response(
-    sender: oneshot::Sender<HandlerResponse>,
-    value: Result<Response<WasiBody>, ErrorCode>,
-) {
-    let response = value.map_err(|code| {
-        let code = truncated(format_args!("{code:?}"));
-        handler_failed(&format!(
-            "the HTTP handler set an error as its response: {code}"
-        ))
-    });
-    drop(sender.send(response)); // the request may have been dropped
-}
-
-/// Waits until a handler of WASI 0.2 sets its response, and reads it with [`copy_response`].
-async fn read_response(
-    receiver: oneshot::Receiver<HandlerResponse>,
-    bytes_max: usize,
-    target: &ReceivedResponse,
-) -> Result<(), Problem> {
-    let response = receiver
-        .await
-        .map_err(|_| handler_failed("the HTTP handler returned without a response"))??;
-    copy_response(response, bytes_max, target).await
 }
 
 /// Reads the whole response of a handler into `target`. The handler may go on for long after it.
@@ -300,6 +277,13 @@ fn end_to_end_headers(headers: &HeaderMap) -> Result<Vec<HttpHeader>, Problem> {
     Ok(end_to_end.map(to_wire).collect())
 }
 
+fn set_error(code: &ErrorCode) -> Problem {
+    let code = truncated(format_args!("{code:?}"));
+    handler_failed(&format!(
+        "the HTTP handler set an error as its response: {code}"
+    ))
+}
+
 fn handler_failed(detail: &str) -> Problem {
     Problem::new(Code::Trap, detail).hint(
         "the handler must return a response, or set its response-outparam to one, and finish the response's body",
@@ -324,16 +308,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_of_an_error_response_is_truncated_before_it_waits() {
-        let (sender, mut receiver) = oneshot::channel::<HandlerResponse>();
+    fn text_of_an_error_response_is_truncated() {
         let error = ErrorCode::InternalError(Some("x".repeat(100_000)));
-        send_response(sender, Err(error));
-        let detail = receiver.try_recv().unwrap().map(drop).unwrap_err().detail;
+        let detail = set_error(&error).detail;
         assert!(detail.len() < 400 && detail.ends_with("xx..."), "{detail}");
     }
 
     #[test]
-    fn request_with_more_headers_than_a_map_can_lock_is_rejected() {
+    fn request_with_more_headers_than_a_map_can_hold_is_rejected() {
         let convert = |count| {
             let header = |number| HttpHeader {
                 name: format!("x-{number}"),

@@ -31,7 +31,7 @@ fn component(signature: &str, core_params: &str) -> String {
 /// Takes memory until the class has between `mib - 1` and `mib` MiB left, whatever the size of the machine.
 fn fill_quota(component: &LoadedComponent, mib: usize) -> CallPermit {
     let call = unlimited("");
-    let permit = || component.limits.permit(&call, 1).unwrap();
+    let permit = || component.limits.permits.acquire(&call, 1).unwrap();
     let mut full = permit();
     let mut bytes = 0;
     while permit().grow_to(mib * MIB).is_ok() {
@@ -64,7 +64,7 @@ async fn call_without_a_slot_is_not_decoded() {
     let component = fixture.load_text(&text).await.unwrap();
     let problem = call_error(&component, unlimited("?"), Code::Invalid).await;
     assert_eq!(problem.execution(), Execution::NotRun);
-    let take = || component.limits.permit(&unlimited(""), 1).ok();
+    let take = || component.limits.permits.acquire(&unlimited(""), 1).ok();
     let _slots: Vec<_> = std::iter::from_fn(take).collect();
     call_error(&component, unlimited("?"), Code::Overloaded).await;
 }

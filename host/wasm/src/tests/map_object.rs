@@ -8,14 +8,14 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
-use oprc_types::indexes::ObjectQuery;
-use oprc_types::wire::{Emitted, Field, ObjectEntry, QueryPage};
+use oprc_types::wire::{Emitted, Field, ObjectPage, QueryPage};
 use tokio::time::Instant;
 
 use crate::call::{
     CallContext, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease, InstanceReuse,
-    ObjectAccess, OutgoingContext, OutputGateCheck, RemoteObjects,
+    ObjectAccess, ObjectRead, OutgoingContext, OutputGateCheck,
 };
+use crate::journal::{Answer, OptionalBytes};
 
 /// An object whose fields are in a map.
 #[derive(Debug, Clone)]
@@ -159,43 +159,21 @@ impl ObjectAccess for MapObject {
         self.lease = Some(lease);
     }
 
-    fn remote_objects(&self, _: &CallContext) -> Arc<dyn RemoteObjects> {
-        Arc::new(EchoObjects)
-    }
-}
-
-/// Every object has every field with the value `ID/KEY`, and every class is empty.
-struct EchoObjects;
-
-impl RemoteObjects for EchoObjects {
+    /// Every object has every field with the value `ID/KEY`, and every class is empty.
     fn read<'a>(
-        &'a self,
+        &self,
+        _: &'a CallContext,
         _: &'a ClassName,
-        id: &'a ObjectId,
-        key: &'a FieldKey,
+        read: ObjectRead,
         _: Instant,
-    ) -> BoxFuture<'a, Result<Option<Bytes>, Problem>> {
-        std::future::ready(Ok(Some(Bytes::from(format!("{id}/{key}"))))).boxed()
-    }
-
-    fn list<'a>(
-        &'a self,
-        _: &'a ClassName,
-        _: &'a str,
-        _: &'a str,
-        _: usize,
-        _: Instant,
-    ) -> BoxFuture<'a, Result<(Vec<ObjectEntry>, bool), Problem>> {
-        std::future::ready(Ok((Vec::new(), false))).boxed()
-    }
-
-    fn find<'a>(
-        &'a self,
-        _: &'a ClassName,
-        _: ObjectQuery,
-        _: usize,
-        _: Instant,
-    ) -> BoxFuture<'a, Result<QueryPage, Problem>> {
-        std::future::ready(Ok(QueryPage::default())).boxed()
+    ) -> BoxFuture<'a, Result<Answer, Problem>> {
+        let answer = match read {
+            ObjectRead::Field(id, key) => Answer::Field(OptionalBytes {
+                value: Some(format!("{id}/{key}").into()),
+            }),
+            ObjectRead::List { .. } => Answer::Objects(ObjectPage::default()),
+            ObjectRead::Find { .. } => Answer::Matches(QueryPage::default()),
+        };
+        std::future::ready(Ok(answer)).boxed()
     }
 }

@@ -33,7 +33,7 @@ async fn late_replay_that_only_computes_has_no_outcome() {
 async fn replay_gets_a_slot_in_a_full_class() {
     let (_fixture, component) = types().await;
     let call = json("increment", "[1]");
-    let _taken: Vec<_> = from_fn(|| component.limits.permit(&call, 1).ok()).collect();
+    let _taken: Vec<_> = from_fn(|| component.limits.permits.acquire(&call, 1).ok()).collect();
     call_error(&component, call.clone(), Code::Overloaded).await;
     super::run(&component, call.replay_if(true)).await.unwrap();
 }

@@ -268,7 +268,7 @@ fn call_is_cancelled_unless_it_took_effect_or_holds_the_object() {
 }
 
 #[test]
-fn message_of_a_object_lock_is_settled_by_that_turn_only() {
+fn message_of_an_object_lock_is_settled_by_that_turn_only() {
     let mut model = Model::default();
     let held = ObjectLock {
         id: 7,

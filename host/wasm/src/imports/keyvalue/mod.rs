@@ -14,6 +14,15 @@ use wasmtime::component::{HasSelf, Linker};
 use super::bindings::{keyvalue, keyvalue_draft, spin_key_value};
 use crate::instance::StoreData;
 
+/// The problems of an operation that changed nothing, because the guest may not do it.
+const REJECTIONS: [Code; 5] = [
+    Code::Invalid,
+    Code::PayloadTooLarge,
+    Code::WriteLimit,
+    Code::Suspended,
+    Code::DiskFull,
+];
+
 /// The result of an import. The outer one fails if the call ends the turn.
 type ImportResult<T, E> = wasmtime::Result<Result<T, E>>;
 
@@ -29,35 +38,16 @@ pub(crate) fn add_to_linker(linker: &mut Linker<StoreData>) -> wasmtime::Result<
 
 /// Converts the result of an operation. The guest can handle the errors that it has caused; others end the turn.
 fn for_guest<T, E: From<RejectedOperation>>(result: Result<T, Problem>) -> ImportResult<T, E> {
-    match result {
-        Ok(value) => Ok(Ok(value)),
-        Err(problem) => Ok(Err(RejectedOperation::of(problem)?.into())),
+    let problem = match result {
+        Ok(value) => return Ok(Ok(value)),
+        Err(problem) => problem,
+    };
+    if !REJECTIONS.contains(&problem.kind()) {
+        return Err(problem.into());
     }
-}
-
-impl RejectedOperation {
-    /// Describes an operation that changed nothing, because the guest may not do it.
-    ///
-    /// # Errors
-    /// Returns any other problem.
-    fn of(problem: Problem) -> Result<Self, Problem> {
-        if !matches!(
-            problem.kind(),
-            Code::Invalid
-                | Code::PayloadTooLarge
-                | Code::WriteLimit
-                | Code::Suspended
-                | Code::DiskFull
-        ) {
-            return Err(problem);
-        }
-        let Problem { detail, hint, .. } = problem;
-        Ok(Self(if hint.is_empty() {
-            detail
-        } else {
-            format!("{detail}; {hint}")
-        }))
-    }
+    let Problem { detail, hint, .. } = problem;
+    let separator = if hint.is_empty() { "" } else { "; " };
+    Ok(Err(RejectedOperation(detail + separator + &hint).into()))
 }
 
 #[cfg(test)]
@@ -67,7 +57,10 @@ mod tests {
     #[test]
     fn guest_gets_its_own_mistakes_and_no_failures_of_the_host() {
         let rejected = |code| {
-            RejectedOperation::of(Problem::new(code, "what").hint("why")).map(|rejected| rejected.0)
+            let problem = Problem::new(code, "what").hint("why");
+            for_guest::<(), RejectedOperation>(Err(problem))
+                .map(|result| result.unwrap_err().0)
+                .map_err(|error| error.downcast_ref::<Problem>().unwrap().clone())
         };
         for code in [Code::Invalid, Code::PayloadTooLarge, Code::WriteLimit] {
             assert_eq!(rejected(code).ok().as_deref(), Some("what; why"));

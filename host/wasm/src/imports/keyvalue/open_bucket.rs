@@ -80,9 +80,8 @@ impl OpenBucket<'_> {
         let Some(object) = &self.object else {
             return Ok(data.access.get(&key)?.map(Vec::from));
         };
-        let objects = data.access.remote_objects(&data.call);
-        let read = objects.read(&data.call.class, object, &key, data.deadline);
-        Ok(read.await?.map(Vec::from))
+        let class = data.call.class.clone();
+        data.read_field(&class, object.clone(), key).await
     }
 
     /// The values of several keys, in their order.

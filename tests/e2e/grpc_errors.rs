@@ -12,7 +12,7 @@ embedded!(of_objects, guest_errors_are_passed_on);
 
 /// Small limits, so that guests exceed them quickly.
 const LIMITS: &str = "[class.limits]
-cpu_ms = 300
+cpu_ms = 100
 wall_ms = 5000
 memory_mib = 16
 payload_kib = 64

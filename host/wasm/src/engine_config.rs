@@ -5,11 +5,13 @@
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash as _, Hasher as _};
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 
 use oprc_types::limits::{KIB, MEMORY_MIB, MIB};
 use wasmtime::component::Component;
 use wasmtime::{
-    Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, WasmFeatures,
+    CacheStore, Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig,
+    WasmFeatures,
 };
 
 use crate::limits::{SLOTS_PER_CALL_MAX, TABLE_ELEMENTS_MAX};
@@ -44,9 +46,10 @@ const ASYNC_STACKS_PER_SLOT: u32 = 2;
 /// system and faulting them in again. No permit counts them, and each slot that was ever used keeps them.
 const STACK_RESIDENT_BYTES: usize = 32 * KIB;
 /// The same for a table.
-const TABLE_RESIDENT_BYTES: usize = 8 * KIB;
-/// The changed bytes of a linear memory that the main engine restores in place after a turn.
-const MEMORY_RESIDENT_BYTES: usize = 512 * KIB;
+const TABLE_RESIDENT_BYTES: usize = 128 * KIB;
+/// The changed bytes of a linear memory that are restored in place after a turn. An interpreter changes reference counts all over its
+/// heap. If it changes more than this, the rest of its memory is unmapped, and the next turn faults in each page that it touches.
+const MEMORY_RESIDENT_BYTES: usize = 4 * MIB;
 /// With this many free slots, a component takes over the slot of another one instead of an unused slot. This frees no memory.
 const WARM_SLOTS_MAX: u32 = 64;
 
@@ -66,13 +69,7 @@ const CODE_FORMAT: u32 = 10;
 /// # Errors
 /// If the address space is too small for the pool.
 pub(crate) fn new_engine(slots: u32) -> wasmtime::Result<Engine> {
-    let mut pool = pool(slots);
-    // Without the scan, the pool would restore the start of each memory, changed or not. It needs Linux 6.7.
-    if PoolingAllocationConfig::is_pagemap_scan_available() {
-        pool.linear_memory_keep_resident(MEMORY_RESIDENT_BYTES)
-            .pagemap_scan(Enabled::Auto);
-    }
-    Engine::new(&host_config(pool))
+    Engine::new(&host_config(pool(slots)))
 }
 
 /// Creates an engine that only compiles a component of this size. The engine of [`new_engine`] or [`new_async_engine`] runs its code.
@@ -82,10 +79,14 @@ pub(crate) fn new_engine(slots: u32) -> wasmtime::Result<Engine> {
 pub(crate) fn new_compiler_engine(
     component_bytes: usize,
     is_async: bool,
+    functions: Option<Arc<dyn CacheStore>>,
 ) -> wasmtime::Result<Engine> {
     let image_bytes = (component_bytes * IMAGE_BYTES_PER_BYTE).min(SPARSE_IMAGE_BYTES_MAX);
     let mut config = code_config();
     config.memory_guaranteed_dense_image_size(image_bytes as u64);
+    if let Some(functions) = functions {
+        config.enable_incremental_compilation(functions)?;
+    }
     Engine::new(config.concurrency_support(is_async))
 }
 
@@ -155,8 +156,12 @@ fn pool(slots: u32) -> PoolingAllocationConfig {
         .table_elements(TABLE_ELEMENTS_MAX)
         .max_unused_warm_slots(WARM_SLOTS_MAX)
         .async_stack_keep_resident(STACK_RESIDENT_BYTES)
-        .table_keep_resident(TABLE_RESIDENT_BYTES)
-        .pagemap_scan(Enabled::No);
+        .table_keep_resident(TABLE_RESIDENT_BYTES);
+    // Without the scan, the pool would restore the start of each memory, changed or not. It needs Linux 6.7.
+    if PoolingAllocationConfig::is_pagemap_scan_available() {
+        pool.linear_memory_keep_resident(MEMORY_RESIDENT_BYTES)
+            .pagemap_scan(Enabled::Auto);
+    }
     pool
 }
 

@@ -5,7 +5,9 @@
 
 use std::ffi::OsString;
 use std::io::{Read as _, Write as _};
+use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::{fs, io, thread};
 
 use rustix::process::{Resource, Rlimit, Signal, getpid, getrlimit, kill_process, nice, setrlimit};
@@ -14,6 +16,7 @@ use wasmparser::{Parser, Payload, Validator};
 
 use super::compiled_cache::file_content;
 use super::config::CompileLimits;
+use super::function_cache::FunctionCache;
 use crate::engine_config::{code_version, new_compiler_engine};
 use crate::error::error_chain;
 
@@ -39,6 +42,8 @@ pub(super) struct CompileRequest {
     pub(super) component_bytes: usize,
     /// The code version of the host's engine; see [`code_version`].
     pub(super) code_version: String,
+    /// The directory of the [`FunctionCache`].
+    pub(super) cache_dir: String,
     pub(super) limits: CompileLimits,
 }
 
@@ -59,22 +64,24 @@ pub fn run_as_compiler(args: impl IntoIterator<Item = OsString>) -> Option<ExitC
 
 /// Does all the work of the process. An error comes with its exit code.
 fn compile(request: &str) -> Result<(), (u8, wasmtime::Error)> {
-    let component = prepare(request).map_err(|error| (1, error))?;
-    let code = machine_code(&component).map_err(|error| (EXIT_INVALID, error))?;
+    let request: CompileRequest =
+        serde_json::from_str(request).map_err(|error| (1, error.into()))?;
+    let component = prepare(&request).map_err(|error| (1, error))?;
+    let code = machine_code(&component, request.cache_dir.as_ref())
+        .map_err(|error| (EXIT_INVALID, error))?;
     let mut stdout = io::stdout().lock();
     let written = stdout.write_all(&code).and_then(|()| stdout.flush());
     written.map_err(|error| (EXIT_DISK, error.into()))
 }
 
 /// Applies the limits of the request, and reads the component.
-fn prepare(request: &str) -> wasmtime::Result<Vec<u8>> {
-    let request: CompileRequest = serde_json::from_str(request)?;
+fn prepare(request: &CompileRequest) -> wasmtime::Result<Vec<u8>> {
     apply(&request.limits)?;
     let mut component = vec![0; request.component_bytes];
     io::stdin().read_exact(&mut component)?;
     end_with_standard_input()?;
     wasmtime::ensure!(
-        code_version(&new_compiler_engine(component.len(), false)?) == request.code_version,
+        code_version(&new_compiler_engine(component.len(), false, None)?) == request.code_version,
         "the program of this host was replaced by another version: restart the host"
     );
     Ok(component)
@@ -84,16 +91,23 @@ fn prepare(request: &str) -> wasmtime::Result<Vec<u8>> {
 ///
 /// # Errors
 /// The reason why the component is not valid.
-pub(super) fn machine_code(component: &[u8]) -> wasmtime::Result<Vec<u8>> {
+pub(super) fn machine_code(component: &[u8], cache_dir: &Path) -> wasmtime::Result<Vec<u8>> {
     let validate = |features| Validator::new_with_features(features).validate_all(component);
-    let mut engine = new_compiler_engine(component.len(), false)?;
+    let mut engine = new_compiler_engine(component.len(), false, None)?;
+    let version = code_version(&engine);
     let is_async = validate(engine.get_wasm_features()).is_err() || imports_wasi_0_3(component);
     if is_async {
         // the async engine accepts all that the main one does, so its error is the reason
-        engine = new_compiler_engine(component.len(), true)?;
+        engine = new_compiler_engine(component.len(), true, None)?;
         validate(engine.get_wasm_features())?;
     }
+    let cache = FunctionCache::open(cache_dir, &version, component).map(Arc::new);
+    let store = cache.clone().map(|cache| cache as _);
+    let engine = new_compiler_engine(component.len(), is_async, store)?;
     let code = engine.precompile_component(component)?;
+    if let Some(cache) = cache {
+        let _ = cache.finish(cache_dir); // without its file, the next compilation only takes longer
+    }
     Ok(file_content(code, is_async))
 }
 
@@ -174,7 +188,7 @@ mod tests {
     fn code_of_the_compiler_runs_in_the_engine_of_the_host() {
         let host = crate::engine_config::new_engine(8).unwrap();
         let component = wat::parse_str("(component (core module (func (export \"f\"))))").unwrap();
-        let compiler = new_compiler_engine(component.len(), false).unwrap();
+        let compiler = new_compiler_engine(component.len(), false, None).unwrap();
         assert_eq!(code_version(&host), code_version(&compiler));
         let dir = tempfile::tempdir().unwrap();
         let cache = CompiledCache::open(dir.path(), &host).unwrap();
@@ -182,13 +196,13 @@ mod tests {
         let mut output = cache.begin(&digest).unwrap();
         output
             .file
-            .write_all(&machine_code(&component).unwrap())
+            .write_all(&machine_code(&component, dir.path()).unwrap())
             .unwrap();
         let code = cache.put(&digest, output).unwrap();
         assert!(code.load(&host).is_ok());
         assert!(cache.get(&digest).is_some());
         cache.remove(&digest);
         assert!(code.load(&host).is_ok(), "the deleted file is open");
-        assert!(machine_code(&component[..20]).is_err());
+        assert!(machine_code(&component[..20], dir.path()).is_err());
     }
 }

@@ -17,10 +17,10 @@ use std::sync::{Arc, Once};
 use oprc_types::id::Digest;
 use oprc_types::limits::KIB;
 use sha2::{Digest as _, Sha256};
-use uuid::Uuid;
 use wasmtime::Engine;
 use wasmtime::component::Component;
 
+use super::function_cache;
 use super::temporary_file::TemporaryFile;
 use crate::engine_config::code_version;
 use crate::error::error_chain;
@@ -31,7 +31,7 @@ const READ_BYTES: usize = 64 * KIB;
 
 /// The directory with compiled code.
 pub(crate) struct CompiledCache {
-    dir: PathBuf,
+    pub(super) dir: PathBuf,
     pub(super) code_version: String,
 }
 
@@ -53,11 +53,13 @@ impl CompiledCache {
         fs::set_permissions(dir, fs::Permissions::from_mode(0o700))?;
         let code_version = code_version(engine);
         for entry in fs::read_dir(dir)?.flatten() {
-            if is_obsolete(&entry.file_name().to_string_lossy(), &code_version) {
+            // Test servers share the directory, so another process may be writing the file.
+            let is_in_use = || File::open(entry.path()).is_ok_and(|file| file.try_lock().is_err());
+            if is_obsolete(&entry.file_name().to_string_lossy(), &code_version) && !is_in_use() {
                 drop(fs::remove_file(entry.path()));
             }
         }
-        let dir = dir.to_owned();
+        let dir = std::path::absolute(dir)?; // compiler processes have another working directory
         Ok(Self { dir, code_version })
     }
 
@@ -81,8 +83,7 @@ impl CompiledCache {
     /// Creates the file into which a compiler writes the [`file_content`] of a component.
     pub(super) fn begin(&self, digest: &Digest) -> io::Result<TemporaryFile> {
         create_private_dir(&self.dir)?; // operators may delete it while the host runs
-        let extension = format!("{}.new", Uuid::new_v4());
-        let output = TemporaryFile::create(self.path(digest).with_extension(extension))?;
+        let output = TemporaryFile::beside(&self.path(digest))?;
         // A full disk should fail now, and not after the compilation. The compiler overwrites this byte.
         output.file.write_all_at(&[0], 0)?;
         Ok(output)
@@ -91,7 +92,7 @@ impl CompiledCache {
     /// Stores the complete output of a compiler. There is no fsync: the checksum detects a file that a crash left incomplete.
     pub(super) fn put(&self, digest: &Digest, output: TemporaryFile) -> io::Result<CompiledCode> {
         let code = verify(output.file.try_clone()?)?;
-        // Test servers share the directory, and each deletes the unfinished files when it starts. The open file is still usable.
+        // An operator may have deleted the directory. The open file is still usable.
         if let Err(error) = output.rename(&self.path(digest)) {
             tracing::warn!(%digest, %error, "cannot store compiled code");
         }
@@ -122,7 +123,8 @@ fn is_obsolete(name: &str, code_version: &str) -> bool {
     let (version, digest) = stem.split_once('-').unwrap_or_default();
     let is_own = u64::from_str_radix(version, 16).is_ok() && digest.parse::<Digest>().is_ok();
     let is_unfinished = extension.rsplit('.').next() == Some("new");
-    is_own && (is_unfinished || (extension == "code" && version != code_version))
+    let is_code = matches!(extension, "code" | function_cache::EXTENSION);
+    is_own && (is_unfinished || (is_code && version != code_version))
 }
 
 /// Appends the engine and the checksum to machine code. The engine ignores bytes after the code.

@@ -9,6 +9,7 @@ mod compile_component;
 mod compiled_cache;
 mod component_store;
 mod config;
+mod function_cache;
 mod invalid_component;
 mod process;
 mod service;

@@ -190,11 +190,13 @@ impl Compiler {
                 digest: digest.to_string(),
                 component_bytes: component.len(),
                 code_version: self.cache.code_version.clone(),
+                cache_dir: self.cache.dir.display().to_string(),
                 limits,
             };
             process::compile(program, args, &request, component, file).await?;
         } else {
-            blocking(move || match machine_code(&component) {
+            let cache_dir = self.cache.dir.clone();
+            blocking(move || match machine_code(&component, &cache_dir) {
                 Ok(code) => file.write_all(&code).map_err(disk_problem),
                 Err(error) => Err(does_not_compile(&error_chain(&error))),
             })

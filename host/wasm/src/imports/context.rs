@@ -8,8 +8,10 @@ use super::bindings::oprc::odgm::{context, triggers, types};
 use crate::instance::StoreData;
 use crate::journal::Clock;
 
-/// The length of the message of `context.abort`. The rest is dropped.
+/// The length of the message of `context.abort` and `context.fail`. The rest is dropped.
 const ABORT_CHARS_MAX: usize = 1_000;
+/// The same for the stack of `context.fail`.
+const STACK_CHARS_MAX: usize = 4_000;
 
 impl context::Host for StoreData {
     fn self_(&mut self) -> wasmtime::Result<Option<ObjectRef>> {
@@ -35,6 +37,13 @@ impl context::Host for StoreData {
     fn abort(&mut self, message: String) -> wasmtime::Result<()> {
         let message: String = message.chars().take(ABORT_CHARS_MAX).collect();
         Err(Problem::new(Code::Trap, format!("the function failed: {message}")).into())
+    }
+
+    fn fail(&mut self, message: String, stack: String) -> wasmtime::Result<()> {
+        let message: String = message.chars().take(ABORT_CHARS_MAX).collect();
+        let mut problem = Problem::new(Code::Trap, message);
+        problem.backtrace = stack.chars().take(STACK_CHARS_MAX).collect();
+        Err(problem.into())
     }
 
     fn caller(&mut self) -> wasmtime::Result<Option<String>> {

@@ -335,7 +335,7 @@ mod tests {
             call.deadline,
             Arc::new(ExecutionTime::new()),
         );
-        let mut store = new_store(&new_compiler_engine(0, true).unwrap(), data);
+        let mut store = new_store(&new_compiler_engine(0, true, None).unwrap(), data);
         let order = Arc::new(EventOrder::new(Arc::new(Journal::new([0; 32]))));
         store.data_mut().event_order = Some(Arc::clone(&order));
         let mut event = order.event();

@@ -11,7 +11,7 @@ use crate::compiler::check_header;
 use crate::engine_config::new_compiler_engine;
 
 static ENGINE: LazyLock<Engine> =
-    LazyLock::new(|| new_compiler_engine(COMPONENT.len(), false).unwrap());
+    LazyLock::new(|| new_compiler_engine(COMPONENT.len(), false, None).unwrap());
 
 /// A component that exports `join: func(text: string, maybe: option<u64>) -> u32`.
 static COMPONENT: LazyLock<Vec<u8>> = LazyLock::new(|| {

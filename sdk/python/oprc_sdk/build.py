@@ -12,11 +12,18 @@ import tempfile
 import tomllib
 from pathlib import Path
 
+from . import packages
+
 _ENTRY = """\
+from oprc_sdk import runtime
+
+runtime.before_import()
+
 from app import {names}
 from oprc_sdk.component import exports
 
 WitWorld, StoredState = exports({names})
+runtime.after_import([{names}])
 """
 
 _WIT = """\
@@ -27,13 +34,14 @@ world component {
     include local:guest/guest;
     include oprc:odgm/imports@0.1.0;
     include oprc:odgm/declared-state@0.1.0;
+    import wasi:clocks/monotonic-clock@0.2.1;
     import wasi:config/store@0.2.0-rc.1;
     import wasi:http/outgoing-handler@0.2.1;
 }
 """
 
 # The files in `wit`, each after those that it uses.
-_PACKAGES = ["config.wit", "io.wit", "http.wit"]
+_PACKAGES = ["config.wit", "io.wit", "clocks.wit", "http.wit"]
 # Names of modules. Other packages have interfaces `store` and `types` too.
 _MODULES = {
     "oprc:odgm/types@0.1.0": "types",
@@ -77,6 +85,7 @@ def main() -> None:
     component.parent.mkdir(parents=True, exist_ok=True)
     tool = Path(sysconfig.get_path("scripts")) / "componentize-py"
     with tempfile.TemporaryDirectory() as folder:
+        packages.prepare(Path(folder))
         Path(folder, "oprc_entry.py").write_text(_ENTRY.format(names=names), encoding="utf-8")
         wit = Path(folder, "component.wit")
         wit.write_text(_WIT, encoding="utf-8")

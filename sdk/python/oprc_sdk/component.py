@@ -17,11 +17,13 @@ from wit_world.imports import (  # noqa: F401 (members of `imports`)
     http_handler,
     http_types,
     messages,
+    monotonic_clock,
     objects,
+    poll,
     types,
 )
 
-from . import host
+from . import host, runtime
 from .classes import class_for_call
 from .errors import MethodError, ValueMismatch
 from .state import ObjectState, StateModel, running_on
@@ -50,6 +52,7 @@ def exports(*classes: type) -> tuple[type, type]:
             return Shape(model_of(class_name).version, model_of(class_name).schema())
 
         def upgrade(self, from_version: int) -> None:
+            runtime.begin_call()
             try:
                 model_of(context.self().class_).upgrade(from_version, fields)
             except Exception as error:
@@ -71,11 +74,16 @@ class _Export:
 
     def function(self) -> Any:
         def run(_: Any, *args: Any) -> Any:
+            runtime.begin_call()
             try:
                 return self._run(args)
             except ValueMismatch as error:
                 traceback.print_exc()
                 context.abort(str(error))
+            except Err:
+                raise
+            except BaseException as error:
+                runtime.fail(error)
 
         return run
 
@@ -125,14 +133,7 @@ def _error_hint(generated: Any) -> Any:
 
 
 def _finished(result: Any) -> Any:
-    """Runs the coroutine of an `async` method to its end. There is no event loop, so it can only await other coroutines."""
+    """Runs the coroutine of an `async` method to its end."""
     if inspect.isgenerator(result):
         return list(result)
-    if not inspect.iscoroutine(result):
-        return result
-    try:
-        while result.send(None) is None:
-            pass
-    except StopIteration as end:
-        return end.value
-    raise RuntimeError("an async method can await other coroutines, but no futures or tasks: a class has no event loop")
+    return runtime.run(result) if inspect.iscoroutine(result) else result

@@ -7,6 +7,9 @@
  * The changes are stored together when the method returns. If it throws, nothing is stored. An `async` method ends when all its
  * promises are settled.
  *
+ * Its public methods can be called. The doc comment of a method describes it to callers. There, the tag `@readonly` marks a method
+ * that only reads, and `@atomic` one that commits together with the objects that it calls.
+ *
  * To change the stored shape, declare `static stateVersion = 2` and `static upgradeState(from: number, state: StoredState)`.
  *
  * A unit test creates the class with `new` and calls its methods. Messages, timers and events then have no effect, and
@@ -16,13 +19,12 @@
  */
 
 /**
- * The error that a method returns to its caller, for methods with a `result` type in WIT. Any other exception is a
- * bug, whose stack `oprc logs` shows. The caller gets the problem `trap`, or the exception's message if the error type is
- * `string`.
+ * The error that a method returns to its caller, with any value as its payload. Any other exception is a bug: the caller gets the
+ * problem `trap`.
  */
 export class MethodError<E = string> extends Error {
   constructor(payload: E);
-  /** The error, of the type that the WIT declares. */
+  /** The error. With a hand-written world, it has the error type of the function's `result`. */
   readonly payload: E;
 }
 
@@ -86,7 +88,7 @@ export class FieldList<V> implements Iterable<V> {
  */
 export type StoredState = FieldMap<any>;
 
-/** The methods that a class needs for the functions of a world: `implements Exports<typeof world>`. Each one can be `async`. */
+/** The methods that a class needs for the functions of a hand-written world: `implements Exports<typeof world>`. Each one can be `async`. */
 export type Exports<W> = {
   [K in keyof W]: W[K] extends (...args: infer A) => infer R ? (...args: A) => R | Promise<R> : W[K];
 };
@@ -118,6 +120,26 @@ export type Later<T> = {
   [K in keyof T as T[K] extends (...args: never) => unknown ? K : never]: T[K] extends (...args: infer A) => unknown
     ? (...args: A) => void
     : never;
+};
+
+/** The argument of a method that a trigger calls. */
+export type Change = {
+  class: string;
+  /** The id of the object. */
+  object: string;
+  action: "create" | "update" | "delete" | "complete" | "error";
+  /** The key of the field, for changes of fields. */
+  key?: string;
+  /** The name of the method, for ends of methods. */
+  method?: string;
+  /** The version of the object after the commit; 0 if it no longer exists. */
+  version: number;
+  /** The old value of the field, if the trigger asks for values. */
+  old?: Uint8Array;
+  /** The new value of the field or the result of the method, if the trigger asks for values. */
+  new?: Uint8Array;
+  /** Why the method failed. */
+  problem?: string;
 };
 
 /** When a message is due: now, after some milliseconds, or at a time. */

@@ -23,7 +23,7 @@ export class TestServer {
   private constructor();
 
   /**
-   * The server that all tests of this process share. It has the class of the project in the current directory, which is built
+   * The server that all tests of this process share. It has the classes of the project in the current directory, which is built
    * first if it has changed. Tests also share the clock: one that advances it can make the timers of others run.
    */
   static shared(): Promise<TestServer>;
@@ -36,12 +36,16 @@ export class TestServer {
 
   /**
    * An object of a class; by default a new one with an id of its own. Its methods throw a `CallError` if they fail: with the code
-   * `function-error` and the error in `payload` if the method has thrown a `MethodError`.
+   * `function-error` and the error in `payload` if the method has thrown a `MethodError`. For any other exception, the message has
+   * its text and its stack.
    */
   object<T>(className: string, id?: string): Tested<T>;
 
   /** The functions of a class, which run without an object. */
   functions<T>(className: string): Tested<T>;
+
+  /** Names your own classes whose instances are arguments or results: `server.useClasses({ Money })`. */
+  useClasses(classes: Record<string, Function>): void;
 
   /** Advances the clock by some milliseconds, and waits until the messages, timers and schedules that are due have run. */
   advance(ms: number): Promise<void>;

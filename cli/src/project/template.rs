@@ -80,16 +80,24 @@ pub(crate) const TYPESCRIPT: Template = Template {
         "package.json",
         "src/index.ts",
         "test/index.test.ts",
+        "test/tsconfig.json",
         "tsconfig.json",
+        "vendor/oprc-sdk/bin/compiler.js",
+        "vendor/oprc-sdk/bin/componentize.js",
+        "vendor/oprc-sdk/bin/declaration.js",
+        "vendor/oprc-sdk/bin/derived_world.js",
         "vendor/oprc-sdk/bin/oprc-sdk.js",
-        "vendor/oprc-sdk/bin/state_schema.js",
+        "vendor/oprc-sdk/bin/project.js",
+        "vendor/oprc-sdk/bin/schema.js",
         "vendor/oprc-sdk/bin/world_types.js",
+        "vendor/oprc-sdk/bin/written_world.js",
         "vendor/oprc-sdk/globals.d.ts",
         "vendor/oprc-sdk/index.d.ts",
         "vendor/oprc-sdk/package.json",
         "vendor/oprc-sdk/src/calls.js",
         "vendor/oprc-sdk/src/component.js",
         "vendor/oprc-sdk/src/context.js",
+        "vendor/oprc-sdk/src/declaration.js",
         "vendor/oprc-sdk/src/errors.js",
         "vendor/oprc-sdk/src/fetch.js",
         "vendor/oprc-sdk/src/field_list.js",
@@ -98,6 +106,7 @@ pub(crate) const TYPESCRIPT: Template = Template {
         "vendor/oprc-sdk/src/host.js",
         "vendor/oprc-sdk/src/index.js",
         "vendor/oprc-sdk/src/json.js",
+        "vendor/oprc-sdk/src/names.js",
         "vendor/oprc-sdk/src/promise.js",
         "vendor/oprc-sdk/src/query.js",
         "vendor/oprc-sdk/src/run.js",
@@ -112,9 +121,8 @@ pub(crate) const TYPESCRIPT: Template = Template {
         "vendor/oprc-sdk/wit/config.wit",
         "vendor/oprc-sdk/wit/http.wit",
         "vendor/oprc-sdk/wit/io.wit",
+        "vendor/oprc-sdk/wit/odgm.wit",
         "vendor/oprc-sdk/wit/random.wit",
-        "wit/deps/odgm/odgm.wit",
-        "wit/world.wit",
     ],
     commands: &["npm install", "npm test", "npm run build"],
 };
@@ -212,23 +220,15 @@ mod tests {
             let manifest = Manifest::parse(text(&created(template), "oprc.toml")).unwrap();
             assert_eq!(manifest.name.unwrap().as_str(), "PageHits");
             assert_eq!(manifest.component.unwrap(), Path::new(component));
-            assert_eq!(manifest.settings.readonly, ["value"]);
+            // the manifest runs this script of package.json without npm
+            let command = template.commands.last().unwrap();
+            let command = command.replace("npm run build", "oprc-sdk build --check");
             let build = manifest.build.unwrap();
-            assert!(
-                build
-                    .trim_end()
-                    .ends_with(template.commands.last().unwrap()),
-                "{build}"
-            );
+            assert!(build.trim_end().ends_with(&command), "{build}");
         }
-        let scripts: serde_json::Value =
+        let package: serde_json::Value =
             serde_json::from_str(text(&created(&TYPESCRIPT), "package.json")).unwrap();
-        assert!(
-            scripts["scripts"]["build"]
-                .as_str()
-                .unwrap()
-                .ends_with(" target/page-hits.wasm")
-        );
+        assert_eq!(package["scripts"]["build"], "oprc-sdk build --check");
     }
 
     #[test]

@@ -1,76 +1,121 @@
 #!/usr/bin/env node
-// Builds the component of a class. It runs in a project with the folder `wit`, by a script of its package.json.
-//   oprc-sdk types                       writes TypeScript declarations of wit/ to types/
-//   oprc-sdk build SOURCE COMPONENT      SOURCE is the module whose default export is the class
-import { mkdirSync, writeFileSync } from "node:fs";
-import { dirname, join, resolve } from "node:path";
+// Builds the component of the project in the current directory.
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { createRequire } from "node:module";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { parseArgs } from "node:util";
 
-import { generateGuestTypes } from "@bytecodealliance/jco-transpile";
+import { camel } from "../src/names.js";
+import { deriveSignature, interfaceName, printWorld } from "./derived_world.js";
+import { BUILD_FOLDER, readManifest, writeFile } from "./project.js";
+import { readWorld, witTexts } from "./written_world.js";
 
-import { buildComponent } from "./componentize.js";
-import { stateSchema } from "./state_schema.js";
+const USAGE = `usage: oprc-sdk build [--check] [SOURCE [COMPONENT]]
+  SOURCE exports the classes; by default src/index.ts. COMPONENT is by default that of oprc.toml. --check also runs tsc.
+or: oprc-sdk types
+  writes the declarations of a hand-written wit/world.wit to types/`;
 
-/** Writes the declarations, and returns that of the world. */
-async function writeTypes() {
-  const files = await generateGuestTypes("wit", {
-    name: "world",
-    asyncImportsMayReturnSync: false,
-    nominalResources: false,
-    separateInterfaceTypes: false,
-    typedErrorClasses: false,
-  });
-  for (const [name, text] of Object.entries(files)) {
-    const path = join("types", name);
-    mkdirSync(dirname(path), { recursive: true });
-    writeFileSync(path, withPlainArrays(Buffer.from(text).toString()));
-  }
-  return Buffer.from(files["world.d.ts"]).toString();
-}
+const hasWrittenWorld = existsSync("wit/world.wit");
 
-/** The generated types have a typed array for each list of numbers, but a method gets one only for a `list<u8>`. */
-function withPlainArrays(declaration) {
-  return declaration
-    .replace(/\bBig(Int|Uint)64Array\b/g, "Array<bigint>")
-    .replace(/\b(Int8|(Int|Uint)(16|32)|Float(32|64))Array\b/g, "Array<number>");
-}
-
-/** Names of the functions that the world exports, in camel case. */
-function exportedFunctions(declaration) {
-  const names = [...declaration.matchAll(/^ {2}export (?:function (\w+)\(|\{ _\w+ as (\w+) \};)/gm)];
-  if (names.length === 0) throw new Error("the world in wit/ exports no functions");
-  return names.map(([, name, reserved]) => name ?? reserved);
-}
-
-/** The module that the component consists of: it connects the methods of the class to the exports of the world. */
-function entry(source, names, schema) {
-  return [
-    'import { connect } from "oprc-sdk/component";',
-    `import Class from ${JSON.stringify(resolve(source))};`,
-    `const { method, state } = connect(Class, JSON.parse(${JSON.stringify(JSON.stringify(schema))}));`,
-    // reserved words such as `delete` can be names of exports, but not of variables
-    ...names.map((name, index) => `const export${index} = method("${name}");`),
-    `export { state as storedState, ${names.map((name, index) => `export${index} as ${name}`).join(", ")} };`,
-  ].join("\n");
-}
-
-async function build(source, component) {
-  const names = exportedFunctions(await writeTypes());
-  const { schema, classes } = stateSchema(source);
-  const bytes = await buildComponent({ entry: entry(source, names, schema), classes, wit: "wit" });
-  mkdirSync(dirname(component), { recursive: true });
-  writeFileSync(component, bytes);
+/** `wit` is a temporary folder with the WIT of the project. */
+async function build(wit, check, source = "src/index.ts", output) {
+  const { component, names } = readManifest(output);
+  if (hasWrittenWorld && names.length > 1) throw new Error("wit/world.wit describes one class; remove it to build several");
+  const world = hasWrittenWorld ? await readWorld(wit) : undefined;
+  const typeCheck = check ? checkTypes() : undefined;
+  // A type error is reported first, because it can be the cause of the other one.
+  const [checked, built] = await Promise.allSettled([typeCheck, compile(wit, source, names, world)]);
+  if (checked.reason ?? built.reason) throw checked.reason ?? built.reason;
+  const { bytes, classes } = built.value;
+  writeFile(join(BUILD_FOLDER, "declaration.json"), JSON.stringify({ classes }));
+  writeFile(component, Buffer.concat([bytes, customSection("oprc:classes", JSON.stringify(describeClasses(classes, world)))]));
   console.log(`built ${component}`);
 }
 
-const [command, ...args] = process.argv.slice(2);
+async function compile(wit, source, names, world) {
+  const [{ readDeclaration }, { buildComponent }] = await Promise.all([import("./declaration.js"), import("./componentize.js")]);
+  const { classes, callees, valueClasses, notes } = readDeclaration(source, names, world && [...world.keys()]);
+  for (const note of notes) console.error(`note: ${note}`);
+  if (!world) {
+    for (const { methods } of Object.values(classes)) {
+      for (const [name, method] of Object.entries(methods)) method.signature = deriveSignature(name, method);
+    }
+    for (const folder of [wit, BUILD_FOLDER]) writeFile(join(folder, "world.wit"), printWorld(classes));
+  }
+  return { classes, bytes: await buildComponent({ entry: entry(source, { classes, callees }), classes: valueClasses, wit }) };
+}
+
+/** Runs the compiler of the project, which prints the errors. */
+async function checkTypes() {
+  const tsc = join(createRequire(resolve("package.json")).resolve("typescript/package.json"), "../bin/tsc");
+  const [status] = await once(spawn(process.execPath, [tsc, "--noEmit"], { stdio: "inherit" }), "exit");
+  if (status !== 0) throw new Error("the type check has failed");
+}
+
+/** The module that the component consists of: it connects the methods of the classes to the exports of the world. */
+function entry(source, declaration) {
+  const quoted = JSON.stringify;
+  const classes = Object.entries(declaration.classes);
+  const exports = classes.flatMap(([className, { methods }]) => {
+    const method = (name) => `method(${quoted(className)}, ${quoted(name)})`;
+    if (hasWrittenWorld) return Object.keys(methods).map((name) => [name, method(name)]);
+    const members = Object.entries(methods).map(([name, { signature }]) => `${camel(signature.name)}: ${method(name)}`);
+    return [[camel(interfaceName(className)), `{ ${members.join(", ")} }`]];
+  });
+  const constructors = classes.map(([name], index) => `${quoted(name)}: Class${index}`);
+  return [
+    'import { connect } from "oprc-sdk/component";',
+    ...classes.map(([, { exportName }], index) => `import { ${exportName} as Class${index} } from ${quoted(resolve(source))};`),
+    `const { method, state } = connect({ ${constructors.join(", ")} }, JSON.parse(${quoted(quoted(declaration))}));`,
+    "export { state as storedState };",
+    // reserved words such as `delete` can be names of exports, but not of variables
+    ...exports.map(([name, value], index) => `const export${index} = ${value};\nexport { export${index} as ${name} };`),
+  ].join("\n");
+}
+
+/** The content of the section `oprc:classes`, from which the host takes the interface, the comments and the marks of each class. */
+function describeClasses(classes, world) {
+  const method = ([name, { signature, doc, readonly, atomic }]) => [world?.get(name) ?? signature.name, { doc, readonly, atomic }];
+  const described = Object.entries(classes).map(([name, { doc, methods }]) => {
+    const exported = world ? undefined : `local:guest/${interfaceName(name)}`;
+    return [name, { interface: exported, doc, methods: Object.fromEntries(Object.entries(methods).map(method)) }];
+  });
+  return Object.fromEntries(described);
+}
+
+/** A custom section of WebAssembly: the id 0, then name and content. Sizes are in LEB128. */
+function customSection(name, content) {
+  const leb128 = (size) => (size < 128 ? [size] : [(size & 127) | 128, ...leb128(size >>> 7)]);
+  const body = Buffer.concat([Buffer.from(leb128(name.length)), Buffer.from(name + content)]);
+  return Buffer.concat([Buffer.from([0, ...leb128(body.length)]), body]);
+}
+
+/** Copies the hand-written WIT to `folder`, and the package `oprc:odgm` unless the project has it. */
+function copyWit(folder) {
+  if (hasWrittenWorld) cpSync("wit", folder, { recursive: true, dereference: true });
+  mkdirSync(join(folder, "deps"), { recursive: true });
+  if (witTexts(folder).some((text) => /^package oprc:odgm@/m.test(text))) return;
+  cpSync(new URL("../wit/odgm.wit", import.meta.url), join(folder, "deps", "odgm.wit"));
+}
+
+const wit = mkdtempSync(join(tmpdir(), "oprc-sdk-"));
 try {
-  if (command === "types" && args.length === 0) await writeTypes();
-  else if (command === "build" && args.length === 2) await build(...args);
-  else throw new Error("usage: oprc-sdk types, or oprc-sdk build SOURCE COMPONENT");
+  const { values, positionals } = parseArgs({ options: { check: { type: "boolean" }, help: { type: "boolean" } }, allowPositionals: true });
+  const [command, ...args] = positionals;
+  copyWit(wit);
+  if (values.help) console.log(USAGE);
+  else if (command === "build" && args.length <= 2) await build(wit, values.check, ...args);
+  else if (command !== "types" || args.length > 0) throw new Error(USAGE);
+  else if (hasWrittenWorld) await readWorld(wit);
 } catch (error) {
-  console.error(`error: ${error.message}`);
+  console.error(`error: ${error.message.replaceAll(wit, "wit")}`);
   if (error.message.includes("invalid character in identifier")) {
     console.error("hint: names in wit/world.wit are lower case with hyphens: write add-tags for the method addTags");
   }
   process.exitCode = 1;
+} finally {
+  rmSync(wit, { recursive: true });
 }

@@ -1,8 +1,24 @@
+import { Declaration } from "./declaration.js";
 import { CallError, named, ValueError } from "./errors.js";
 import { host } from "./host.js";
 import { parse, plain, stringify, toBytes, toText } from "./json.js";
+import { kebab } from "./names.js";
 import { noteWrite, saveBeforeEffect } from "./state.js";
+import { own } from "./values.js";
 import { fromJson, parseSignature, toJson } from "./wit.js";
+
+/** Empty in a unit test. */
+let project = new Declaration();
+
+export function setDeclaration(declaration) {
+  project = declaration;
+}
+
+/** The name that a class has in the project. The only class of a component can be deployed under any name. */
+function declaredName(className) {
+  const names = Object.keys(project.classes);
+  return names.length === 1 && className === host("context").self()?.class ? names[0] : className;
+}
 
 /** An object whose methods pass their names and their arguments to `call`. */
 export function methods(call) {
@@ -15,11 +31,13 @@ export function methods(call) {
 export class Call {
   #signature;
 
-  /** Without `signature`, the values are plain JSON: the class has the generic handler, or is not deployed yet. */
-  constructor(name, signature, args) {
-    this.#signature = signature ? parseSignature(signature) : undefined;
+  /** `signature` is the text of the host. It has none if the class has the generic handler, or is not deployed yet. */
+  constructor(declaration, className, name, signature, args) {
+    const parsed = signature ? parseSignature(signature) : own(own(declaration.classes, className)?.methods, name)?.signature;
+    // without one, the values are plain JSON
+    this.#signature = parsed && declaration.join(parsed, declaration.types(className, name));
     /** The name in WIT. */
-    this.method = this.#signature?.name ?? name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
+    this.method = parsed?.name ?? name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
     this.payload = toBytes(stringify(named(name, () => this.#arguments(args))));
   }
 
@@ -29,7 +47,7 @@ export class Call {
   }
 
   result(text) {
-    return text === "" ? undefined : this.#value(this.#signature?.ok, parse(text));
+    return text === "" ? undefined : named(`the result of ${this.method}`, () => this.#value(this.#signature?.ok, parse(text)));
   }
 
   error(json) {
@@ -43,14 +61,25 @@ export class Call {
   #arguments(args) {
     const params = this.#signature?.params;
     if (!params) return plain(args);
+    if (this.#signature.hasRest) args = params.map((_, index) => (index < params.length - 1 ? args[index] : args.slice(index)));
     if (args.length > params.length) throw new ValueError(`expected ${params.length} arguments, found ${args.length}`);
     return params.map(([name, type], index) => named(`(${name})`, () => toJson(type, args[index])));
   }
 }
 
 /** The methods of a class, which pass a {@link Call} to `send`. */
-const methodsOf = (className, send) =>
-  methods((name, args) => send(new Call(name, host("objects").signature(className, name), args)));
+function methodsOf(className, send) {
+  return methods((name, args) => {
+    const signature = host("objects").signature(className, name) ?? host("objects").signature(className, kebab(name));
+    const declared = declaredName(className);
+    const exported = own(project.classes, declared)?.methods;
+    // The host would accept a message or timer, and fail only when it is due.
+    if (!signature && exported && !own(exported, name)) {
+      throw new TypeError(`${className}.${name} cannot be called: it must be a public method, and be listed in wit/world.wit if that exists`);
+    }
+    return send(new Call(project, declared, name, signature, args));
+  });
+}
 
 function result(target, call, invoke) {
   saveBeforeEffect();

@@ -8,6 +8,8 @@ import * as httpHandler from "wasi:http/outgoing-handler@0.2.12";
 import * as httpTypes from "wasi:http/types@0.2.12";
 
 import "./globals.js";
+import { setDeclaration } from "./calls.js";
+import { Declaration } from "./declaration.js";
 import { setHost } from "./host.js";
 import { run, upgrade } from "./run.js";
 import { StateModel } from "./state.js";
@@ -17,16 +19,23 @@ setHost({ config, context, events, fields, httpHandler, httpTypes, messages, obj
 /** The classes of stored values, by their names in the schema. The build adds each one where it is declared. */
 export const classes = {};
 
-/** Returns the exports of the component for a class: `method` makes that of a method, and `state` is `oprc:odgm/stored-state`. */
-export function connect(Class, schema) {
-  const model = new StateModel(Class, schema, classes);
+/**
+ * Returns the exports of the component: `method` makes that of a method, and `state` is `oprc:odgm/stored-state`. `constructors` has the
+ * classes by their names, and `declared` is what the build has read from their source.
+ */
+export function connect(constructors, declared) {
+  const declaration = new Declaration(declared, classes);
+  setDeclaration(declaration);
+  const names = Object.keys(constructors);
+  const models = new Map(names.map((name) => [name, new StateModel(constructors[name], declared.classes[name].state, classes)]));
+  // the only class of a component can be deployed under any name
+  const modelOf = (name) => models.get(names.length === 1 ? names[0] : name);
   return {
-    method(name) {
-      if (typeof Class.prototype[name] !== "function") {
-        throw new TypeError(`the world exports ${name}, but the class has no such method`);
-      }
-      return (...args) => run(model, name, args);
+    method(className, name) {
+      const model = models.get(className);
+      const signature = declaration.exported(className, name);
+      return (...args) => run(model, name, args, signature);
     },
-    state: { describe: () => model.describe(), upgrade: (from) => upgrade(model, from) },
+    state: { describe: (name) => modelOf(name).describe(), upgrade: (from) => upgrade(modelOf(context.self().class), from) },
   };
 }

@@ -9,8 +9,8 @@ export class MethodError extends Error {
 
 /** Why a call of another class has no result. */
 export class CallError extends Error {
-  constructor(target, code, detail, payload) {
-    super(`${target}: ${detail} (${code})`);
+  constructor(target, code, detail, payload, backtrace) {
+    super(`${target}: ${detail} (${code})${backtrace ? `\n${backtrace}` : ""}`);
     this.name = "CallError";
     this.code = code;
     this.payload = payload;

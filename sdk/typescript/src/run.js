@@ -2,17 +2,17 @@ import { MethodError, named, shown, ValueError } from "./errors.js";
 import { host } from "./host.js";
 import { settle } from "./promise.js";
 import { ObjectState, runningOn } from "./state.js";
-import { fromEngine, parseSignature, toEngine } from "./wit.js";
+import { argumentsFromEngine, parseSignature, toEngine } from "./wit.js";
 
 /** Runs a method on the state of the current object, and stores what it has changed. */
-export function run(model, name, args) {
-  const { params, ok, err, canFail } = parseSignature(host("context").signature());
+export function run(model, name, args, signature = parseSignature(host("context").signature())) {
+  const { ok, err, canFail } = signature;
   const checked = (what, type, value) => type && named(`the ${what} of ${name}`, () => toEngine(type, value));
   const outcome = reportingFaults(() => {
     // a function runs without an object
     const state = host("context").self() ? new ObjectState(model, host("fields")) : undefined;
     const instance = state?.instance ?? new model.Class();
-    const values = params.map(([, type], index) => fromEngine(type, args[index]));
+    const values = argumentsFromEngine(signature, args);
     try {
       const result = checked("result", ok, runningOn(state, () => settle(instance[name](...values))));
       state?.save();

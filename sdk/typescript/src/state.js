@@ -30,13 +30,31 @@ export const saveBeforeEffect = () => running?.save();
 /** The method does something that makes its object exist, such as setting a timer. */
 export const noteWrite = () => running?.noteWrite();
 
+/** Whether a value has a scalar type, and so is its own JSON. */
+const IS_SCALAR = { number: Number.isFinite, string: (value) => typeof value === "string", boolean: (value) => typeof value === "boolean" };
+
+/** Returns `encode` and `decode` for a type. Most properties are scalars, which need the codec only to report a wrong value. */
+function converter(codec, schema) {
+  const isScalar = Object.keys(schema).length === 1 ? IS_SCALAR[schema.type] : undefined;
+  return {
+    encode: (value) => (isScalar?.(value) ? value : codec.encode(schema, value)),
+    decode: (json, initial) => (isScalar?.(json) ? json : codec.decode(schema, json, initial)),
+  };
+}
+
 /** A class with the schema of its state. */
 export class StateModel {
+  #types;
+
   constructor(Class, schema, classes) {
     this.Class = Class;
     this.schema = schema;
     this.version = Class.stateVersion ?? 1;
     this.codec = new Codec(schema.$defs, classes);
+    // Computed here, during the build, because a fresh instance would do it for each call.
+    this.#types = new Map(Object.entries(schema.properties).map(([name, type]) => [name, converter(this.codec, type)]));
+    /** The properties that have one field each. */
+    this.valueNames = Object.keys(schema.properties).filter((name) => !name.includes("/"));
     if (!Number.isInteger(this.version) || this.version < 1) throw new TypeError("static stateVersion must be a whole number from 1");
     if (this.version > 1 && typeof Class.upgradeState !== "function") {
       throw new TypeError(`the class has the state version ${this.version}, so it needs static upgradeState(from, state)`);
@@ -45,8 +63,7 @@ export class StateModel {
 
   /** Converts the values of the entry of the schema with this name. */
   typeOf(name) {
-    const schema = Object.hasOwn(this.schema.properties, name) ? this.schema.properties[name] : ANY;
-    return { encode: (value) => this.codec.encode(schema, value), decode: (json, initial) => this.codec.decode(schema, json, initial) };
+    return this.#types.get(name) ?? converter(this.codec, ANY);
   }
 
   /** The answer of `oprc:odgm/stored-state.describe`. With the initial values, a deployment sees which new members have one. */
@@ -144,8 +161,8 @@ export class ObjectState {
     const instance = new model.Class();
     this.instance = instance;
     this.#fields = counting(fields);
-    const declared = Object.keys(model.schema.properties).filter((name) => !name.includes("/"));
-    for (const name of new Set([...declared, ...Object.keys(instance)])) {
+    const { valueNames } = model;
+    for (const name of valueNames.concat(Object.keys(instance).filter((name) => !valueNames.includes(name)))) {
       const value = instance[name];
       if (value instanceof FieldMap) this.#addCollection(name, model.typeOf(`${name}/*`));
       else if (value instanceof FieldList) this.#addCollection(name, model.typeOf(`${name}/#`));
@@ -165,14 +182,15 @@ export class ObjectState {
 
   /** Stores what has changed. Once the method has written anything, it also stores the initial values, so that queries find them. */
   save() {
-    this.#saveCollections();
+    if (this.#collections.length > 0) this.#saveCollections();
     const texts = this.#values.map((slot) => this.#text(slot));
     this.#isWritten ||= this.#fields.writes > 0 || this.#values.some((slot, index) => texts[index] !== slot.text);
     if (!this.#isWritten) return;
     this.#values.forEach((slot, index) => {
       if (texts[index] === undefined || (slot.isStored && texts[index] === slot.text)) return;
       this.#fields.set(slot.name, toBytes(texts[index]));
-      Object.assign(slot, { text: texts[index], isStored: true });
+      slot.text = texts[index];
+      slot.isStored = true;
     });
   }
 

@@ -1,11 +1,15 @@
 import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
+import { existsSync, readFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Call, methods } from "./calls.js";
+import { Declaration } from "./declaration.js";
 import { CallError } from "./errors.js";
-import { parse } from "./json.js";
+import { parse, stringify } from "./json.js";
+import { letters } from "./names.js";
 
 /** Time for which a call is repeated while the server starts again. */
 const RETRY_MS = 30_000;
@@ -15,9 +19,25 @@ const UNAVAILABLE = 503;
 
 let shared;
 
+/** The classes of those projects that are in TypeScript, as their last build has declared them. */
+function declarationOf(projects) {
+  const files = projects.map((project) => join(project.endsWith(".toml") ? dirname(project) : project, "target/oprc-sdk/declaration.json"));
+  const classes = files.filter((file) => existsSync(file)).map((file) => JSON.parse(readFileSync(file, "utf8")).classes);
+  return new Declaration({ classes: Object.assign({}, ...classes) });
+}
+
+/** The exception for a problem. Its message has the error of the method, or the exception in the class with its stack. */
+function failure(callee, call, { code, detail, error, backtrace }) {
+  if (code === "function-error" && error !== undefined) {
+    return new CallError(callee, code, typeof error === "string" ? error : stringify(error), call.error(error));
+  }
+  return new CallError(callee, code, detail, undefined, backtrace);
+}
+
 export class TestServer {
   #process;
   #control;
+  #declaration;
   #described = new Map();
 
   static shared() {
@@ -36,10 +56,11 @@ export class TestServer {
     });
     // Node.js can end while the server runs. This closes the server's standard input, which ends it.
     for (const handle of [child, child.stdin, child.stdout]) handle.unref();
-    return new TestServer(child, JSON.parse(line));
+    return new TestServer(child, JSON.parse(line), declarationOf(projects.length > 0 ? projects : ["."]));
   }
 
-  constructor(child, { url, control }) {
+  constructor(child, { url, control }, declaration) {
+    this.#declaration = declaration;
     this.#process = child;
     this.#control = control;
     this.url = url;
@@ -51,6 +72,10 @@ export class TestServer {
 
   functions(className) {
     return this.#methods(className, className, `${className}/functions`);
+  }
+
+  useClasses(classes) {
+    Object.assign(this.#declaration.constructors, classes);
   }
 
   advance(ms) {
@@ -86,12 +111,11 @@ export class TestServer {
 
   #methods(className, target, path) {
     return methods(async (name, args) => {
-      const call = new Call(name, await this.#signature(className, name), args);
+      const call = new Call(this.#declaration, className, name, await this.#signature(className, name), args);
       const callee = `${target}.${call.method}`;
       const { isOk, text } = await this.#send(callee, `${path}/${call.method}`, call.payload);
       if (isOk) return call.result(text);
-      const { code, detail, error } = parse(text);
-      throw new CallError(callee, code, detail, error === undefined ? undefined : call.error(error));
+      throw failure(callee, call, parse(text));
     });
   }
 
@@ -100,7 +124,7 @@ export class TestServer {
     // one request for each class, so that calls leave in the order in which they were made
     if (!this.#described.has(className)) this.#described.set(className, this.#send(className, className));
     const { methods = [] } = JSON.parse((await this.#described.get(className)).text);
-    return methods.find((method) => method.name.replaceAll("-", "").toLowerCase() === name.toLowerCase())?.signature;
+    return methods.find((method) => letters(method.name) === letters(name))?.signature;
   }
 
   /** Sends a call, or without `body` a GET, until the server can answer it. The idempotency key makes a call take effect once. */

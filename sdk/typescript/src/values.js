@@ -1,13 +1,14 @@
 // Stored values: converts them to JSON and back by their declared types, as docs/reference/values.md specifies.
 //
-// A type is a JSON Schema, which bin/state_schema.js derives from the source. Where the type does not tell what a JSON value stands
+// A type is a JSON Schema, which bin/schema.js derives from the source. Where the type does not tell what a JSON value stands
 // for, in a union and in `any`, the value is tagged: `{"$type": "date-time", "$value": "2026-12-24T18:00:00.000Z"}`.
 import { shown, ValueError } from "./errors.js";
 import { ABSENT, DEPTH_MAX, fromBase64, isPlainObject, mapItems, mapMembers, parse, stringify, toBase64, toNumber } from "./json.js";
 
 export const ANY = {};
-/** The types that a value of the type `any` can have beyond those of JSON, by their tags. */
+/** The types that a value of the type `any` can have in a tag. */
 const TAGGED = {
+  null: { type: "null" },
   undefined: { type: "null", format: "undefined" },
   bigint: { type: "integer", format: "bigint" },
   "date-time": { type: "string", format: "date-time" },
@@ -23,13 +24,24 @@ const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
 /** The name of a type in a tag, and in errors. */
 const nameOf = (schema) => ("const" in schema ? schema.type : (schema.class ?? schema.format ?? schema.type ?? "any"));
 const isTag = (json) => isPlainObject(json) && typeof json.$type === "string" && "$value" in json;
-const own = (object, name) => (object && Object.hasOwn(object, name) ? object[name] : undefined);
+export const own = (object, name) => (object && Object.hasOwn(object, name) ? object[name] : undefined);
 const isExactly = (value, Class) => typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Class.prototype;
 
-/** Converts the values of one class's state. */
+/** The schema that `schema` refers to, or itself. */
+export const resolved = (schema, definitions) => (schema.$ref ? definitions[schema.$ref.slice("#/$defs/".length)] : schema);
+
+/** Converts the values of one class's state, or of one method. */
 export class Codec {
   #definitions;
   #classes;
+  #omitsUndefined = false;
+
+  /** A codec for arguments and results. Like `JSON.stringify`, it leaves out an undeclared member that is undefined. */
+  static forPassing(definitions, classes) {
+    const codec = new Codec(definitions, classes);
+    codec.#omitsUndefined = true;
+    return codec;
+  }
 
   /** `definitions` are the types that others refer to, and `classes` the constructors that they name. */
   constructor(definitions = {}, classes = {}) {
@@ -66,7 +78,7 @@ export class Codec {
       case "object":
         return mapMembers(new Set([...Object.keys(value), ...(schema.required ?? [])]), (name) => {
           const member = own(schema.properties, name);
-          if (member && value[name] === undefined && !schema.required.includes(name)) return ABSENT;
+          if (value[name] === undefined && (member ? !schema.required.includes(name) : this.#omitsUndefined)) return ABSENT;
           return inner(member ?? schema.additionalProperties, value[name]);
         });
       default:
@@ -117,7 +129,7 @@ export class Codec {
       throw new ValueError("it is missing, and has no initial value");
     });
     // The constructor does not run again: its arguments are not known.
-    return schema.class ? Object.setPrototypeOf(members, this.#classes[schema.class].prototype) : members;
+    return schema.class ? Object.setPrototypeOf(members, this.#constructorOf(schema).prototype) : members;
   }
 
   #encodeUnion(union, value, depth) {
@@ -174,7 +186,7 @@ export class Codec {
     if (value === null || typeof value === "string" || typeof value === "boolean" || Number.isFinite(value)) return value;
     if (this.#fits(ARRAY, value)) return this.encode(ARRAY, value, depth);
     const schema = Object.values(TAGGED).find((schema) => this.#fits(schema, value));
-    if (!schema) throw new ValueError(`${shown(value)} cannot be stored without a declared type that allows it`);
+    if (!schema) throw new ValueError(`${shown(value)} needs a declared type that allows it`);
     const json = this.encode(schema, value, depth);
     return schema === TAGGED.object && !isTag(json) ? json : { $type: nameOf(schema), $value: json };
   }
@@ -207,7 +219,7 @@ export class Codec {
       case "array":
         return isExactly(value, Array) && hasLength(schema, value);
       case "object":
-        return (schema.class ? isExactly(value, this.#classes[schema.class]) : isPlainObject(value)) && hasConstants(schema, value);
+        return (schema.class ? isExactly(value, this.#constructorOf(schema)) : isPlainObject(value)) && hasConstants(schema, value);
       default:
         return typeof value === nameOf(schema);
     }
@@ -241,7 +253,13 @@ export class Codec {
   }
 
   #resolve(schema) {
-    return schema.$ref ? this.#definitions[schema.$ref.slice("#/$defs/".length)] : schema;
+    return resolved(schema, this.#definitions);
+  }
+
+  /** A caller lacks the class if it imports only types from its module. */
+  #constructorOf({ class: name }) {
+    if (Object.hasOwn(this.#classes, name)) return this.#classes[name];
+    throw new ValueError(`the class ${name} is not loaded; import its module, or in a test call server.useClasses({ ${name} })`);
   }
 
   #branches(union) {

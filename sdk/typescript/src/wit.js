@@ -1,16 +1,36 @@
-// Passed values: arguments, results and errors. Their types are those of WIT, from the signature that the host gives.
+// Passed values: arguments, results and errors. Their types are those of WIT, to which declaration.js adds those of TypeScript.
 //
 // A value has three forms: the one that methods see (docs/reference/values.md), the JSON of calls, and the one that QuickJS passes
 // to and from the component. QuickJS wraps and clamps numbers, so each value is checked before it leaves a method.
-import { named, shown, ValueError } from "./errors.js";
-import { fromBase64, mapItems, toBase64 } from "./json.js";
+import { named, shown, ValueError, within } from "./errors.js";
+import { fromBase64, mapItems, parse, plain, stringify, toBase64 } from "./json.js";
+import { camel } from "./names.js";
+import { ANY, Codec } from "./values.js";
 
-/** `unit-price` as `unitPrice`. */
-const camel = (name) => name.toLowerCase().replace(/-(.)/g, (_, letter) => letter.toUpperCase());
+const codec = Codec.forPassing();
+/** Converts a `json` whose type in TypeScript is not known. */
+const UNDECLARED = { encode: plain, decode: (json) => codec.decode(ANY, json) };
+/** The host reads a plain `null` for an option as none. */
+const TAGGED_NULL = { $type: "null", $value: null };
+
+/** The error type of a derived method. Any payload is allowed: one that `any` cannot hold travels as its plain JSON. */
+export const ANY_ERROR = {
+  kind: "json",
+  convert: {
+    encode(payload) {
+      try {
+        return codec.encode(ANY, payload ?? null);
+      } catch {
+        return plain(payload instanceof Error ? { ...payload, name: payload.name, message: payload.message } : payload);
+      }
+    },
+  },
+};
 
 /**
  * Parses `add: func(by: u32) -> result<u64, string>`. Returns the `name`, the `params` as pairs of name and type, the type `ok` of the
- * value that the method returns, and the type `err` of its error. A type has a `kind`, and `of` with its parts.
+ * value that the method returns, and the type `err` of its error. A type has a `kind`, and `of` with its parts. Those of a
+ * record are triples: the name, the type, and the name in camel case.
  */
 export function parseSignature(text) {
   const tokens = text.match(/->|[\w.-]+|\S/g);
@@ -32,6 +52,8 @@ export function parseSignature(text) {
     const kind = tokens[at++];
     if (kind === "_") return undefined;
     const of = take("<") ? until(">", type) : take("{") ? until("}", member) : [];
+    if (kind === "record" && of.length === 1 && of[0][0] === "json-text" && of[0][1].kind === "string") return { kind: "json", of: [] };
+    if (kind === "record") return { kind, of: of.map(([name, member]) => [name, member, camel(name)]) };
     return { kind: kind === "list" && of[0].kind === "u8" ? "bytes" : kind, of };
   };
   at = 4; // after `name: func(`
@@ -48,29 +70,58 @@ function casesOf({ kind, of }) {
   if (kind === "option" && of[0].kind === "option") return [["none", undefined], ["some", of[0]]];
 }
 
-/** Converts what QuickJS has passed. */
-export function fromEngine(type, value) {
+const converterOf = (type) => type.convert ?? (type.kind === "json" ? UNDECLARED : undefined);
+
+function decoded(type, json) {
+  const converter = converterOf(type);
+  return converter ? converter.decode(json) : json;
+}
+
+/** Builds a record from what `read` returns for each of its parts. */
+function record({ of, optional }, read) {
+  const members = of.map((part) => [part[2], named(`.${part[2]}`, () => read(part))]);
+  return Object.fromEntries(members.filter(([key, value]) => value !== undefined || !optional?.includes(key)));
+}
+
+/** Converts what QuickJS has passed to the arguments of a method. */
+export function argumentsFromEngine({ name, params, hasRest }, args) {
+  const values = [];
+  try {
+    for (let index = 0; index < params.length; index++) values[index] = fromEngine(params[index][1], args[index]);
+  } catch (error) {
+    throw within(`${name}(${params[values.length][0]})`, error);
+  }
+  return hasRest ? [...values.slice(0, -1), ...(values.at(-1) ?? [])] : values;
+}
+
+const fromEngine = (type, value) => decoded(type, readEngine(type, value));
+
+function readEngine(type, value) {
   const { kind, of } = type;
   const payload = casesOf(type)?.find(([tag]) => tag === value.tag);
   if (payload) return payload[1] ? { tag: value.tag, val: fromEngine(payload[1], value.val) } : value;
   switch (kind) {
+    case "json":
+      return parse(value.jsonText);
     case "u32":
       return value >>> 0;
     case "option":
-      return value === null || value === undefined ? undefined : fromEngine(of[0], value);
+      return value === null || value === undefined ? type.none : fromEngine(of[0], value);
     case "list":
-      return Array.from(value, (item) => fromEngine(of[0], item));
+      return mapItems(value, (item) => fromEngine(of[0], item));
     case "tuple":
       return of.map((item, index) => fromEngine(item, value[index]));
     case "record":
-      return Object.fromEntries(of.map(([name, member]) => [camel(name), fromEngine(member, value[camel(name)])]));
+      return record(type, ([, member, key]) => fromEngine(member, value[key]));
     default:
       return value;
   }
 }
 
 /** Converts the JSON of a result or error. */
-export function fromJson(type, json) {
+export const fromJson = (type, json) => decoded(type, readJson(type, json));
+
+function readJson(type, json) {
   const { kind, of } = type;
   const cases = casesOf(type);
   if (cases) {
@@ -89,13 +140,13 @@ export function fromJson(type, json) {
     case "bytes":
       return fromBase64(json);
     case "option":
-      return json === null ? undefined : fromJson(of[0], json);
+      return json === null ? type.none : fromJson(of[0], json);
     case "list":
       return json.map((item) => fromJson(of[0], item));
     case "tuple":
       return of.map((item, index) => fromJson(item, json[index]));
     case "record":
-      return Object.fromEntries(of.map(([name, member]) => [camel(name), fromJson(member, json[name])]));
+      return record(type, ([name, member]) => fromJson(member, json[name]));
     case "flags":
       return Object.fromEntries(of.map(([name]) => [camel(name), json.includes(name)]));
     default:
@@ -105,7 +156,8 @@ export function fromJson(type, json) {
 
 /** How checked values are written for QuickJS. */
 const ENGINE = {
-  name: camel,
+  name: (_name, key) => key,
+  json: (json) => ({ jsonText: stringify(json) }),
   // QuickJS takes the bits of an s32
   integer: (kind, value) => (kind === "u32" ? value | 0 : value),
   bytes: (bytes) => bytes,
@@ -116,6 +168,7 @@ const ENGINE = {
 /** How they are written as JSON. */
 const CALL = {
   name: (name) => name,
+  json: (json) => json,
   integer: (_kind, value) => value,
   bytes: toBase64,
   flags: (names) => names,
@@ -130,8 +183,10 @@ const isText = (value) => typeof value === "string" && value.isWellFormed();
 const isList = (value) => Array.isArray(value) || ArrayBuffer.isView(value);
 const isObject = (value) => typeof value === "object" && value !== null && !isList(value);
 
-function write(type, value, form) {
+function write(type, given, form) {
   const { kind, of } = type;
+  const converter = converterOf(type);
+  const value = converter ? converter.encode(given) : given;
   const check = (isRight, expected = kind) => {
     if (!isRight) throw new ValueError(`expected ${expected}, found ${shown(value)}`);
     return value;
@@ -143,6 +198,8 @@ function write(type, value, form) {
     return form.case(kind, value.tag, found[1] && named(".val", () => write(found[1], value.val, form)));
   }
   switch (kind) {
+    case "json":
+      return form.json(value);
     case "bool":
       return check(typeof value === "boolean");
     case "string":
@@ -155,6 +212,7 @@ function write(type, value, form) {
     case "enum":
       return check(of.some(([name]) => name === value), of.map(([name]) => name).join(" or "));
     case "option":
+      if (value === null && type.keepsNull) return form.json(TAGGED_NULL);
       return value === undefined || value === null ? null : write(of[0], value, form);
     case "bytes":
       if (value instanceof Uint8Array) return form.bytes(value);
@@ -166,7 +224,7 @@ function write(type, value, form) {
       return mapItems(value, (item, index) => write(of[index], item, form));
     case "record": {
       check(isObject(value));
-      const member = ([name, member]) => [form.name(name), named(`.${camel(name)}`, () => write(member, value[camel(name)], form))];
+      const member = ([name, member, key]) => [form.name(name, key), named(`.${key}`, () => write(member, value[key], form))];
       return Object.fromEntries(of.map(member));
     }
     case "flags": {

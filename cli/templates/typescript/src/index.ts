@@ -1,22 +1,21 @@
-import type * as world from "local:guest/guest";
-import { type Exports, MethodError } from "oprc-sdk";
-
-const COUNT_MAX = 2 ** 32 - 1;
+import { MethodError } from "oprc-sdk";
 
 /** A counter. The properties of each object are stored when a method returns. */
-export default class MyClass implements Methods {
+export default class MyClass {
   count = 0;
 
+  /** Adds to the count, and returns the sum. */
   increment(by: number): number {
-    if (this.count + by > COUNT_MAX) throw new MethodError(`${this.count} + ${by} is too large`);
+    if (by < 0) throw new MethodError(`${by} is negative`);
     this.count += by;
     return this.count;
   }
 
+  /**
+   * Returns the count.
+   * @readonly
+   */
   value(): number {
     return this.count;
   }
 }
-
-/** The methods that wit/world.wit declares. Each one can be `async`. */
-type Methods = Exports<typeof world>;

@@ -10,13 +10,11 @@ test("counts are added", () => {
   expect(object.value()).toBe(5);
 });
 
-test("overflow is an error", () => {
-  const object = new MyClass();
-  object.count = 2 ** 32 - 1;
-  expect(() => object.increment(1)).toThrow("too large");
+test("a negative number is an error", () => {
+  expect(() => new MyClass().increment(-1)).toThrow("-1 is negative");
 });
 
-// Tests with a real server, whose data is in memory. The class is built first, which takes some seconds.
+// Tests with a real server, whose data is in memory.
 let server: TestServer;
 beforeAll(async () => {
   server = await TestServer.shared();

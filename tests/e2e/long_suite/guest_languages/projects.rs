@@ -103,7 +103,7 @@ impl Language {
             }
             Self::TypeScript => {
                 create("ts");
-                shell(project, "rm -r test && npm install");
+                shell(project, "rm -r test && mkdir wit && npm install");
                 build_each(project, "typescript/*.ts", "src/index.ts", |_| {
                     shell(project, "npm run build");
                     "target/sample.wasm"
@@ -154,6 +154,18 @@ fn build_each(
         order_1: component("Order", "order_1"),
         order_2: component("Order", "order_2"),
     }
+}
+
+#[test]
+fn typescript_classes_need_no_wit() {
+    require_program("node", &["-e", NODE_VERSION_CHECK]);
+    let folder = tempfile::tempdir().unwrap();
+    let commands = format!(
+        "export OPRC_BINARY={} && $OPRC_BINARY new sample --lang ts && cd sample && cp -R {}/. . && npm install && npm test",
+        oprc().display(),
+        root().join("tests/sdks/typescript/declared").display()
+    );
+    shell(folder.path(), &commands);
 }
 
 fn shell(folder: &Path, command: &str) {

@@ -1,10 +1,6 @@
-// Derives the JSON Schema of a class's state from the types of its properties. The SDK stores values by it (src/values.js), and a
-// deployment compares it with that of the deployed class. A type that cannot be stored fails the build here.
-//
-// TypeScript 7 has no stable interface for tools yet, so this uses that of TypeScript 6.
-import { resolve } from "node:path";
-
-import ts from "typescript6";
+// Derives JSON Schemas from the types of TypeScript. The SDK stores and passes values by them (src/values.js), and a deployment compares
+// the schema of the state with that of the deployed class.
+import { ts } from "./compiler.js";
 
 const { TypeFlags, SymbolFlags, ElementFlags } = ts;
 /** A generic type can expand without end. */
@@ -20,45 +16,42 @@ const PRIMITIVES = [
   [TypeFlags.String | TypeFlags.TemplateLiteral | TypeFlags.StringMapping, { type: "string" }],
 ];
 
-/**
- * Returns the `schema` of the class that the module `source` exports by default, and the `classes` of stored values: each has its `name`
- * in the schema, its `file`, and its `variable` there.
- */
-export function stateSchema(source) {
-  const program = createProgram(source);
-  const checker = program.getTypeChecker();
-  const module = checker.getSymbolAtLocation(program.getSourceFile(resolve(source)));
-  const exported = module && checker.tryGetMemberInModuleExports("default", module);
-  const [constructor] = exported ? checker.getTypeOfSymbol(exported).getConstructSignatures() : [];
-  if (!constructor) throw new Error(`${source} must export a class as its default`);
-  return new Deriver(checker).state(constructor.getReturnType());
+/** The value at `path` has a type that cannot be stored or passed. The message says why. */
+export class UnsupportedType extends Error {
+  constructor(path, reason) {
+    super(reason);
+    this.path = path;
+  }
 }
 
-function createProgram(source) {
-  const { config = {} } = ts.sys.fileExists("tsconfig.json") ? ts.readConfigFile("tsconfig.json", ts.sys.readFile) : {};
-  const { options, fileNames } = ts.parseJsonConfigFileContent(config, ts.sys, resolve("."));
-  const declarations = fileNames.filter((file) => file.endsWith(".d.ts"));
-  // Without `strict`, the types would not show where a value can be null.
-  return ts.createProgram([resolve(source), ...declarations], { ...options, strict: true, strictNullChecks: true, allowJs: true });
-}
+/** Whether the doc comment of a member has a tag. One that overrides another member does not inherit its tags. */
+export const hasTag = (member, name) => (member.declarations ?? []).flatMap(ts.getJSDocTags).some((tag) => tag.tagName.text === name);
 
-class Deriver {
+/** Derives schemas that share their `definitions`. It cannot be used again after it has thrown. */
+export class Deriver {
   #checker;
-  #definitions = {};
+  definitions = {};
   /** The name of the definition of each type that has one. */
   #names = new Map();
   /** The arrays and unions that are being derived. One that contains itself gets a definition. */
   #open = new Set();
-  /** By the declaration of the class. */
-  #classes = new Map();
+  #classes;
 
-  constructor(checker) {
+  /** It adds the classes of values to the map `classes`, by their declarations. */
+  constructor(checker, classes) {
     this.#checker = checker;
+    this.#classes = classes;
   }
 
-  state(type) {
+  /** The schema of an argument or result. */
+  value(type, path) {
+    return this.#derive(type, path, 0);
+  }
+
+  /** The schema of the properties of a class. `onTransient` gets the name of each one that is left out because of its type. */
+  state(type, onTransient) {
     const properties = [];
-    for (const property of this.#dataMembers(type, "")) {
+    for (const property of this.#dataMembers(type, "", (member) => this.#isTransient(member, onTransient))) {
       const { name } = property;
       const declared = this.#checker.getTypeOfSymbol(property);
       const suffix = { FieldMap: "/*", FieldList: "/#" }[isFromPackage(declared) && declared.symbol.name];
@@ -66,18 +59,42 @@ class Deriver {
       // a method that is written as an arrow function
       else if (declared.getCallSignatures().length === 0) properties.push([name, this.#derive(declared, name, 0)]);
     }
-    const schema = { type: "object", properties: Object.fromEntries(properties), $defs: this.#definitions };
-    return { schema, classes: [...this.#classes.values()] };
+    return { type: "object", properties: Object.fromEntries(properties), $defs: this.definitions };
+  }
+
+  /** The SDK cannot reach a `#private` property. One that could hold state is rejected, so that this state is not lost unnoticed. */
+  #isTransient(member, onTransient) {
+    const isMarked = hasTag(member, "transient");
+    if (!member.name.startsWith("#")) {
+      if (isMarked) throw new UnsupportedType(member.name, "it is marked as @transient, which only a #private property can be");
+      return false;
+    }
+    const type = this.#checker.getTypeOfSymbol(member);
+    if (isMarked || type.isLiteral() || type.getCallSignatures().length > 0) return true;
+    try {
+      const isCollection = ["FieldMap", "FieldList"].includes(type.getNonNullableType().symbol?.name);
+      if (!isCollection) new Deriver(this.#checker, new Map()).value(type, member.name);
+    } catch (error) {
+      if (!(error instanceof UnsupportedType)) throw error;
+      onTransient(member.name);
+      return true;
+    }
+    throw new UnsupportedType(member.name, `write \`private ${member.name.slice(1)}\` to store it, or mark it with /** @transient */`);
   }
 
   #derive(type, path, depth) {
-    if (depth > DEPTH_MAX) throw unstorable(path, "its type is nested without end");
+    if (depth > DEPTH_MAX) throw new UnsupportedType(path, "its type is nested without end");
     const primitive = PRIMITIVES.find(([flags]) => type.flags & flags);
     if (primitive) return primitive[1];
     if (type.flags & TypeFlags.BooleanLiteral) return { type: "boolean", const: type.intrinsicName === "true" };
     if (type.isStringLiteral()) return { type: "string", const: type.value };
     if (type.isNumberLiteral()) return { type: "number", const: type.value, title: type.symbol?.name };
     if (type.flags & TypeFlags.Enum && !type.isUnion()) return { type: "number" };
+    // a type parameter of a generic method
+    if (type.flags & TypeFlags.InstantiableNonPrimitive) {
+      const constraint = this.#checker.getBaseConstraintOfType(type);
+      return constraint && constraint !== type ? this.#derive(constraint, path, depth + 1) : {};
+    }
     // a branded type, such as `string & { __brand: "Id" }`
     const branded = type.isIntersection() && type.types.find((part) => !(part.flags & TypeFlags.Object));
     if (branded) return this.#derive(branded, path, depth);
@@ -88,7 +105,7 @@ class Deriver {
     const schema = this.#composite(type, path, (part, step = "") => this.#derive(part, path + step, depth + 1));
     this.#open.delete(type);
     if (!this.#names.has(type) && !schema.properties) return schema;
-    this.#definitions[this.#names.get(type) ?? this.#name(type)] = schema;
+    this.definitions[this.#names.get(type) ?? this.#name(type)] = schema;
     return this.#reference(type);
   }
 
@@ -111,7 +128,7 @@ class Deriver {
         return { type: "object", format: "map", propertyNames: inner(parts[0], "[key]"), additionalProperties: inner(parts[1], "[]") };
       case "FieldMap":
       case "FieldList":
-        throw unstorable(path, `a ${type.symbol.name} can only be a property of the class itself, and cannot be optional`);
+        throw new UnsupportedType(path, `a ${type.symbol.name} can only be a property of the class itself, and cannot be optional`);
       default:
         return this.#object(type, path, inner);
     }
@@ -120,7 +137,7 @@ class Deriver {
   #tuple(type, path, items) {
     const { elementFlags, minLength, fixedLength } = type.target;
     const hasRest = elementFlags.some((flags) => flags & ElementFlags.Variable);
-    if (hasRest && fixedLength < items.length - 1) throw unstorable(path, "the rest of a tuple must be at its end");
+    if (hasRest && fixedLength < items.length - 1) throw new UnsupportedType(path, "the rest of a tuple must be at its end");
     const rest = hasRest ? { items: items.at(-1) } : { maxItems: fixedLength };
     return { type: "array", prefixItems: items.slice(0, fixedLength), minItems: minLength, ...rest };
   }
@@ -131,7 +148,7 @@ class Deriver {
     const hasMethods = type.getProperties().some((member) => member.flags & SymbolFlags.Method);
     const isCallable = type.getCallSignatures().length + type.getConstructSignatures().length > 0;
     if (!(type.flags & (TypeFlags.Object | TypeFlags.Intersection)) || isCallable || (isClass ? isFromPackage(type) : hasMethods)) {
-      throw unstorable(path, `it has the type ${checker.typeToString(type)}`);
+      throw new UnsupportedType(path, `it has the type ${checker.typeToString(type)}`);
     }
     const members = this.#dataMembers(type, `${path}.`);
     const entries = type.getStringIndexType() ?? type.getNumberIndexType();
@@ -151,15 +168,16 @@ class Deriver {
   }
 
   /** The members of a type without the methods, getters and setters of a class. */
-  #dataMembers(type, path) {
-    const isClass = type.symbol?.flags & SymbolFlags.Class;
+  #dataMembers(type, path, isLeftOut = () => false) {
     return type.getProperties().filter((member) => {
       const declaration = member.valueDeclaration;
       const isAutoAccessor = declaration && ts.isAutoAccessorPropertyDeclaration(declaration);
-      if (isClass && !isAutoAccessor && member.flags & (SymbolFlags.Method | SymbolFlags.Accessor)) return false;
+      const isInClass = declaration && ts.isClassLike(declaration.parent);
+      if (isInClass && !isAutoAccessor && member.flags & (SymbolFlags.Method | SymbolFlags.Accessor)) return false;
+      if (isLeftOut(member)) return false;
       if (isAutoAccessor || member.name.startsWith("#") || member.name.startsWith("__@")) {
         const name = declaration?.name?.getText() ?? member.name;
-        throw unstorable(path + name, "the SDK cannot reach it; make it an ordinary property, which can be `private`");
+        throw new UnsupportedType(path + name, "the SDK cannot reach it; make it an ordinary property, which can be `private`");
       }
       return true;
     });
@@ -168,10 +186,10 @@ class Deriver {
   /** Returns the name of a class in the schema. */
   #register(declaration, path) {
     if (!ts.isClassDeclaration(declaration) || !declaration.name || !ts.isSourceFile(declaration.parent)) {
-      throw unstorable(path, "its class must be declared with a name, at the top of a module");
+      throw new UnsupportedType(path, "its class must be declared with a name, at the top of a module");
     }
     if (ts.getCombinedModifierFlags(declaration) & ts.ModifierFlags.Abstract) {
-      throw unstorable(path, `${declaration.name.text} is abstract; declare the union of its subclasses instead`);
+      throw new UnsupportedType(path, `${declaration.name.text} is abstract; declare the union of its subclasses instead`);
     }
     if (!this.#classes.has(declaration)) {
       const variable = declaration.name.text;
@@ -222,9 +240,4 @@ function unused(wanted, isUsed) {
   let name = wanted;
   for (let number = 2; isUsed(name); number++) name = `${wanted}${number}`;
   return name;
-}
-
-function unstorable(path, reason) {
-  const hint = "hint: a property can have the types of JSON, undefined, bigint, Date, Uint8Array, Map, Set, and your own classes";
-  return new Error(`the property ${path} cannot be stored: ${reason}\n${hint}`);
 }

@@ -1,0 +1,201 @@
+// Reads the classes of a project from its source: their state, their methods, and the types of the methods that they call.
+import { relative, resolve } from "node:path";
+
+import { AMBIGUOUS, ANY_CLASS } from "../src/declaration.js";
+import { kebab, letters } from "../src/names.js";
+import { cacheCompiledCode, createProgram, ts } from "./compiler.js";
+import { Deriver, hasTag, UnsupportedType } from "./schema.js";
+
+const TYPES = "the types of JSON, undefined, bigint, Date, Uint8Array, Map, Set, and your own classes";
+/** The functions of the SDK whose first argument names a class, and whose type argument has its methods. */
+const CALLING = ["remote", "functions", "message"];
+
+/**
+ * Reads the classes with these `names` from the module `source`. `worldFunctions` are the exports of a hand-written world in camel case;
+ * without them, all public methods are declared. Returns:
+ *
+ * - `classes` by name, each with its `exportName`, its `doc`, the schema of its `state`, and its `methods` by their names in the source
+ * - `callees`: the types of the methods that the source calls, by class and method
+ * - `valueClasses`: the classes of stored and passed values, each with its `name` in the schemas, its `file`, and its `variable` there
+ * - `notes` for the user
+ */
+export function readDeclaration(source, names, worldFunctions) {
+  const program = createProgram(source);
+  const file = program.getSourceFile(resolve(source));
+  if (!file) throw new Error(`cannot read ${source}`);
+  const files = program.getSourceFiles().filter((file) => !file.isDeclarationFile);
+  const [mistake] = files.flatMap((file) => program.getSyntacticDiagnostics(file));
+  if (mistake) throw new Error(`${place(mistake.file, mistake.start)}: ${ts.flattenDiagnosticMessageText(mistake.messageText, "\n")}`);
+
+  const reader = new Reader(program.getTypeChecker());
+  const found = reader.findClasses(file, names);
+  // The states come first, so that a change of a method cannot change the name under which a class of values is stored.
+  const states = found.map(({ name, type }) => reader.state(name, type));
+  const declared = found.map(({ name, exportName, type }, index) => {
+    return [name, { exportName, doc: reader.doc(type.symbol), state: states[index], methods: reader.methods(name, type, worldFunctions) }];
+  });
+  const classes = Object.fromEntries(declared);
+  const callees = reader.callees(files, (name) => Object.hasOwn(classes, name));
+  cacheCompiledCode();
+  return { classes, callees, valueClasses: [...reader.valueClasses.values()], notes: reader.notes };
+}
+
+class Reader {
+  #checker;
+  valueClasses = new Map();
+  notes = [];
+
+  constructor(checker) {
+    this.#checker = checker;
+  }
+
+  /** A name stands for the export with this name. One name can instead stand for the default export, or for the only class. */
+  findClasses(file, names) {
+    const checker = this.#checker;
+    const module = checker.getSymbolAtLocation(file);
+    const exported = (module ? checker.getExportsOfModule(module) : []).flatMap((symbol) => {
+      const [constructor] = checker.getTypeOfSymbol(symbol).getConstructSignatures();
+      return constructor ? [{ exportName: symbol.name, type: constructor.getReturnType() }] : [];
+    });
+    const byDefault = exported.find((it) => it.exportName === "default");
+    const defaultName = byDefault?.type.symbol?.valueDeclaration?.name?.text ?? "Main";
+    const named = (name) =>
+      exported.find((it) => it.exportName === name) ??
+      exported.find((it) => letters(it === byDefault ? defaultName : it.exportName) === letters(name));
+    const single = names.length > 1 ? undefined : (byDefault ?? (exported.length === 1 ? exported[0] : undefined));
+    checkClashes("the classes", names);
+    return (names.length > 0 ? names : [defaultName]).map((name) => {
+      const found = named(name) ?? single;
+      if (!found) throw new Error(`${relative(".", file.fileName)} exports no class ${name}\nhint: export each class that oprc.toml names`);
+      return { name, ...found };
+    });
+  }
+
+  state(className, type) {
+    const onTransient = (name) =>
+      this.notes.push(`${className}.${name} is not stored, so each call begins with its initial value; /** @transient */ confirms that`);
+    try {
+      return new Deriver(this.#checker, this.valueClasses).state(type, onTransient);
+    } catch (error) {
+      if (!(error instanceof UnsupportedType)) throw error;
+      const hint = `hint: a property can have ${TYPES}. Keep anything else in a #private property, which lasts for one call`;
+      throw new Error(`the property ${error.path} of ${className} cannot be stored: ${error.message}\n${hint}`);
+    }
+  }
+
+  methods(className, type, worldFunctions) {
+    const marks = (member) => ({ doc: this.doc(member), readonly: hasTag(member, "readonly"), atomic: hasTag(member, "atomic") });
+    if (worldFunctions) {
+      const method = (name) => {
+        const member = type.getProperty(name);
+        if (!member || !this.#isCallable(member)) throw new Error(`the world exports ${name}, but the class has no such method`);
+        return [name, marks(member)];
+      };
+      return Object.fromEntries(worldFunctions.map(method));
+    }
+    const members = this.#publicMethods(type);
+    if (members.length === 0) throw new Error(`the class ${className} has no public methods`);
+    checkClashes(`in ${className}, the methods`, members.map((member) => member.name));
+    const method = (member) => {
+      const node = member.declarations?.[0];
+      const where = `${className}.${member.name}${node ? ` (${place(node.getSourceFile(), node.getStart())})` : ""}`;
+      try {
+        const { paramNames, types } = this.#signature(member);
+        checkClashes(`in ${where}, the parameters`, paramNames);
+        return [member.name, { ...marks(member), paramNames, types }];
+      } catch (error) {
+        if (!(error instanceof UnsupportedType)) throw error;
+        const hint = `hint: a call can pass ${TYPES}. If only the class itself uses the method, make it private`;
+        throw new Error(`${where}: ${error.path} cannot be passed: ${error.message}\n${hint}`);
+      }
+    };
+    return Object.fromEntries(members.map(method));
+  }
+
+  /** Finds calls such as `remote<Stock>("Stock", id)`, for the classes that are not `isOwn`. */
+  callees(files, isOwn) {
+    const callees = Object.create(null);
+    const visit = (node) => {
+      if (ts.isCallExpression(node) && node.typeArguments && node.arguments.length > 0 && this.#isCalling(node.expression)) {
+        const nameType = this.#checker.getTypeAtLocation(node.arguments[0]);
+        const name = nameType.isStringLiteral() ? nameType.value : ANY_CLASS;
+        const type = this.#checker.getTypeFromTypeNode(node.typeArguments[0]);
+        if (!isOwn(name)) this.#addCallee((callees[name] ??= Object.create(null)), type);
+      }
+      ts.forEachChild(node, visit);
+    };
+    files.forEach(visit);
+    return callees;
+  }
+
+  doc(symbol) {
+    return ts.displayPartsToString(symbol?.getDocumentationComment(this.#checker)) || undefined;
+  }
+
+  #isCalling(expression) {
+    const symbol = this.#checker.getSymbolAtLocation(expression);
+    const target = symbol?.flags & ts.SymbolFlags.Alias ? this.#checker.getAliasedSymbol(symbol) : symbol;
+    return CALLING.includes(target?.name) && ["Remote", "Later"].includes(target.valueDeclaration?.type?.typeName?.text);
+  }
+
+  #addCallee(known, type) {
+    for (const member of this.#publicMethods(type)) {
+      try {
+        const { types } = this.#signature(member);
+        known[member.name] = member.name in known ? reconciled(known[member.name], types) : types;
+      } catch (error) {
+        // A class with a hand-written world can have public methods that it does not export.
+        if (!(error instanceof UnsupportedType)) throw error;
+      }
+    }
+  }
+
+  #isCallable(member) {
+    return !(member.flags & ts.SymbolFlags.Accessor) && this.#checker.getTypeOfSymbol(member).getCallSignatures().length > 0;
+  }
+
+  #publicMethods(type) {
+    const isHidden = (node) => ts.getCombinedModifierFlags(node) & ts.ModifierFlags.NonPublicAccessibilityModifier;
+    // `__@` begins the name of a member whose key is a symbol
+    return type.getProperties().filter((it) => !/^(#|__@)/.test(it.name) && !it.declarations?.some(isHidden) && this.#isCallable(it));
+  }
+
+  #signature(member) {
+    const checker = this.#checker;
+    const overloads = checker.getTypeOfSymbol(member).getCallSignatures();
+    const implementation = overloads.length > 1 && member.declarations.find((node) => node.body);
+    if (overloads.length > 1 && !implementation) throw new UnsupportedType("its arguments", "it has several signatures");
+    const signature = implementation ? checker.getSignatureFromDeclaration(implementation) : overloads[0];
+    const deriver = new Deriver(checker, this.valueClasses);
+    // The compiler calls a destructured parameter `__0`.
+    const paramNames = signature.parameters.map(({ name }, index) => (/^[_$]+\d*$/.test(name) ? `arg${index + 1}` : name));
+    const params = signature.parameters.map((param, index) => {
+      const node = param.valueDeclaration;
+      const isRest = Boolean(node?.dotDotDotToken);
+      const schema = deriver.value(checker.getTypeOfSymbol(param), `the parameter ${paramNames[index]}`);
+      return { schema, isRest, isOptional: isRest || Boolean(node?.questionToken ?? node?.initializer) };
+    });
+    const returned = checker.getAwaitedType(signature.getReturnType()) ?? signature.getReturnType();
+    const isVoid = returned.flags & (ts.TypeFlags.VoidLike | ts.TypeFlags.Never);
+    const result = isVoid ? undefined : deriver.value(returned, "the result");
+    return { paramNames, types: { params, result, $defs: deriver.definitions } };
+  }
+}
+
+/** The types of a method that is called with two. If they differ but are both plain JSON, the signature in WIT is enough: `null`. */
+function reconciled(known, types) {
+  const texts = [JSON.stringify(known), JSON.stringify(types)];
+  if (texts[0] === texts[1]) return known;
+  return known === AMBIGUOUS || /"format":"(?!undefined)|"class":"|"isRest":true/.test(texts.join()) ? AMBIGUOUS : null;
+}
+
+function checkClashes(subject, names) {
+  const seen = new Map();
+  for (const name of names) {
+    const other = seen.get(letters(name));
+    if (other !== undefined) throw new Error(`${subject} ${other} and ${name} are both ${kebab(name)} to callers; rename one of them`);
+    seen.set(letters(name), name);
+  }
+}
+
+const place = (file, position) => `${relative(".", file.fileName)}:${file.getLineAndCharacterOfPosition(position).line + 1}`;

@@ -82,7 +82,7 @@ fn scalar_cases() -> Vec<(&'static str, Vec<Value>)> {
             "echo-f32",
             vec![json!(0.5), json!(-1.25), json!(0.0), json!(16_777_216.0)],
         ),
-        ("echo-f64", vec![json!(0.5), json!(-1.25), json!(0.0)]),
+        ("echo-f64", vec![json!(0.5), json!(-1.25), json!(0)]),
         (
             "echo-char",
             vec![

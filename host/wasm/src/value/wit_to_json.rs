@@ -11,6 +11,15 @@ use wasmtime::component::Val;
 use super::path::ValuePath;
 use super::wit_types::WitType;
 
+/// The integer that a float is written as: `5`, not `5.0`. Each `number` of TypeScript is an `f64`, also a count that a caller reads
+/// into an integer. `None` for fractions, `-0.0`, and from 2^53 on.
+#[allow(clippy::cast_possible_truncation, clippy::cast_precision_loss)] // the bits are compared
+fn whole_number(float: f64) -> Option<i64> {
+    let whole = float as i64;
+    let is_same = (whole as f64).to_bits() == float.to_bits();
+    (is_same && whole.unsigned_abs() < (1 << 53)).then_some(whole)
+}
+
 /// Appends `value` of type `ty` to `out` as JSON. `path` leads to the value.
 ///
 /// # Errors
@@ -78,7 +87,10 @@ impl Serialize for Typed<'_> {
             (Val::S64(n), _) => n.serialize(out),
             (Val::U64(n), _) => n.serialize(out),
             (Val::Float32(f), _) if f.is_finite() => f.serialize(out),
-            (Val::Float64(f), _) if f.is_finite() => f.serialize(out),
+            (Val::Float64(f), _) if f.is_finite() => match whole_number(*f) {
+                Some(n) => n.serialize(out),
+                None => f.serialize(out),
+            },
             (Val::Float32(f), _) => Err(not_finite(f64::from(*f))),
             (Val::Float64(f), _) => Err(not_finite(*f)),
             (Val::Char(c), _) => c.serialize(out),

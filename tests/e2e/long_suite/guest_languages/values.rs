@@ -62,10 +62,10 @@ fn integer(rng: &mut StdRng, bits: u32, is_signed: bool) -> Value {
     json!(offsets.choose(rng).unwrap() - if is_signed { count / 2 } else { 0 })
 }
 
-fn double(rng: &mut StdRng) -> f64 {
+fn double(rng: &mut StdRng) -> Value {
     let any = Some(f64::from_bits(rng.random())).filter(|number| number.is_finite());
     let fraction = 100.0 / f64::from(rng.random_range(1..100));
-    *[
+    let number = *[
         -0.0,
         1.0,
         2_f64.powi(63),
@@ -75,7 +75,12 @@ fn double(rng: &mut StdRng) -> f64 {
         any.unwrap_or_default(),
     ]
     .choose(rng)
-    .unwrap()
+    .unwrap();
+    // the host writes a whole number below 2^53 as an integer
+    match number.to_string().parse::<i64>() {
+        Ok(whole) if number.to_string() != "-0" && whole.unsigned_abs() < (1 << 53) => json!(whole),
+        _ => json!(number),
+    }
 }
 
 fn text(rng: &mut StdRng) -> String {

@@ -256,7 +256,7 @@ fn function_error_is_a_problem_with_its_json() {
         .unwrap_err();
     assert_eq!(
         (problem.kind(), problem.error.as_str()),
-        (Code::FunctionError, "{\"circle\":2.0}")
+        (Code::FunctionError, "{\"circle\":2}")
     );
     let ok = Val::Result(Ok(Some(Box::new(Val::List(vec![Val::U8(1)])))));
     assert_eq!(

@@ -78,7 +78,8 @@ fn floats_keep_every_bit_and_non_finite_ones_are_rejected() {
     assert_round_trip(&WitType::F64, "0.1", &Val::Float64(0.1));
     assert_round_trip(&WitType::F32, "0.1", &Val::Float32(0.1));
     assert_round_trip(&WitType::F64, "-0.0", &Val::Float64(-0.0));
-    assert_eq!(from_json(&WitType::F64, "5").unwrap(), Val::Float64(5.0));
+    assert_round_trip(&WitType::F64, "5", &Val::Float64(5.0));
+    assert_eq!(from_json(&WitType::F64, "5.0").unwrap(), Val::Float64(5.0));
     assert_rejected(
         &WitType::F64,
         "1e999",

@@ -23,7 +23,7 @@ from app import {names}
 from oprc_sdk.component import exports
 
 WitWorld, StoredState = exports({names})
-runtime.after_import([{names}])
+runtime.after_import()
 """
 
 _WIT = """\

@@ -6,37 +6,19 @@ requests: replace `oprc_sdk.http.request`, which `get` and `post` call.
 
 import re
 import string
-from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import quote
 
-from .host import imports
-from .state import save_before_effect
+from .exchange import Exchange
+from .exchange import RequestError as RequestError
 from .values import from_json, to_json
 
 # Scheme, authority without credentials, and path with query.
 _URL = re.compile(r"(https?)://([^/?#@]+)([/?][^#]*)?(?:#.*)?", re.IGNORECASE)
 # Characters that are sent as they are. `%` is one, so that an encoded path stays the same.
 _UNQUOTED = "".join(character for character in string.punctuation if character not in '"<>`')
-_METHODS = ("GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "PATCH")
-# WASI accepts 4,096 bytes in one write.
-_WRITE_BYTES = 4096
-_READ_BYTES = 65_536
-
-
-class RequestError(OSError):
-    """Why a request has no complete response. The server may have received it.
-
-    `code` is an error code of `wasi:http`, such as `connection-refused`. The message shows only the origin, because the
-    rest of a URL may contain credentials.
-    """
-
-    def __init__(self, origin: str, code: str) -> None:
-        advice = ": add the origin to `http` of [class.allow] in oprc.toml" if code == "HTTP-request-denied" else ""
-        super().__init__(f"request to {origin}: {code}{advice}")
-        self.code = code
 
 
 @dataclass(frozen=True)
@@ -95,81 +77,16 @@ def request(
     # some servers reject these methods without a length
     if body is not None or method.upper() in ("POST", "PUT", "PATCH"):
         fields["content-length"] = str(len(body or b""))
-    origin = f"{parts[1]}://{parts[2]}"
-    outgoing = _outgoing_request(origin, method.upper(), parts[3] or "", fields)
-    return _receive(origin, _send(origin, outgoing, body))
+    target = "/" + quote((parts[3] or "").removeprefix("/"), safe=_UNQUOTED)
+    exchange = Exchange(f"{parts[1]}://{parts[2]}", method.upper(), target, [(name, value.encode()) for name, value in fields.items()])
+    exchange.run(exchange.write(body or b""))
+    return _receive(exchange)
 
 
-def _outgoing_request(origin: str, method: str, path: str, headers: dict[str, str]) -> Any:
-    types = imports().http_types
-    scheme, authority = origin.split("://")
-    entries = [(name, value.strip().encode()) for name, value in headers.items()]
-    with _errors(origin, "invalid-header"):
-        outgoing = types.OutgoingRequest(types.Fields.from_list(entries))
-    with _errors(origin, "HTTP-request-method-invalid"):
-        is_known = method in _METHODS
-        outgoing.set_method(getattr(types, f"Method_{method.title()}")() if is_known else types.Method_Other(method))
-    with _errors(origin, "HTTP-request-URI-invalid"):
-        outgoing.set_scheme(getattr(types, f"Scheme_{scheme.title()}")())
-        outgoing.set_authority(authority)
-        outgoing.set_path_with_query("/" + quote(path.removeprefix("/"), safe=_UNQUOTED))
-    return outgoing
-
-
-def _send(origin: str, outgoing: Any, content: bytes | None) -> Any:
-    save_before_effect()
-    body = outgoing.body() if content else None
-    with _errors(origin):
-        future = imports().http_handler.handle(outgoing, None)
-    if body and content:
-        # if the request has failed or the server has responded early, the response says which
-        with suppress(imports().Err):
-            with body.write() as stream:
-                for start in range(0, len(content), _WRITE_BYTES):
-                    stream.blocking_write_and_flush(content[start : start + _WRITE_BYTES])
-            imports().http_types.OutgoingBody.finish(body, None)
-    return future
-
-
-def _receive(origin: str, future: Any) -> Response:
-    # the host limits the open requests of a turn; a resource must end before its parent
-    with ExitStack() as stack:
-        hold = stack.enter_context
-        hold(hold(future).subscribe()).block()
-        result = future.get().value
-        if isinstance(result, imports().Err):
-            raise RequestError(origin, _code(result.value))
-        response = hold(result.value)
-        headers: dict[str, str] = {}
-        for name, value in hold(response.headers()).entries():
-            text = value.decode("latin-1")
-            headers[name] = f"{headers[name]}, {text}" if name in headers else text
-        stream = hold(hold(response.consume()).stream())
-        with _errors(origin, "HTTP-response-incomplete"):
-            return Response(response.status(), _read_to_end(stream), headers)
-
-
-def _read_to_end(stream: Any) -> bytes:
-    content = bytearray()
-    try:
-        while True:
-            content += stream.blocking_read(_READ_BYTES)
-    except imports().Err as error:
-        if _code(error.value) != "closed":
-            raise
-    return bytes(content)
-
-
-@contextmanager
-def _errors(origin: str, code: str | None = None) -> Iterator[None]:
-    """Turns an error of the host into a `RequestError` with this code, by default the host's own."""
-    try:
-        yield
-    except imports().Err as error:
-        raise RequestError(origin, code or _code(error.value)) from None
-
-
-def _code(case: Any) -> str:
-    """Returns the name in WIT of a variant's case: `HTTP-request-denied` for `ErrorCode_HttpRequestDenied`."""
-    words = re.findall("[A-Z][a-z]*", type(case).__name__.partition("_")[2])
-    return "-".join(word.upper() if word in ("Dns", "Http", "Ip", "Tls", "Uri") else word.lower() for word in words)
+def _receive(exchange: Exchange) -> Response:
+    status, entries = exchange.run(exchange.response())
+    headers: dict[str, str] = {}
+    for name, value in entries:
+        text = value.decode("latin-1")
+        headers[name] = f"{headers[name]}, {text}" if name in headers else text
+    return Response(status, b"".join(iter(lambda: exchange.run(exchange.read()), b"")), headers)

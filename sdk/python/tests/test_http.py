@@ -24,13 +24,16 @@ class HttpTest(unittest.TestCase):
         self.host = mock.MagicMock(Err=Err)
         host.use(self.host)
         self.outgoing = self.host.http_types.OutgoingRequest.return_value
-        self.write = entered(self.outgoing.body().write()).blocking_write_and_flush
+        self.host.poll.poll.return_value = [0]
+        output = entered(self.outgoing.body().write())
+        output.check_write.return_value = 4096
+        self.write = output.write
         self.future = entered(self.host.http_handler.handle())
         entered(self.future.subscribe())
         response = entered(self.future.get().value.value)
         response.status.return_value = 404
         entered(response.headers()).entries.return_value = [("vary", b"a"), ("vary", b"b")]
-        self.read = entered(entered(response.consume()).stream()).blocking_read
+        self.read = entered(entered(response.consume()).stream()).read
         self.read.side_effect = [b'{"a":', b"1}", Err("StreamError_Closed")]
 
     def test_request_has_an_encoded_path_and_the_length_of_its_body(self) -> None:

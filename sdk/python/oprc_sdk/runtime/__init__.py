@@ -1,30 +1,66 @@
-"""Python's ordinary library inside a component, which has no files, sockets or threads, and starts from a snapshot."""
+"""Python's ordinary library inside a component, which has no files, sockets or threads, and starts from a snapshot.
 
-from collections.abc import Coroutine, Iterable
+The build runs the interpreter with access to the sources, imports the project, and stores the memory as the snapshot.
+What is done until then costs nothing in a call.
+"""
+
+import json
+import os
+import random
+import sys
+from collections.abc import Coroutine
 from typing import Any
 
+from . import adapters, bundle, files, native
 from .failures import fail
 
 __all__ = ["after_import", "before_import", "begin_call", "fail", "run"]
 
+_plan: dict[str, Any] = {}
+_seed = random.Random.seed
+# Generators that the build has seeded from the system. Each instance would repeat their numbers.
+_generators: dict[int, random.Random] = {}
+
 
 def before_import() -> None:
     """Prepares the interpreter. The build calls it before it imports anything of the project."""
+    with open(bundle.PLAN, encoding="utf-8") as file:
+        _plan.update(json.load(file))
+    os.chdir(bundle.PROJECT)
+    bundle.add_standard_library()
+    files.serve_bytecode()
+    sys.meta_path.insert(0, native.Finder(_plan["packages"]))
+    adapters.install()
+    setattr(random.Random, "seed", _note_seed)
 
 
-def after_import(classes: Iterable[type] = ()) -> None:
-    """Completes the snapshot. The build calls it last."""
+def after_import() -> None:
+    """Completes the snapshot. The build calls it last. Raises an error if the project needs a native extension."""
+    native.import_ahead(_plan["imports"])
+    setattr(random.Random, "seed", _seed)
+    bundle.drop_loaded_code()
+    bundle.add_project(_plan["project"])
+    bundle.add_packages(_plan["packages"], {module for module, _, _ in _plan["imports"]})
+    _plan.clear()
+    files.mount()
 
 
 def begin_call() -> None:
     """Prepares a call, before any code of the project runs in it."""
+    while _generators:
+        _generators.popitem()[1].seed()
 
 
 def run(coroutine: Coroutine[Any, Any, Any]) -> Any:
-    """Runs the coroutine of an `async` method to its end, and returns its result."""
-    try:
-        while coroutine.send(None) is None:
-            pass
-    except StopIteration as end:
-        return end.value
-    raise RuntimeError("an async method can await other coroutines, but no futures or tasks")
+    """Runs the coroutine of an `async` method to its end, and returns its result. Cancels the tasks that remain."""
+    import asyncio
+
+    return asyncio.run(coroutine)
+
+
+def _note_seed(self: random.Random, a: Any = None, version: int = 2) -> None:
+    _seed(self, a, version)
+    if a is None:
+        _generators[id(self)] = self
+    else:
+        _generators.pop(id(self), None)

@@ -47,6 +47,20 @@ fn python_sdk_passes_its_tests() {
 }
 
 #[test]
+fn python_library_and_packages_work_in_a_class() {
+    require_program("python3", &["-c", PYTHON_VERSION_CHECK]);
+    let script = r#"python3 -m venv "$0" && . "$0/bin/activate" && pip install --no-compile -r requirements.txt &&
+        OPRC_BINARY="$1" python -B -m pytest"#;
+    let venv = concat!(env!("CARGO_TARGET_TMPDIR"), "/python-library");
+    let binary = oprc_tests::oprc().display().to_string();
+    succeeds(
+        "tests/sdks/python-library",
+        "sh",
+        &["-c", script, venv, &binary],
+    );
+}
+
+#[test]
 fn guest_in_c_runs() {
     run_on(Kind::Embedded, |server| async move {
         const FOLDER: &str = "tests/guests/score";

@@ -1,0 +1,162 @@
+"""Read-only files in the memory of the component, at the paths that they had during the build.
+
+`open` and the functions of `os` find them. So imports, `importlib.resources`, `importlib.metadata` and code that reads
+beside `__file__` work as they are. A call pays only for the files that it reads.
+"""
+
+import errno
+import io
+import marshal
+import os
+import stat
+import sys
+import zlib
+from collections.abc import Callable, Iterator
+from importlib.machinery import PathFinder, SourceFileLoader
+from typing import Any, Self
+
+folders: dict[str, list[str]] = {}
+contents: dict[str, tuple[int, bytes | None]] = {}
+"""The size of each file and its compressed bytes; None if the component has only its name."""
+bytecode: dict[str, bytes] = {}
+"""The compressed code of each source file."""
+
+_READ_ONLY = "a class cannot write files; keep the data in its attributes or in io.BytesIO"
+_NOT_FOUND = "No such file: a class has only the files inside of the packages that it imports"
+
+
+def add(path: str, content: bytes | None) -> None:
+    """Adds a file, and the folders above it."""
+    is_listed = path in contents
+    contents[path] = (0, None) if content is None else (len(content), zlib.compress(content))
+    while not is_listed and path != "/":
+        path, name = os.path.split(path)
+        is_listed = path in folders
+        folders.setdefault(path, []).append(name)
+
+
+def serve_bytecode() -> None:
+    """Lets imports use `bytecode`."""
+    from_source = SourceFileLoader.get_code
+
+    def get_code(self: SourceFileLoader, name: str) -> Any:
+        return marshal.loads(zlib.decompress(bytecode[self.path])) if self.path in bytecode else from_source(self, name)
+
+    setattr(SourceFileLoader, "get_code", get_code)
+
+
+def mount() -> None:
+    """Replaces the functions that access files, also in the modules that have imported them by name."""
+    readers: dict[Any, Callable[..., Any]] = {
+        io.open: _open,
+        io.open_code: lambda path: _open(path, "rb"),
+        os.access: lambda _, mode, **__: not mode & os.W_OK,
+        os.listdir: _listdir,
+        os.lstat: _stat,
+        os.scandir: _Entries,
+        os.stat: _stat,
+    }
+    replacements = {id(system): _overlay(system, own) for system, own in readers.items()}
+    replacements |= {id(system): _refuse_write for system in (os.mkdir, os.remove, os.rename, os.replace, os.rmdir, os.unlink)}
+    for module in list(sys.modules.values()):
+        if type(module) is type(sys):
+            vars(module).update({name: replacements[id(value)] for name, value in vars(module).items() if id(value) in replacements})
+    sys.dont_write_bytecode = True
+    # a search fills the finders' lists of files, which each call would have to do otherwise
+    PathFinder.find_spec("no such module")
+
+
+def _overlay(system: Callable[..., Any], own: Callable[..., Any]) -> Callable[..., Any]:
+    """Returns a function that calls `own` for the files here. `system` serves descriptors, and the rest of the build."""
+
+    def function(path: Any = ".", *args: Any, **options: Any) -> Any:
+        path = options.pop("file", path)
+        if isinstance(path, int):
+            return system(path, *args, **options)
+        if own is _open and set(args[0] if args else options.get("mode", "r")) & set("wax+"):
+            _refuse_write(path)
+        if (key := _key(path)) in contents or key in folders:
+            return own(path, *args, **options)
+        try:
+            return system(path, *args, **options)
+        except OSError:
+            raise FileNotFoundError(errno.ENOENT, _NOT_FOUND, os.fspath(path)) from None
+
+    return function
+
+
+def _key(path: Any) -> str:
+    return os.path.abspath(os.fsdecode(path))
+
+
+def _refuse_write(path: Any, *_: Any, **__: Any) -> None:
+    raise OSError(errno.EROFS, _READ_ONLY, os.fspath(path))
+
+
+def _open(
+    path: Any, mode: str = "r", buffering: int = -1, encoding: str | None = None, errors: str | None = None, newline: str | None = None, **_: Any
+) -> Any:
+    key = _key(path)
+    if key in folders:
+        raise IsADirectoryError(errno.EISDIR, "Is a directory", key)
+    compressed = contents[key][1]
+    if compressed is None and key.endswith(".py"):
+        raise FileNotFoundError(errno.ENOENT, "a class does not have the sources of libraries", key)
+    if compressed is None:
+        # no OSError, which a package could take for a file that it can do without
+        raise RuntimeError(f"the build has left out {key}: of this large package, a class has only the folders that its code names in a string")
+    file = io.BytesIO(zlib.decompress(compressed))
+    file.name = os.fspath(path)
+    reader = io.BufferedReader(file)  # type: ignore[type-var]
+    return reader if "b" in mode else io.TextIOWrapper(reader, encoding or "utf-8", errors, newline)
+
+
+def _stat(path: Any, **_: Any) -> os.stat_result:
+    key = _key(path)
+    mode, size = (stat.S_IFDIR | 0o555, 0) if key in folders else (stat.S_IFREG | 0o444, contents[key][0])
+    return os.stat_result((mode, zlib.crc32(os.fsencode(key)), 0, 1, 0, 0, size, 0, 0, 0, 0.0, 0.0, 0.0, 0, 0, 0))
+
+
+def _listdir(path: Any) -> list[str]:
+    if _key(path) not in folders:
+        raise NotADirectoryError(errno.ENOTDIR, "Not a directory", os.fspath(path))
+    return list(folders[_key(path)])
+
+
+class _Entry:
+    """Like `os.DirEntry`."""
+
+    def __init__(self, folder: Any, name: str) -> None:
+        self.name, self.path = name, os.path.join(folder, name)
+
+    def __fspath__(self) -> str:
+        return self.path
+
+    def is_dir(self, **_: Any) -> bool:
+        return _key(self.path) in folders
+
+    def is_file(self, **_: Any) -> bool:
+        return not self.is_dir()
+
+    def is_symlink(self) -> bool:
+        return False
+
+    is_junction = is_symlink
+    stat = _stat
+
+
+class _Entries(Iterator[_Entry]):
+    """The result of `os.scandir`."""
+
+    def __init__(self, folder: Any) -> None:
+        self._entries = (_Entry(folder, name) for name in _listdir(folder))
+        self.close = self._entries.close
+
+    def __next__(self) -> _Entry:
+        return next(self._entries)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()

@@ -1,0 +1,123 @@
+"""Sends the requests of httpcore, and so of httpx, over `wasi:http`."""
+
+import asyncio
+import itertools
+import time
+from collections.abc import AsyncIterator, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Any
+
+import httpcore
+
+from ..exchange import MAX_CONCURRENT_REQUESTS, Exchange, Headers, RequestError, origin_of
+from .event_loop import finish
+
+_RETRY_SECONDS = 0.5
+
+
+def adapt(_: Any) -> None:
+    """Replaces the connections of both pools."""
+    setattr(httpcore.ConnectionPool, "handle_request", _send)
+    setattr(httpcore.AsyncConnectionPool, "handle_async_request", _send_async)
+    setattr(httpcore.AsyncConnectionPool, "aclose", _close_pool)
+
+
+def _send(pool: Any, request: Any) -> Any:
+    for attempt in itertools.count():
+        try:
+            with _errors(), ExitStack() as cleanup:
+                exchange = _begin(pool, request, cleanup)
+                for part in request.stream:
+                    exchange.run(exchange.write(part), _timeout(request, "write"))
+                head = exchange.run(exchange.response(), _timeout(request, "read"))
+                return _response(*head, _Body(exchange, _timeout(request, "read"), cleanup.pop_all()))
+        except (httpcore.ConnectError, httpcore.ConnectTimeout):
+            if not _can_retry(pool, request, attempt):
+                raise
+        time.sleep(attempt * _RETRY_SECONDS)
+
+
+async def _send_async(pool: Any, request: Any) -> Any:
+    for attempt in itertools.count():
+        try:
+            with _errors(), ExitStack() as cleanup:
+                await _take_slot(pool, request, cleanup)
+                exchange = _begin(pool, request, cleanup)
+                async for part in request.stream:
+                    await finish(exchange, exchange.write(part), _timeout(request, "write"))
+                head = await finish(exchange, exchange.response(), _timeout(request, "read"))
+                return _response(*head, _Body(exchange, _timeout(request, "read"), cleanup.pop_all()))
+        except (httpcore.ConnectError, httpcore.ConnectTimeout):
+            if not _can_retry(pool, request, attempt):
+                raise
+        await asyncio.sleep(attempt * _RETRY_SECONDS)
+
+
+async def _close_pool(_: Any) -> None:
+    """The pool has no connections, and each response releases its own request."""
+
+
+async def _take_slot(pool: Any, request: Any, cleanup: ExitStack) -> None:
+    """Waits while the pool has as many requests as it or the host allows. A pool can outlive a loop, but a semaphore cannot."""
+    pools = vars(asyncio.get_running_loop()).setdefault("http_slots", {})
+    slots = pools.setdefault(pool, asyncio.Semaphore(min(pool._max_connections, MAX_CONCURRENT_REQUESTS)))
+    try:
+        await asyncio.wait_for(slots.acquire(), _timeout(request, "pool"))
+    except TimeoutError:
+        raise httpcore.PoolTimeout("too many responses are open") from None
+    cleanup.callback(slots.release)
+
+
+def _begin(pool: Any, request: Any, cleanup: ExitStack) -> Exchange:
+    url = request.url
+    if url.scheme not in (b"http", b"https"):
+        raise httpcore.UnsupportedProtocol("a URL must begin with http:// or https://")
+    if any(getattr(pool, name, None) for name in ("_proxy", "_proxy_url", "_uds")):
+        raise httpcore.ProxyError("a class cannot use a proxy or a Unix socket")
+    origin = origin_of(url.scheme.decode(), url.host.decode(), url.port)
+    exchange = Exchange(origin, request.method.decode(), url.target.decode(), [(name.decode(), value) for name, value in request.headers])
+    cleanup.callback(exchange.close)
+    return exchange
+
+
+def _can_retry(pool: Any, request: Any, attempt: int) -> bool:
+    # The host reports a failure to connect after it has taken the body, which an iterator does not give again.
+    return bool(attempt < pool._retries and type(request.stream).__name__ == "ByteStream")
+
+
+def _timeout(request: Any, kind: str) -> Any:
+    return request.extensions.get("timeout", {}).get(kind)
+
+
+def _response(status: int, headers: Headers, body: "_Body") -> Any:
+    return httpcore.Response(status, headers=headers, content=body, extensions={"http_version": b"HTTP/1.1"})
+
+
+class _Body:
+    def __init__(self, exchange: Exchange, timeout: float | None, cleanup: ExitStack) -> None:
+        self._exchange, self._timeout, self._cleanup = exchange, timeout, cleanup
+
+    def __iter__(self) -> Iterator[bytes]:
+        with _errors(), self._cleanup:
+            while part := self._exchange.run(self._exchange.read(), self._timeout):
+                yield part
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        with _errors(), self._cleanup:
+            while part := await finish(self._exchange, self._exchange.read(), self._timeout):
+                yield part
+
+    def close(self) -> None:
+        self._cleanup.close()
+
+    async def aclose(self) -> None:
+        self.close()
+
+
+@contextmanager
+def _errors() -> Iterator[None]:
+    try:
+        yield
+    except RequestError as error:
+        timeout, other = (httpcore.ConnectTimeout, httpcore.ConnectError) if error.is_unsent else (httpcore.ReadTimeout, httpcore.ReadError)
+        raise (timeout if isinstance(error, TimeoutError) else other)(str(error)) from None

@@ -1,0 +1,81 @@
+import importlib
+import json
+import logging
+import random
+from datetime import UTC, datetime
+from pathlib import Path
+
+from .checks import equal, raises
+
+logging.basicConfig(level=logging.INFO)
+logging.info("the build may log too")
+UNSEEDED, SEEDED = random.Random(), random.Random(1)
+
+
+def check_imports_in_functions(_):
+    from . import late
+
+    assert late.OBJECT
+    # the build cannot see these names
+    xml, sqlite, statistics = map(importlib.import_module, ["xml.etree.ElementTree", "sqlite3", "statistics"])
+    equal(xml.fromstring("<a b='c'/>").get("b"), "c")
+    equal(sqlite.connect(":memory:").execute("select 6 * 7").fetchone(), (42,))
+    equal(statistics.median([1, 9, 4]), 4)
+
+
+def check_package_data(_):
+    import pkgutil
+    from importlib import metadata, resources
+
+    equal((resources.files("probes") / "data/greeting.txt").read_text(), "Grüße\n")
+    equal(pkgutil.get_data("probes", "data/greeting.txt"), "Grüße\n".encode())
+    equal([(path.name, path.is_file(), path.stat().st_size) for path in Path(__file__).parent.rglob("*.txt")], [("greeting.txt", True, 8)])
+    assert "late" in [module.name for module in pkgutil.iter_modules([Path(__file__).parent])]
+    equal(metadata.version("httpx"), importlib.import_module("httpx").__version__)
+
+
+def check_codecs(_):
+    equal("€".encode("cp1252") + "あ".encode("shift_jis") + "a".encode("utf-16-be"), b"\x80\x82\xa0\x00a")
+    equal("bücher.example".encode("idna"), b"xn--bcher-kva.example")
+
+
+def check_dates(_):
+    from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+    noon = datetime.strptime("1 July 2024 12:00 +0000", "%d %B %Y %H:%M %z")
+    equal(noon, datetime(2024, 7, 1, 12, tzinfo=UTC))
+    equal(noon.astimezone(ZoneInfo("Europe/Berlin")).strftime("%H %Z"), "14 CEST")
+    with raises(ZoneInfoNotFoundError):
+        ZoneInfo("Europe/Atlantis")
+
+
+def check_missing_features_are_named(_):
+    import socket
+    import subprocess
+    import tempfile
+    import threading
+
+    with raises(OSError, "no sockets"):
+        socket.create_connection(("localhost", 5432))
+    with raises(RuntimeError, "no threads"):
+        threading.Thread(target=print).start()
+    with raises(OSError, "processes"):
+        subprocess.run(["ls"])
+    with raises(OSError, "cannot write files"):
+        Path("out.txt").write_text("lost")
+    with raises(OSError, "no temporary files"):
+        tempfile.TemporaryFile()
+    with raises(FileNotFoundError, "only the files inside of the packages"):
+        open("oprc.toml")
+
+
+def random_values(_):
+    import secrets
+    import uuid
+
+    return json.dumps([SEEDED.random(), random.random(), UNSEEDED.random(), str(uuid.uuid4()), secrets.token_hex()])
+
+
+def log_and_fail(_):
+    logging.getLogger("shop").info("paid %d", 3)
+    return json.loads("{")

@@ -2,10 +2,19 @@
 
 from dataclasses import dataclass, field
 from datetime import timedelta
+from enum import StrEnum, auto
 
-from oprc_sdk import FieldMap, MethodError, context, message, timer
+from oprc_sdk import FieldMap, MethodError, context, message, readonly, timer
 
 ABSOLUTE_ZERO = -273.15
+
+
+class State(StrEnum):
+    NEW = auto()
+    NORMAL = auto()
+    COLD = auto()
+    HOT = auto()
+    SILENT = auto()
 
 
 @dataclass
@@ -13,33 +22,37 @@ class Sensor:
     """The twin of a sensor. Its id begins with the plant, such as `north:oven`."""
 
     celsius: float | None = None
-    current: str = "new"
+    current: State = State.NEW
     lowest: float = 0.0
     highest: float = 80.0
     silent_after_s: int = 600
 
-    def report(self, celsius: float) -> str:
+    def report(self, celsius: float) -> State:
+        """Stores a reading."""
         if not celsius >= ABSOLUTE_ZERO:
             raise MethodError(f"{celsius} is below absolute zero")
         self.celsius = celsius
         # replaces the timer of the last reading
         timer(self, "silence", delay=timedelta(seconds=self.silent_after_s)).miss()
-        self._change("cold" if celsius < self.lowest else "hot" if celsius > self.highest else "normal")
+        self._change(State.COLD if celsius < self.lowest else State.HOT if celsius > self.highest else State.NORMAL)
         return self.current
 
-    def configure(self, lowest: float, highest: float, silent_after_s: int) -> str:
+    def configure(self, lowest: float, highest: float, silent_after_s: int) -> State:
+        """Sets the normal range, and the time without a reading after which the sensor counts as silent."""
         if not lowest < highest:
             raise MethodError(f"{lowest} is not below {highest}")
         self.lowest, self.highest, self.silent_after_s = lowest, highest, silent_after_s
         return self.current if self.celsius is None else self.report(self.celsius)
 
     def miss(self) -> None:
-        self._change("silent")
+        """A timer calls it if there was no reading for too long."""
+        self._change(State.SILENT)
 
-    def state(self) -> str:
+    @readonly
+    def state(self) -> State:
         return self.current
 
-    def _change(self, state: str) -> None:
+    def _change(self, state: State) -> None:
         """Tells the plant about a new state. The message is sent if this method succeeds, and arrives exactly once."""
         if state == self.current:
             return
@@ -52,13 +65,16 @@ class Sensor:
 class Alerts:
     """The alerts of a plant."""
 
-    sensors: FieldMap[str] = field(default_factory=FieldMap)
+    sensors: FieldMap[State] = field(default_factory=FieldMap)
 
-    def update(self, sensor: str, state: str) -> None:
-        if state == "normal":
+    def update(self, sensor: str, state: State) -> None:
+        """Stores the state of a sensor, which is an alert unless it is normal."""
+        if state == State.NORMAL:
             self.sensors.pop(sensor, None)
         else:
             self.sensors[sensor] = state
 
+    @readonly
     def active(self) -> list[str]:
+        """Returns the sensors that need attention, such as `north:oven is hot`."""
         return [f"{sensor} is {state}" for sensor, state in self.sensors.items()]

@@ -1,6 +1,6 @@
 import pytest
 
-from app import Alerts, Sensor
+from app import Alerts, Sensor, State
 from oprc_sdk import MethodError
 
 
@@ -30,9 +30,9 @@ def test_impossible_readings_are_errors() -> None:
 
 def test_alert_ends_when_the_sensor_is_normal() -> None:
     alerts = Alerts()
-    alerts.update("oven", "hot")
-    alerts.update("oven", "silent")
+    alerts.update("oven", State.HOT)
+    alerts.update("oven", State.SILENT)
     assert alerts.active() == ["oven is silent"]
-    alerts.update("oven", "normal")
-    alerts.update("oven", "normal")
+    alerts.update("oven", State.NORMAL)
+    alerts.update("oven", State.NORMAL)
     assert alerts.active() == []

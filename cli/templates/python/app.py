@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass
 
-from oprc_sdk import MethodError
+from oprc_sdk import MethodError, readonly
 
-COUNT_MAX = 2**64 - 1
+COUNT_MAX = 2**63 - 1
 
 
 @dataclass
@@ -14,10 +14,13 @@ class MyClass:
     count: int = 0
 
     def increment(self, by: int) -> int:
+        """Adds to the count and returns the new count. Fails if the count becomes too large; then nothing is stored."""
         if self.count + by > COUNT_MAX:
             raise MethodError(f"{self.count} + {by} is too large")
         self.count += by
         return self.count
 
+    @readonly
     def value(self) -> int:
+        """Returns the count; 0 for a new object."""
         return self.count

@@ -1,29 +1,37 @@
 """Builds the component that oprc.toml names: `python -m oprc_sdk.build`.
 
-The module `app` contains the class, which has the name in oprc.toml. A component can have several classes, each with a
-manifest of its own: `python -m oprc_sdk.build Sensor Alerts`.
+The module `app` contains the classes, which have the names in oprc.toml. Arguments replace these names:
+`python -m oprc_sdk.build Sensor Alerts`. The WIT is derived from the classes, unless the project has a `wit/world.wit`.
+With `OPRC_DEV=1`, which `oprc dev` sets, the build takes the shortcut of the module `development`.
 """
 
+import importlib
+import json
 import os
+import re
 import subprocess
 import sys
 import sysconfig
 import tempfile
 import tomllib
+import traceback
 from pathlib import Path
+from typing import Any
 
-from . import packages
+from . import development, host, packages
+from .declarations import DeclarationError, Interface, interfaces_of, section_entry
+from .names import wit_name
+
+_WORLD = Path("wit/world.wit")
 
 _ENTRY = """\
 from oprc_sdk import runtime
 
 runtime.before_import()
 
-from app import {names}
-from oprc_sdk.component import exports
+from oprc_sdk.component import Component
 
-WitWorld, StoredState = exports({names})
-runtime.after_import()
+globals().update(Component(**{arguments!r}).exports())
 """
 
 _WIT = """\
@@ -31,7 +39,7 @@ package oprc:sdk;
 
 /// A class, with everything that the SDK imports.
 world component {
-    include local:guest/guest;
+    $guest
     include oprc:odgm/imports@0.1.0;
     include oprc:odgm/declared-state@0.1.0;
     import wasi:clocks/monotonic-clock@0.2.1;
@@ -77,35 +85,148 @@ def failure_message(output: str) -> str:
     return message
 
 
-def main() -> None:
-    """Builds the project in the current directory."""
-    manifest = tomllib.loads(Path("oprc.toml").read_text(encoding="utf-8"))["class"]
-    names = ", ".join(sys.argv[1:] or [manifest["name"]])
-    component = Path(manifest["component"])
-    component.parent.mkdir(parents=True, exist_ok=True)
-    tool = Path(sysconfig.get_path("scripts")) / "componentize-py"
-    with tempfile.TemporaryDirectory() as folder:
-        packages.prepare(Path(folder))
-        Path(folder, "oprc_entry.py").write_text(_ENTRY.format(names=names), encoding="utf-8")
-        wit = Path(folder, "component.wit")
-        wit.write_text(_WIT, encoding="utf-8")
-        world: list[str | Path] = ["--wit-path", "wit"]
-        for name in _PACKAGES:
-            text = _package_text(name)
-            if not _has_package(text):
-                file = Path(folder, name)
-                file.write_text(text, encoding="utf-8")
-                world += ["--wit-path", file]
-        world += ["--wit-path", wit, "--world", "oprc:sdk/component"]
-        for interface, module in _MODULES.items():
-            world += ["--import-interface-name", f"{interface}={module}"]
-        paths = ["--python-path", folder, "--python-path", "."]
-        command = [tool, *world, "componentize", "oprc_entry", *paths, "--output", component]
-        environment = {**os.environ, "RUST_BACKTRACE": "0"}
-        done = subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
+def _import_classes(names: list[str]) -> dict[str, type]:
+    """Imports `app` with the Python that runs the build. Returns no classes if only the component can import it."""
+    # Python takes a cached module for current if its source has kept its size, and was saved in the same second.
+    sys.dont_write_bytecode = True
+    try:
+        with host.importing():
+            app = importlib.import_module("app")
+    except Exception as error:
+        # Generated bindings, and extensions that are compiled for WASI, exist only in the component.
+        if isinstance(error, ImportError) and _WORLD.exists():
+            return {}
+        sys.exit(_import_failure(error))
+    for name in names:
+        if not isinstance(getattr(app, name, None), type):
+            sys.exit(f"error: app.py has no class {name}; define or import it there, or change the name in oprc.toml")
+    return {name: getattr(app, name) for name in names}
+
+
+def _import_failure(error: Exception) -> str:
+    """Returns the exception, and then its frames in the project, the innermost first."""
+    own = {os.path.abspath(file): file for file in development.project_files()}
+    frames = [frame for frame in reversed(traceback.extract_tb(error.__traceback__)) if frame.filename in own]
+    return f"error: {type(error).__name__}: {error}" + "".join(f"\n  {own[one.filename]}:{one.lineno}: {one.line}" for one in frames)
+
+
+def _declarations(classes: dict[str, type], interfaces: dict[str, Interface]) -> dict[str, Any]:
+    """Returns the content of the section `oprc:classes`."""
+    if interfaces:
+        return {
+            name: {"interface": f"local:guest/{interface.name}", **section_entry(classes[name], [*map(wit_name, interface.signatures)])}
+            for name, interface in interfaces.items()
+        }
+    text = "\n".join(file.read_text(encoding="utf-8") for file in _WORLD.parent.glob("*.wit"))
+    exports = re.findall(r"\bexport\s+%?([\w-]+)\s*:\s*func\b", re.sub(r"//.*|/\*(?s:.*?)\*/", "", text))
+    return {name: section_entry(cls, exports) for name, cls in classes.items()}
+
+
+def _write_wit(folder: Path, interfaces: list[Interface]) -> list[str | Path]:
+    """Writes the WIT that the project lacks into `folder`. Returns the options of componentize-py for it."""
+
+    def written(name: str, text: str) -> list[str | Path]:
+        (folder / name).write_text(text, encoding="utf-8")
+        return ["--wit-path", folder / name]
+
+    def package(name: str) -> list[str | Path]:
+        text = _package_text(name)
+        return [] if not interfaces and _has_package(text) else written(name, text)
+
+    options, guest = package("odgm.wit"), "include local:guest/guest;"
+    if interfaces:
+        options += written("guest.wit", "\n".join(["package local:guest;\n", *(interface.text() for interface in interfaces)]))
+        guest = " ".join(f"export local:guest/%{interface.name};" for interface in interfaces)
+    else:
+        options += ["--wit-path", _WORLD.parent]
+    for name in _PACKAGES:
+        options += package(name)
+    options += [*written("component.wit", _WIT.replace("$guest", guest)), "--world", "oprc:sdk/component"]
+    for name, module in _MODULES.items():
+        options += ["--import-interface-name", f"{name}={module}"]
+    for index, interface in enumerate(interfaces):
+        options += ["--export-interface-name", f"local:guest/{interface.name}=class{index}"]
+    return options
+
+
+def _componentize(folder: Path, world: list[str | Path]) -> bytes:
+    tool, output = Path(sysconfig.get_path("scripts")) / "componentize-py", folder / "component.wasm"
+    paths = ["--python-path", folder, "--python-path", "."]
+    command = [tool, *world, "componentize", "oprc_entry", *paths, "--output", output]
+    environment = {**os.environ, "RUST_BACKTRACE": "0"}
+    done = subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
     if done.returncode != 0:
         sys.exit(failure_message(done.stderr))
     sys.stderr.write(done.stderr)
+    return output.read_bytes()
+
+
+def _development_base(component: Path, folder: Path, world: list[str | Path], key: str) -> bytes:
+    base = component.with_name(f".{component.stem}.{key}.base")
+    if not base.exists():
+        print("building the interpreter; this is needed again only when signatures, imports or packages change", file=sys.stderr)
+        built = _componentize(folder, world)
+        for earlier in component.parent.glob(f".{component.stem}.*.base"):
+            earlier.unlink()
+        _replace(base, built)
+    return base.read_bytes()
+
+
+def custom_section(name: str, content: bytes) -> bytes:
+    """Returns a section that can be appended to a component."""
+
+    def with_length(data: bytes) -> bytes:
+        length, digits = len(data), bytearray()
+        while length > 0x7F:  # LEB128
+            digits.append(length & 0x7F | 0x80)
+            length >>= 7
+        return bytes([*digits, length]) + data
+
+    return b"\0" + with_length(with_length(name.encode()) + content)
+
+
+def _replace(file: Path, content: bytes) -> None:
+    """`oprc dev` kills a build when a source changes, which must not leave half a file."""
+    partial = file.with_name(f".{os.getpid()}.partial")
+    partial.write_bytes(content)
+    partial.replace(file)
+
+
+def _build(component: Path, names: list[str], folder: Path) -> bytes:
+    packages.prepare(folder)
+    opened = development.watch_opened_files()
+    classes = _import_classes(names)
+    files = development.project_files()
+    sources = development.packed_sources(files, [*opened]) if classes and os.environ.get("OPRC_DEV") == "1" else None
+    try:
+        interfaces = {} if _WORLD.exists() else interfaces_of(classes)
+        section = custom_section("oprc:classes", json.dumps(_declarations(classes, interfaces)).encode()) if classes else b""
+    except DeclarationError as error:
+        sys.exit(f"error: {error}")
+    world = _write_wit(folder, list(interfaces.values()))
+    arguments = {
+        "names": names,
+        "signatures": {name: interface.signatures for name, interface in interfaces.items()} or None,
+        "has_marks": bool(classes),
+        "is_base": bool(sources),
+    }
+    (folder / "oprc_entry.py").write_text(_ENTRY.format(arguments=arguments), encoding="utf-8")
+    if not sources:
+        return _componentize(folder, world) + section
+    base = _development_base(component, folder, world, development.base_key(folder, files))
+    # The command line recognises a development build by its last section.
+    return development.patched(base, sources) + section + custom_section("oprc:development", b"")
+
+
+def main() -> None:
+    """Builds the project in the current directory."""
+    tables = tomllib.loads(Path("oprc.toml").read_text(encoding="utf-8"))["class"]
+    tables = tables if isinstance(tables, list) else [tables]
+    component = Path(tables[0]["component"])
+    names = sys.argv[1:] or [table["name"] for table in tables if Path(table.get("component", component)) == component]
+    component.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory() as folder:
+        _replace(component, _build(component, names, Path(folder)))
     print(f"built {component}")
 
 

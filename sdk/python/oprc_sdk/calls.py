@@ -7,13 +7,18 @@ from datetime import datetime, timedelta
 from typing import Any, TypeVar, cast
 
 from . import json_text
+from .classes import exported, parameters_of
 from .errors import CallError, ValueMismatch
+from .hints import hints_of
 from .host import imports
+from .names import letters, wit_name
 from .state import note_write, save_before_effect
 from .values import each, from_json, to_json
-from .wit_values import Signature, from_tree, hints_of, letters, to_tree
+from .wit_values import JsonTree, Signature, WitType, from_tree, to_tree
 
 T = TypeVar("T")
+
+_OPTIONAL_JSON = WitType("option", [WitType("json", [])])
 
 
 def remote(cls: type[T], id: str) -> T:
@@ -76,28 +81,40 @@ class Call:
     Without `signature`, the values are plain JSON: the class has the generic handler, or is not deployed yet.
     """
 
-    def __init__(self, method: Any, signature: str | None, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
-        self._signature = Signature(signature) if signature else None
-        self._returned = hints_of(method).get("return", Any)
+    def __init__(self, cls: type, name: str, signature: Signature | None, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+        self._signature = signature
+        self._returned = hints_of(getattr(cls, name)).get("return", Any)
         #: the name in WIT
-        self.method: str = self._signature.name if self._signature else _wit_name(method.__name__)
+        self.method: str = signature.name if signature else wit_name(name)
         try:
-            self.payload = self._payload(method, args, kwargs)
+            self.payload = self._payload(parameters_of(cls, name), args, kwargs)
         except ValueMismatch as error:
-            raise error.within(method.__name__) from None
+            raise error.within(name) from None
 
-    def _payload(self, method: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
-        # the first parameter is `self`
-        bound = inspect.signature(method).bind_partial(None, *args, **kwargs)
+    def _payload(self, parameters: list[inspect.Parameter], args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+        bound = inspect.Signature(parameters).bind(*args, **kwargs)
         bound.apply_defaults()
-        values = [*bound.args[1:]]
         if self._signature is None:
-            return to_json({_wit_name(name): value for name, value in kwargs.items()} if kwargs and not args else values)
+            is_named = bound.kwargs or (kwargs and not args)
+            return to_json({wit_name(name): value for name, value in bound.arguments.items()} if is_named else bound.args)
         params = self._signature.params
-        if len(values) > len(params):
-            raise ValueMismatch(f"expected {len(params)} arguments, found {len(values)}")
-        given = {letters(name): value for name, value in [*zip((name for name, _ in params), values), *bound.kwargs.items()]}
-        return json_text.write(each(params, lambda name, wit: to_tree(wit, given.get(letters(name))), "({})"))
+        if len(parameters) > len(params):
+            raise ValueMismatch(f"expected {len(params)} arguments, found {len(parameters)}")
+        declared = {letters(wit_name(one.name) if one.kind is one.KEYWORD_ONLY else name): one for one, (name, _) in zip(parameters, params)}
+        for unknown in declared.keys() - {letters(name) for name, _ in params}:
+            raise ValueMismatch(f"the deployed method has no parameter {declared[unknown].name}")
+
+        def argument(name: str, wit: WitType) -> Any:
+            parameter = declared.get(letters(name))
+            if parameter is None:
+                return to_tree(wit, None)
+            value = bound.arguments[parameter.name]
+            if value is None and wit == _OPTIONAL_JSON and parameter.default not in (None, parameter.empty):
+                # A plain `null` stands for the default.
+                return {"$type": "null", "$value": None}
+            return to_tree(wit, value, parameter.annotation)
+
+        return json_text.write(each(params, argument, "({})"))
 
     def result(self, body: bytes, is_json: bool) -> Any:
         """`is_json` is false if a `list<u8>` arrives as the bytes themselves."""
@@ -107,14 +124,11 @@ class Call:
         is_raw = wit and wit.kind == "list" and wit.parts[0].kind == "u8" and not is_json
         return wit and from_tree(wit, body if is_raw else json_text.parse(body), self._returned)
 
-    def error(self, tree: Any) -> Any:
+    def failure(self, callee: str, tree: Any) -> CallError:
+        """Returns the exception for the error that the method has returned."""
         wit = self._signature and self._signature.err
-        return from_tree(wit, tree) if wit else tree
-
-
-def _wit_name(name: str) -> str:
-    """Returns `unit-price` for `unit_price`, and `class` for `class_`."""
-    return name.rstrip("_").replace("_", "-")
+        detail = tree if isinstance(tree, str) else f"the method returned the error {json.dumps(tree, ensure_ascii=False)}"
+        return CallError(callee, "function-error", detail, from_tree(wit, tree, JsonTree) if wit else tree)
 
 
 class Methods:
@@ -124,8 +138,19 @@ class Methods:
         self._cls, self._signature, self._send = cls, signature, send
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
-        method = getattr(self._cls, name)
-        return lambda *args, **kwargs: self._send(Call(method, self._signature(name), args, kwargs))
+        cls = self._cls
+        # A message to such a method would fail only when it is due.
+        if not callable(getattr(cls, name)) or name.startswith("_"):
+            raise AttributeError(f"{cls.__name__}.{name} is not a public method, so no call, message or timer can reach it")
+        if cls in exported and name not in exported[cls]:
+            raise AttributeError(f"the component does not export {cls.__name__}.{name}, so no call, message or timer can reach it")
+
+        def call(*args: Any, **kwargs: Any) -> Any:
+            deployed = self._signature(wit_name(name))
+            signature = Signature(deployed) if deployed else exported.get(cls, {}).get(name)
+            return self._send(Call(cls, name, signature, args, kwargs))
+
+        return call
 
 
 def _waiting(cls: type, target: str, invoke: Callable[[str, bytes], bytes]) -> Methods:
@@ -136,7 +161,7 @@ def _waiting(cls: type, target: str, invoke: Callable[[str, bytes], bytes]) -> M
         except imports().Err as error:
             callee, reason = f"{target}.{call.method}", error.value.value
             if isinstance(reason, str):
-                raise CallError(callee, "function-error", f"the method returned {reason}", call.error(json.loads(reason))) from None
+                raise call.failure(callee, json.loads(reason)) from None
             raise CallError(callee, reason.code, reason.detail) from None
         return call.result(body, is_json=False)
 

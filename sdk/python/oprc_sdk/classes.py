@@ -1,10 +1,73 @@
-"""Components with several classes."""
+"""The methods of a class that callers can reach."""
 
-from collections.abc import Sequence
+import functools
+import inspect
+from collections.abc import Callable, Sequence
+from typing import Any, TypeVar
+
+from .hints import hints_of
+from .wit_values import Signature
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+#: The methods that this component exports for each of its classes, with the signatures that the build has derived.
+exported: dict[type, dict[str, Signature | None]] = {}
+
+
+def readonly(method: F) -> F:
+    """Marks a method that only reads. It does not wait for other calls of its object, and fails if it changes anything."""
+    return _marked(method, "readonly")
+
+
+def atomic(method: F) -> F:
+    """Marks a method whose changes commit together with those of the methods that it calls, or not at all."""
+    return _marked(method, "atomic")
+
+
+def _marked(method: F, mark: str) -> F:
+    function: Any = getattr(method, "__func__", method)
+    if not callable(function) or isinstance(function, type) or function.__name__.startswith("_"):
+        raise TypeError(f"@{mark} is for public methods")
+    if marks_of(function) - {mark}:
+        raise TypeError(f"{function.__qualname__} cannot be both read-only and atomic")
+    function._oprc_marks = {mark}
+    return method
+
+
+def marks_of(method: Any) -> set[str]:
+    """Returns `readonly` or `atomic`, if the method has such a decorator."""
+    return getattr(method, "_oprc_marks", set())
+
+
+def public_methods(cls: type) -> dict[str, Any]:
+    """Returns the methods and static methods without a leading `_`, also inherited ones. `upgrade_state` is for the SDK alone."""
+    members = {name: value for base in reversed(cls.__mro__) for name, value in vars(base).items()}
+    return {
+        name: getattr(cls, name)
+        for name, value in members.items()
+        if not name.startswith("_") and name != "upgrade_state" and callable(value) and inspect.isfunction(inspect.unwrap(value))
+    }
+
+
+@functools.cache
+def parameters_of(cls: type, name: str) -> list[inspect.Parameter]:
+    """Returns the parameters of a method without `self`, with evaluated annotations. That of `*args: int` is `list[int]`."""
+    method = getattr(cls, name)
+    hints = hints_of(method)
+    parameters = list(inspect.signature(method).parameters.values())
+    if not isinstance(inspect.getattr_static(cls, name), staticmethod | classmethod):
+        del parameters[:1]
+
+    def annotated(parameter: inspect.Parameter) -> inspect.Parameter:
+        hint: Any = hints.get(parameter.name, Any)
+        collected: dict[Any, Any] = {parameter.VAR_POSITIONAL: list[hint], parameter.VAR_KEYWORD: dict[str, hint]}
+        return parameter.replace(annotation=collected.get(parameter.kind, hint))
+
+    return [annotated(parameter) for parameter in parameters]
 
 
 def class_for_call(classes: Sequence[type], method: str, deployed: str | None) -> type:
-    """Returns the class whose method is called.
+    """Returns the class whose method is called, if a world that is written by hand has the functions of several classes.
 
     `deployed` is the name of the class that the component runs as; None in a function. A component with one class can
     run under any name.
@@ -13,7 +76,7 @@ def class_for_call(classes: Sequence[type], method: str, deployed: str | None) -
         return classes[0]
     if deployed is None:
         # A function does not learn its class. A caller of one class could run the code of another one.
-        raise AttributeError(f"{method} needs an object: a component with several classes has no functions")
+        raise AttributeError(f"{method} needs an object: a world with the methods of several classes has no functions")
     for cls in classes:
         if deployed == cls.__name__ and callable(getattr(cls, method, None)):
             return cls

@@ -1,7 +1,11 @@
 """Connects classes to the exports of their component. Only a component can import this module."""
 
-import inspect
+import functools
+import gc
+import importlib
 import traceback
+from collections.abc import Callable
+from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any
 
@@ -23,104 +27,148 @@ from wit_world.imports import (  # noqa: F401 (members of `imports`)
     types,
 )
 
-from . import host, runtime
-from .classes import class_for_call
-from .errors import MethodError, ValueMismatch
-from .state import ObjectState, StateModel, running_on
-from .wit_values import Signature, WitType, from_tree, hints_of, to_tree
+from . import host, patched_sources, runtime
+from .classes import class_for_call, exported, marks_of, parameters_of, public_methods
+from .errors import ValueMismatch
+from .hints import hints_of
+from .methods import Method, ReturnedError
+from .names import letters
+from .state import StateModel
+from .wit_values import Signature
 
 host.use(SimpleNamespace(**vars(imports), Err=Err))
 
-
-def exports(*classes: type) -> tuple[type, type]:
-    """Returns the classes that componentize-py expects: `WitWorld` with the methods of `classes`, and `StoredState`."""
-    models = {cls: StateModel(cls) for cls in classes}
-    names = wit_world.WitWorld.__abstractmethods__
-    missing = [name for name in sorted(names) if not any(callable(getattr(cls, name, None)) for cls in classes)]
-    if missing:
-        owners = " or ".join(cls.__name__ for cls in classes)
-        raise TypeError(f"{owners} needs a method for each export of wit/world.wit; missing: {', '.join(missing)}")
-
-    def model_of(deployed: str) -> StateModel:
-        named = [model for cls, model in models.items() if len(models) == 1 or cls.__name__ == deployed]
-        if not named:
-            context.abort(f"the component has no class {deployed}, only {', '.join(cls.__name__ for cls in classes)}")
-        return named[0]
-
-    class StoredState:
-        def describe(self, class_name: str) -> Shape:
-            return Shape(model_of(class_name).version, model_of(class_name).schema())
-
-        def upgrade(self, from_version: int) -> None:
-            runtime.begin_call()
-            try:
-                model_of(context.self().class_).upgrade(from_version, fields)
-            except Exception as error:
-                traceback.print_exc()
-                context.abort(f"the upgrade from the state version {from_version}: {type(error).__name__}: {error}")
-
-    return type("WitWorld", (), {name: _Export(models, name).function() for name in names}), StoredState
+# CPython has specialised the instructions of a function after this many calls.
+_WARM_UP_CALLS = 64
 
 
-class _Export:
-    """An export of the world. What it can know beforehand is computed during the build, and is part of the component."""
+@dataclass
+class Component:
+    """The classes of the module `app`. The entry module, which the build writes, creates it."""
 
-    def __init__(self, models: dict[type, StateModel], name: str) -> None:
-        self._models, self._name = models, name
-        generated = getattr(wit_world.WitWorld, name)
-        self._result_hint = hints_of(generated).get("return", Any)
-        self._error_hint = _error_hint(generated)
-        self._hints = {cls: _parameter_hints(getattr(cls, name)) for cls in models if callable(getattr(cls, name, None))}
+    names: list[str]
+    #: the derived signatures by class and method; None if the project has a `wit/world.wit`
+    signatures: dict[str, dict[str, str]] | None
+    #: whether the build could import the project, and so has read its decorators
+    has_marks: bool
+    #: whether this is the base of development builds, which imports the project in its first call
+    is_base: bool
 
-    def function(self) -> Any:
+    def exports(self) -> dict[str, type]:
+        """Prepares the snapshot. Returns the classes that componentize-py expects in the entry module."""
+        self._models: dict[str, StateModel] = {}
+        #: by the names of a generated protocol and of its function
+        self._methods: dict[tuple[str, str], Callable[[Any], Method]] = {}
+        protocols = [wit_world.WitWorld] if self.signatures is None else [_protocol(index) for index in range(len(self.names))]
+        exports = {
+            protocol.__name__: {name: self._export(protocol.__name__, name) for name in protocol.__abstractmethods__} for protocol in protocols
+        }
+        exports["StoredState"] = {"describe": self._guarded(self._describe), "upgrade": self._guarded(self._upgrade)}
+        if self.is_base:
+            self._sources = patched_sources.empty_buffer()
+        else:
+            self._load()
+        runtime.after_import()
+        _prepare_snapshot()
+        return {name: type(name, (), functions) for name, functions in exports.items()}
+
+    def _load(self) -> None:
+        with host.importing():
+            app = importlib.import_module("app")
+        self._models = {name: StateModel(getattr(app, name)) for name in self.names}
+        if self.signatures is None:
+            self._bind_world()
+            return
+        for index, (name, model) in enumerate(self._models.items()):
+            self._bind_interface(index, model, self.signatures[name])
+
+    def _bind_interface(self, index: int, model: StateModel, texts: dict[str, str]) -> None:
+        protocol, signatures = _protocol(index), {name: Signature(text) for name, text in texts.items()}
+        exported[model.cls] = {**signatures}
+        functions = {letters(function): function for function in protocol.__abstractmethods__}
+        generated = vars(importlib.import_module(f"wit_world.exports.class{index}")).values()
+        error_hint = next(cls for cls in generated if "json_text" in getattr(cls, "__dataclass_fields__", ()))
+        for name, signature in signatures.items():
+            function = functions[letters(signature.name)]
+            method = Method(model, name, signature, hints_of(getattr(protocol, function))["return"], error_hint)
+            self._methods[protocol.__name__, function] = lambda _, method=method: method
+
+    def _bind_world(self) -> None:
+        models = {model.cls: model for model in self._models.values()}
+        functions = wit_world.WitWorld.__abstractmethods__
+        missing = [name for name in sorted(functions) if not any(callable(getattr(cls, name, None)) for cls in models)]
+        if missing:
+            raise TypeError(f"{' or '.join(self.names)} needs a method for each export of wit/world.wit; missing: {', '.join(missing)}")
+        for cls in models:
+            exported[cls] = dict.fromkeys(functions)
+            if not self.has_marks and any(map(marks_of, parameters_of, public_methods(cls).values())):
+                raise TypeError("@readonly and @atomic need an app.py that your own Python can import; list these methods in oprc.toml")
+        for name in functions:
+            self._methods["WitWorld", name] = _world_method(models, name)
+
+    def _export(self, *key: str) -> Callable[..., Any]:
+        def run(*args: Any) -> Any:
+            this = context.self()
+            return self._methods[key](this).run(fields if this else None, args)
+
+        return self._guarded(run)
+
+    def _guarded(self, function: Callable[..., Any]) -> Callable[..., Any]:
+        """Returns an export that runs `function`, and reports its exceptions to the host."""
+
         def run(_: Any, *args: Any) -> Any:
             runtime.begin_call()
             try:
-                return self._run(args)
+                if not self._models:
+                    patched_sources.install(self._sources)
+                    self._load()
+                return function(*args)
+            except ReturnedError as error:
+                raise Err(error.args[0]) from None
             except ValueMismatch as error:
                 traceback.print_exc()
                 context.abort(str(error))
-            except Err:
-                raise
             except BaseException as error:
                 runtime.fail(error)
 
         return run
 
-    def _run(self, args: tuple[Any, ...]) -> Any:
-        this, signature = context.self(), Signature(context.signature())
-        cls = class_for_call(list(self._models), self._name, this.class_ if this else None)
-        # a function runs without an object
-        state = ObjectState(self._models[cls], fields) if this else None
-        method = getattr(state.instance if state else cls(), self._name)
-        hints = [*self._hints[cls], *[Any] * len(args)]
-        values = [
-            value if hint is Any else _converted(f"the argument {name} of {self._name}", wit, value, hint)
-            for (name, wit), value, hint in zip(signature.params, args, hints)
-        ]
+    def _model(self, deployed: str) -> StateModel:
+        """A component with one class can run under any name."""
+        name = self.names[0] if len(self.names) == 1 else deployed
+        if name not in self._models:
+            context.abort(f"the component has no class {deployed}, only {', '.join(self.names)}")
+        return self._models[name]
+
+    def _describe(self, deployed: str) -> Shape:
+        model = self._model(deployed)
+        return Shape(model.version, model.schema())
+
+    def _upgrade(self, from_version: int) -> None:
         try:
-            result = running_on(state, lambda: _finished(method(*values)))
-        except MethodError as error:
-            if not signature.can_fail:
-                raise ValueMismatch(f"{self._name} raised the error {error.payload!r}, but it has no `result` type in WIT") from error
-            raise Err(_converted(f"the error of {self._name}", signature.err, error.payload, self._error_hint)) from None
-        result = _converted(f"the result of {self._name}", signature.ok, result, self._result_hint)
-        if state:
-            state.save()
-        return result
+            self._model(context.self().class_).upgrade(from_version, fields)
+        except Exception as error:
+            runtime.fail(error, f"the upgrade from the state version {from_version}: ")
 
 
-def _converted(what: str, wit: WitType | None, value: Any, hint: Any) -> Any:
-    """Checks a value, and returns it with the classes of `hint`."""
-    try:
-        return wit and from_tree(wit, to_tree(wit, value), hint)
-    except ValueMismatch as error:
-        raise error.within(what) from None
+def _protocol(index: int) -> Any:
+    """The build names the module of each derived interface by its position, which cannot clash with a generated name."""
+    return getattr(wit_world.exports, f"Class{index}")
 
 
-def _parameter_hints(method: Any) -> list[Any]:
-    names = [name for name in inspect.signature(method).parameters if name != "self"]
-    return [hints_of(method).get(name, Any) for name in names]
+def _world_method(models: dict[type, StateModel], name: str) -> Callable[[Any], Method]:
+    """The SDK does not parse WIT files. So it learns the signature of a function of `wit/world.wit` from the host, in the call."""
+    generated = getattr(wit_world.WitWorld, name)
+    hints = hints_of(generated).get("return", Any), _error_hint(generated)
+    for cls in models:
+        if callable(getattr(cls, name, None)):
+            parameters_of(cls, name)  # fills its cache
+
+    @functools.cache
+    def method(deployed: str | None) -> Method:
+        return Method(models[class_for_call(list(models), name, deployed)], name, Signature(context.signature()), *hints)
+
+    return lambda this: method(this.class_ if this else None)
 
 
 def _error_hint(generated: Any) -> Any:
@@ -132,8 +180,23 @@ def _error_hint(generated: Any) -> Any:
         return Any
 
 
-def _finished(result: Any) -> Any:
-    """Runs the coroutine of an `async` method to its end."""
-    if inspect.isgenerator(result):
-        return list(result)
-    return runtime.run(result) if inspect.iscoroutine(result) else result
+@dataclass
+class _Sample:
+    count: int = 0
+
+    def add(self, by: int) -> int:
+        self.count += by
+        return self.count
+
+
+def _prepare_snapshot() -> None:
+    """The host restores each page of memory that a call has changed. So what CPython does once is done here, and not in each call.
+
+    CPython rewrites the instructions of a function during its first calls. And its garbage collector writes to each object that it visits.
+    """
+    gc.collect()
+    method = Method(StateModel(_Sample), "add", Signature("add: func(by: s64) -> s64"), int, Any)
+    stored = SimpleNamespace(get=None, list=None, get_many=lambda _: [b"1"], set=lambda *_: None)
+    for _ in range(_WARM_UP_CALLS):
+        method.run(stored, (1,))
+    gc.freeze()

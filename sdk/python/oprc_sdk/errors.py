@@ -4,7 +4,7 @@ from typing import Any
 
 
 class MethodError(Exception):
-    """The error that a method returns to its caller, for methods with a `result` type in WIT.
+    """The error that a method returns to its caller: a text, or any value that has a JSON form.
 
     Any other exception is a bug: the caller gets the problem `trap`, and the traceback is in `oprc logs`.
     """

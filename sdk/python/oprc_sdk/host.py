@@ -4,7 +4,9 @@ In a unit test, messages, events and the expiry of fields have no effect. Calls 
 The configuration is the environment of the process.
 """
 
+import contextlib
 import os
+from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any, NoReturn
 
@@ -18,6 +20,23 @@ def use(interfaces: Any) -> None:
 def imports() -> Any:
     """Returns the namespace with the interfaces."""
     return _imports
+
+
+@contextlib.contextmanager
+def importing() -> Iterator[None]:
+    """While the build imports a project, there is no call and no configuration."""
+    before = imports()
+    use(_NoCall())
+    try:
+        yield
+    finally:
+        use(before)
+
+
+class _NoCall:
+    def __getattr__(self, interface: str) -> NoReturn:
+        what = "config()" if interface == "config_store" else "this function"
+        raise RuntimeError(f"call {what} in a method: the top of a module runs during the build")
 
 
 def _unavailable(*_: Any) -> NoReturn:

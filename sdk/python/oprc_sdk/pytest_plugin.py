@@ -9,6 +9,6 @@ from .testing import TestServer
 
 @pytest.fixture(scope="session")
 def oprc(pytestconfig: pytest.Config) -> Iterator[TestServer]:
-    """A server with the class of this project. All tests share it, and its clock."""
+    """A server with the classes of this project. All tests share it, and its clock."""
     with TestServer(pytestconfig.rootpath) as server:
         yield server

@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from .field_map import value_of
+from .hints import hints_of
 from .host import imports
 from .values import codec_of, from_json
-from .wit_values import hints_of
 
 
 @dataclass

@@ -10,6 +10,7 @@ from typing import Any
 from .errors import ValueMismatch
 from .field_list import FieldList
 from .field_map import FieldMap, text_of, value_of
+from .hints import type_hints
 from .values import ANY, Codec, codec_of, is_cache, plain
 
 # The host keeps the state version of an object in this field.
@@ -54,7 +55,7 @@ class StateModel:
         self.values: dict[str, Codec] = {}
         #: `FieldMap` or `FieldList`, and the codec of its values
         self.collections: dict[str, tuple[type, Codec]] = {}
-        hints = typing.get_type_hints(cls)
+        hints = type_hints(cls)
         for field in dataclasses.fields(cls):
             try:
                 self._add(field, hints[field.name])

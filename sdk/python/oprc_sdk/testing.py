@@ -17,7 +17,7 @@ from typing import Any, Self, TypeVar, cast
 
 from .calls import Call, Methods
 from .errors import CallError
-from .wit_values import letters
+from .names import letters
 
 T = TypeVar("T")
 
@@ -63,7 +63,7 @@ class TestServer:
         """Returns an object of a class; by default a new one with an id of its own.
 
         Its methods raise `CallError` if they fail: with the code `function-error` and the error in `payload` if the method
-        has raised a `MethodError`.
+        has raised a `MethodError`. The text of the `CallError` has this error, or the message of any other exception.
         """
         name = cls.__name__
         id = str(uuid.uuid4()) if id is None else id
@@ -110,8 +110,12 @@ class TestServer:
             if status < 300:
                 return call.result(body, is_json=True)
             problem = json.loads(body)
-            error = problem.get("error")
-            raise CallError(target + call.method, problem["code"], problem["detail"], None if error is None else call.error(error))
+            if problem["code"] == "function-error":
+                raise call.failure(target + call.method, problem.get("error"))
+            error = CallError(target + call.method, problem["code"], problem["detail"])
+            if backtrace := problem.get("backtrace"):
+                error.add_note(str(backtrace))
+            raise error
 
         return cast(T, Methods(cls, lambda name: self._signature(cls.__name__, name), send))
 

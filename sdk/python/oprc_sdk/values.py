@@ -17,6 +17,7 @@ import re
 import types
 import typing
 from collections.abc import Callable, Iterable
+from contextvars import ContextVar
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from typing import Any
@@ -24,11 +25,47 @@ from uuid import UUID
 
 from . import json_text
 from .errors import ValueMismatch, shown
+from .hints import type_hints
+from .names import letters
 
 # Deeper values are rejected. It also ends a value that contains itself.
 DEPTH_MAX = 50
 
 Schema = dict[str, Any]
+
+# Whether the value is an argument or a result; see `passing`.
+_is_passed = ContextVar("is_passed", default=False)
+
+
+def passing(convert: Callable[[Any], Any], value: Any) -> Any:
+    """Runs `encode` or `decode` of a codec for an argument or a result, which differ from stored values in two ways.
+
+    A value need not come back to its sender, so it may be of a more special type than declared, such as a `Counter` for a `dict`.
+    And its JSON may be written by a person: an unknown member is a mistake, `__post_init__` checks a dataclass, a `Decimal` can be
+    a string, and a tag can be left out if only one type of a union fits.
+    """
+    before = _is_passed.set(True)
+    try:
+        return convert(value)
+    finally:
+        _is_passed.reset(before)
+
+
+def _more_general(value: Any) -> list[Any]:
+    """Returns a passed value as the built-in types that it can stand for."""
+    if not _is_passed.get():
+        return []
+    if isinstance(value, str):
+        return [str.__str__(value)]
+    if isinstance(value, enum.IntEnum):
+        return [value.value]
+    if isinstance(value, bytes | bytearray):
+        return [bytes(value)]
+    if isinstance(value, abc.Mapping):
+        return [dict(value.items())]
+    if isinstance(value, set | frozenset):
+        return [set(value), list(value)]
+    return [list(value)] if isinstance(value, abc.Collection) else []
 
 
 class Codec:
@@ -55,9 +92,11 @@ class Codec:
         """Returns the JSON of a value."""
         if depth > DEPTH_MAX:
             raise ValueMismatch("the value contains itself, or is nested too deeply")
-        if not self.fits(value):
-            raise self.mismatch(value)
-        return self._encode(value, depth + 1)
+        if self.fits(value):
+            return self._encode(value, depth + 1)
+        for general in filter(self.fits, _more_general(value)):
+            return self._encode(general, depth + 1)
+        raise self.mismatch(value)
 
     def _encode(self, value: Any, depth: int) -> Any:
         raise NotImplementedError
@@ -120,6 +159,8 @@ class _Scalar(Codec):
         try:
             if type(tree) in self.json_classes:
                 return self.read(tree)
+            if self.read is Decimal and type(tree) is str and _is_passed.get():
+                return _finite(Decimal(tree))
         except (ValueError, ArithmeticError):
             pass
         raise self.mismatch(tree)
@@ -344,7 +385,7 @@ class _Record(Codec):
         return {"object"}
 
     def add_members(self) -> None:
-        hints = typing.get_type_hints(self._cls)
+        hints = type_hints(self._cls)
         for name in hints if self._fields is None else self._fields:
             try:
                 self.members[name] = codec_of(hints[name], self._fields and self._fields[name])
@@ -354,6 +395,8 @@ class _Record(Codec):
     def _is_required(self, name: str) -> bool:
         if self._fields is None:
             return name in self._cls.__required_keys__
+        if not self._fields[name].init and _is_passed.get():
+            return False
         return self._fields[name].default is dataclasses.MISSING and self._fields[name].default_factory is dataclasses.MISSING
 
     def fits(self, value: Any) -> bool:
@@ -378,21 +421,47 @@ class _Record(Codec):
     def decode(self, tree: Any) -> Any:
         if not isinstance(tree, dict):
             raise self.mismatch(tree)
+        is_passed = _is_passed.get()
+        if is_passed:
+            tree = self._as_declared(tree)
         self._check_required(tree)
         stored = [(name, member) for name, member in tree.items() if name in self.members]
         values = dict(each(stored, lambda name, member: (name, self.members[name].decode(member)), ".{}"))
         if self._fields is None:
             return values
+        if is_passed:
+            return constructed(self._cls, values)
         # As with `pickle`, `__init__` and `__post_init__` do not run again: they could change the values, or need others.
         instance = object.__new__(self._cls)
         for name, field in self._fields.items():
             object.__setattr__(instance, name, values[name] if name in values else default_of(field))
         return instance
 
+    def _as_declared(self, tree: dict[str, Any]) -> dict[str, Any]:
+        """As the server does for a record of WIT, this ignores case, `-` and `_` in a name that has no exact match."""
+        declared = {}
+        for given, member in tree.items():
+            names = [given] if given in self.members else [name for name in self.members if letters(name) == letters(given)]
+            if len(names) != 1:
+                raise ValueMismatch(f"{self.name} has no such member").within(f".{given}")
+            if names[0] in declared:
+                raise ValueMismatch("it is given twice").within(f".{names[0]}")
+            declared[names[0]] = member
+        return declared
+
     def _check_required(self, members: dict[str, Any]) -> None:
         for name in self.members:
             if name not in members and self._is_required(name):
                 raise ValueMismatch("it is missing, and has no default").within(f".{name}")
+
+
+def constructed(cls: Any, values: dict[str, Any]) -> Any:
+    """Calls the constructor of a dataclass, and then sets the values that it does not take."""
+    computed = {field.name for field in dataclasses.fields(cls) if not field.init}
+    instance = cls(**{name: value for name, value in values.items() if name not in computed})
+    for name in computed & values.keys():
+        object.__setattr__(instance, name, values[name])
+    return instance
 
 
 def default_of(field: dataclasses.Field[Any]) -> Any:
@@ -458,9 +527,20 @@ class _Union(Codec):
         """Returns the first branch that reads `tree`, and its value."""
         if _is_tag(tree):
             branches, tree = [branch for branch in self._tags if branch.name == tree["$type"]], tree["$value"]
+        elif _is_passed.get():
+            return self._read_passed(tree)
         else:
             branches = [branch for branch, tag in self._tags.items() if not tag]
         return self._results(branches, lambda branch: branch.decode(tree), tree)[0]
+
+    def _read_passed(self, tree: Any) -> tuple[Codec, Any]:
+        # A string is a `Decimal` only if no other type reads it.
+        branches = sorted(self._tags, key=lambda branch: (bool(self._tags[branch]), type(tree) is str and "str" not in branch.forms()))
+        results = self._results(branches, lambda branch: branch.decode(tree), tree)
+        if self._tags[results[0][0]] and len(results) > 1:
+            names = [branch.name for branch, _ in results]
+            raise ValueMismatch(f'it could be {" or ".join(names)}; write {{"$type": "{names[0]}", "$value": ...}}')
+        return results[0]
 
     def _results(self, branches: list[Codec], convert: Callable[[Codec], Any], found: Any) -> list[tuple[Codec, Any]]:
         """The branches that `convert` succeeds with, and its results. Raises the most precise error if there are none."""
@@ -489,7 +569,9 @@ class _Any(Codec):
     def _encode(self, value: Any, depth: int) -> Any:
         codec = _WITHOUT_TYPE.get(type(value))
         if codec is None:
-            raise ValueMismatch(f"{shown(value)} cannot be stored without a declared type that allows it")
+            for general in _more_general(value):
+                return self._encode(general, depth)
+            raise ValueMismatch(f"{shown(value)} cannot be {'passed' if _is_passed.get() else 'stored'} without a declared type that allows it")
         tree = codec.encode(value, depth - 1)
         is_json = type(value) in (types.NoneType, bool, int, float, str, list) or (isinstance(tree, dict) and not _is_tag(tree))
         return tree if is_json else {"$type": codec.name, "$value": tree}
@@ -513,6 +595,7 @@ _BY_TAG = {codec.name: codec for codec in _WITHOUT_TYPE.values()}
 _BY_TAG |= {"bigint": _BY_TAG["integer"], "undefined": _BY_TAG["null"], "object": _BY_TAG["map"]}
 
 _ABSTRACT = {abc.Sequence: list, abc.MutableSequence: list, abc.Set: set, abc.MutableSet: set, abc.Mapping: dict, abc.MutableMapping: dict}
+_ABSTRACT |= dict.fromkeys([abc.Collection, abc.Iterable, abc.Iterator, abc.Generator], list)
 _records: dict[type, _Record] = {}
 
 
@@ -566,11 +649,11 @@ def _codec_of(hint: Any, field: Any = None) -> Codec:
         if issubclass(cls, enum.Enum):
             return _Flags(cls) if issubclass(cls, enum.Flag) else _Choice(cls.__name__, cls)
         if issubclass(cls, tuple) and hasattr(cls, "_fields"):
-            hints = typing.get_type_hints(cls)
+            hints = type_hints(cls)
             return _Tuple(cls, [_codec_of(hints.get(name, Any)) for name in cls._fields])
         if dataclasses.is_dataclass(cls) or typing.is_typeddict(cls):
             return _record(cls)
-    raise ValueMismatch(f"values of the type {getattr(hint, '__name__', hint)} cannot be stored")
+    raise ValueMismatch(f"values of the type {getattr(hint, '__name__', hint)} cannot be stored or passed")
 
 
 def _collection(cls: type, parts: list[Codec], field: Any) -> Codec:

@@ -2,21 +2,33 @@
 
 `to_tree` checks a value and returns the JSON of a call, with `bytes` as they are. `from_tree` builds the value that an annotation asks
 for. Both match classes by names, so they work for those of the user and for those that componentize-py generates.
+
+`record { json-text: string }` has the kind `json` here. It stands for any JSON, which the codecs of `values` write and read.
 """
 
 import base64
 import dataclasses
 import enum
 import functools
+import json
 import math
 import re
 import struct
 import typing
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
+from datetime import date, datetime, time
+from decimal import Decimal
 from typing import Any, NamedTuple
+from uuid import UUID
 
+from . import json_text
 from .errors import ValueMismatch, shown
-from .values import alternatives, each
+from .hints import hints_of
+from .names import letters
+from .values import alternatives, codec_of, constructed, each, passing, plain
+
+#: The types that are passed as a `string`.
+TEXT_TYPES = (datetime, date, time, UUID)
 
 _TOKEN = re.compile(r"->|[\w.-]+|\S")
 _F32_MAX = 3.4028235e38
@@ -27,6 +39,10 @@ class WitType(NamedTuple):
 
     kind: str
     parts: list[Any]
+
+
+class JsonTree:
+    """The annotation for a `json` value whose receiver has no declared type, such as the error of a method. It has no tags."""
 
 
 class Signature:
@@ -58,12 +74,23 @@ class Signature:
     def _type(self) -> WitType | None:
         kind = self._tokens.pop()
         parts = self._until(">", self._type) if self._take("<") else self._until("}", self._member) if self._take("{") else []
+        if kind == "record" and parts == [("json-text", WitType("string", []))]:
+            return WitType("json", [])
         return None if kind == "_" else WitType(kind, parts)
 
 
-def letters(name: str) -> str:
-    """What the spellings of a name have in common: `unit-price`, `unit_price`, `UnitPrice`, and `class_` for `class`."""
-    return name.replace("-", "").replace("_", "").lower()
+def _is_generated(cls: Any) -> bool:
+    return getattr(cls, "__module__", "").partition(".")[0] == "wit_world"
+
+
+def _part_hints(hint: Any) -> tuple[Any, ...]:
+    """The annotations of the items of a list or tuple."""
+    return next((arguments for option in alternatives(hint) if (arguments := typing.get_args(option))), ())
+
+
+def _member_hints(hint: Any, value: Any) -> dict[str, Any]:
+    cls = next((cls for cls in [*alternatives(hint), type(value)] if dataclasses.is_dataclass(cls) or typing.is_typeddict(cls)), None)
+    return hints_of(cls) if cls and not _is_generated(cls) else {}
 
 
 def _cases(wit: WitType) -> dict[str, WitType | None] | None:
@@ -80,7 +107,7 @@ def _is_case(cls: Any, name: str) -> bool:
     return dataclasses.is_dataclass(cls) and letters(cls.__name__.rpartition("_")[2]) == letters(name)
 
 
-def to_tree(wit: WitType, value: Any) -> Any:
+def to_tree(wit: WitType, value: Any, hint: Any = Any) -> Any:
     """Raises `ValueMismatch` if the value does not have the type, or is out of its range."""
     kind, parts = wit
 
@@ -100,6 +127,15 @@ def to_tree(wit: WitType, value: Any) -> Any:
     if cases := _cases(wit):
         return _case_tree(cases, value)
     match kind:
+        case "json":
+            if _is_generated(type(value)):
+                return json_text.parse(value.json_text.encode())
+            return plain(value) if hint is JsonTree else passing(codec_of(hint).encode, value)
+        case "string" if type(value) in TEXT_TYPES or type(value) is Decimal:
+            check(type(value) in alternatives(hint), getattr(hint, "__name__", kind))
+            return str(codec_of(type(value)).encode(value))
+        case "string" | "s64" if isinstance(value, enum.Enum):
+            return to_tree(wit, value.value)
         case "bool":
             return check(isinstance(value, bool))
         case "string" | "char":
@@ -114,29 +150,31 @@ def to_tree(wit: WitType, value: Any) -> Any:
         case "flags":
             return [name_of(flag) for flag in check(isinstance(value, enum.Flag | set | frozenset | list | tuple))]
         case "option":
-            return to_tree(parts[0], value)
+            return to_tree(parts[0], value, hint)
         case "list":
             if isinstance(value, bytes | bytearray | memoryview) and parts[0].kind in ("u8", "s8"):
                 return bytes(value) if parts[0].kind == "u8" else memoryview(value).cast("b").tolist()
-            check(isinstance(value, Collection) and not isinstance(value, str | Mapping))
-            items = each(enumerate(value), lambda _, item: to_tree(parts[0], item))
+            check(isinstance(value, Collection | Iterator) and not isinstance(value, str | Mapping))
+            item_hint = [*_part_hints(hint), Any][0]
+            items = each(enumerate(value), lambda _, item: to_tree(parts[0], item, item_hint))
             return bytes(items) if parts[0].kind == "u8" else items
         case "tuple":
             check(isinstance(value, tuple | list) and len(value) == len(parts), f"a tuple of {len(parts)}")
-            return each(enumerate(value), lambda index, item: to_tree(parts[index], item))
+            hints = [*_part_hints(hint), *[Any] * len(parts)]
+            return each(enumerate(value), lambda index, item: to_tree(parts[index], item, hints[index]))
         case "record":
-            return dict(each(parts, functools.partial(_member_tree, value), ".{}"))
+            return dict(each(parts, functools.partial(_member_tree, value, _member_hints(hint, value)), ".{}"))
     bits = int(kind[1:])
     low = -(2 ** (bits - 1)) if kind[0] == "s" else 0
     return int(check(isinstance(value, int) and not isinstance(value, bool) and low <= value < low + 2**bits))
 
 
-def _member_tree(record: Any, name: str, wit: WitType) -> tuple[str, Any]:
+def _member_tree(record: Any, hints: dict[str, Any], name: str, wit: WitType) -> tuple[str, Any]:
     members = record if isinstance(record, Mapping) else None
     snake = name.lower().replace("-", "_")
     for spelled in (snake, f"{snake}_", name):
         if spelled in members if members is not None else hasattr(record, spelled):
-            return name, to_tree(wit, getattr(record, spelled) if members is None else members[spelled])
+            return name, to_tree(wit, getattr(record, spelled) if members is None else members[spelled], hints.get(spelled, Any))
     if members is not None and wit.kind == "option":
         return name, None
     raise ValueMismatch(f"{shown(record)} has no such member")
@@ -166,15 +204,6 @@ def _is_own_record(cls: Any, wit: WitType | None) -> bool:
     return {letters(field.name) for field in dataclasses.fields(cls)} >= {letters(name) for name, _ in wit.parts}
 
 
-@functools.cache
-def hints_of(annotated: Any) -> dict[str, Any]:
-    """The annotations of a class or function. None count if one names a type that does not exist at run time."""
-    try:
-        return typing.get_type_hints(annotated)
-    except NameError:
-        return {}
-
-
 def from_tree(wit: WitType, tree: Any, hint: Any = Any) -> Any:
     """Without a fitting class in `hint`, a record is a `dict`, an enum a `str`, flags are a `set`, and a variant is its JSON."""
     kind, parts = wit
@@ -183,6 +212,8 @@ def from_tree(wit: WitType, tree: Any, hint: Any = Any) -> Any:
     def declared(base: Any) -> tuple[Any, tuple[Any, ...]]:
         return next(((cls, args) for cls, args in options if isinstance(cls, type) and issubclass(cls, base)), (None, ()))
 
+    if kind == "json":
+        return _json_value(tree, hint)
     if tree is None:
         return None
     if cases := _cases(wit):
@@ -202,7 +233,7 @@ def from_tree(wit: WitType, tree: Any, hint: Any = Any) -> Any:
                 raise ValueMismatch(f"{cls.__name__} has no member for {tree}")
             return found[0] if kind == "enum" else functools.reduce(lambda flags, flag: flags | flag, found, cls(0))
         case "list":
-            cls, arguments = declared(list | tuple | set | frozenset | bytes | bytearray)
+            cls, arguments = declared(list | tuple | set | frozenset | bytes | bytearray)[0], _part_hints(hint)
             if parts[0].kind == "u8":
                 return (cls or bytes)(base64.b64decode(tree) if isinstance(tree, str) else tree)
             items = each(enumerate(tree), lambda _, item: from_tree(parts[0], item, arguments[0] if arguments else Any))
@@ -213,11 +244,19 @@ def from_tree(wit: WitType, tree: Any, hint: Any = Any) -> Any:
             return tuple.__new__(cls or tuple, each(enumerate(tree), lambda index, item: from_tree(parts[index], item, hints[index])))
         case "record":
             return _record_value(wit, tree, next((cls for cls, _ in options if dataclasses.is_dataclass(cls) or typing.is_typeddict(cls)), None))
+    if all(cls is not type(tree) for cls, _ in options) and any(cls in (*TEXT_TYPES, Decimal, typing.Literal) for cls, _ in options):
+        return passing(codec_of(hint).decode, tree)
     cls, _ = declared(enum.Enum)
     try:
         return cls(tree) if cls and all(option is not type(tree) for option, _ in options) else tree
     except ValueError:
         raise ValueMismatch(f"{cls.__name__} has no member for {shown(tree)}") from None
+
+
+def _json_value(tree: Any, hint: Any) -> Any:
+    for cls in filter(_is_generated, alternatives(hint)):
+        return cls(json_text.write(tree).decode())
+    return json.loads(json_text.write(tree)) if hint is JsonTree else passing(codec_of(hint).decode, tree)
 
 
 def _record_value(wit: WitType, tree: Any, cls: Any) -> Any:
@@ -231,13 +270,7 @@ def _record_value(wit: WitType, tree: Any, cls: Any) -> Any:
         return spelled, from_tree(member_type, tree[name], hints.get(spelled, Any))
 
     values = dict(each(wit.parts, member, ".{}"))
-    if not dataclasses.is_dataclass(cls):
-        return values
-    computed = {field.name: values.pop(field.name) for field in dataclasses.fields(cls) if not field.init and field.name in values}
-    instance = cls(**values)
-    for name, value in computed.items():
-        object.__setattr__(instance, name, value)
-    return instance
+    return constructed(cls, values) if dataclasses.is_dataclass(cls) else values
 
 
 def _case_value(cases: dict[str, WitType | None], tree: Any, options: list[tuple[Any, tuple[Any, ...]]]) -> Any:

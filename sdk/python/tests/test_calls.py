@@ -38,7 +38,7 @@ class HostError(Exception):
         self.value = value
 
 
-SIGNATURES = {"take_all": "take-all: func(line: record { unit-price: u64 }, count: u32) -> record { unit-price: u64 }"}
+SIGNATURES = {"take-all": "take-all: func(line: record { unit-price: u64 }, count: u32) -> record { unit-price: u64 }"}
 
 
 def tagged(name: str) -> Any:

@@ -113,7 +113,7 @@ impl Language {
                 create("python");
                 shell(
                     project,
-                    "python3 -m venv .venv && .venv/bin/pip install -r requirements.txt",
+                    "mkdir wit && python3 -m venv .venv && .venv/bin/pip install -r requirements.txt",
                 );
                 build_each(project, "python/*.py", "app.py", |class| {
                     shell(
@@ -164,6 +164,19 @@ fn typescript_classes_need_no_wit() {
         "export OPRC_BINARY={} && $OPRC_BINARY new sample --lang ts && cd sample && cp -R {}/. . && npm install && npm test",
         oprc().display(),
         root().join("tests/sdks/typescript/declared").display()
+    );
+    shell(folder.path(), &commands);
+}
+
+#[test]
+fn python_classes_need_no_wit() {
+    require_program("python3", &["-c", PYTHON_VERSION_CHECK]);
+    let folder = tempfile::tempdir().unwrap();
+    let commands = format!(
+        "export OPRC_BINARY={} && $OPRC_BINARY new sample --lang python && cd sample && cp -R {}/. . && \
+         python3 -m venv .venv && .venv/bin/pip install -r requirements.txt && .venv/bin/python -m pytest",
+        oprc().display(),
+        root().join("tests/sdks/python/declarations").display()
     );
     shell(folder.path(), &commands);
 }

@@ -1,0 +1,128 @@
+"""Runs a method for a call: converts its arguments, loads and stores the state, and converts the outcome.
+
+Each call begins with a snapshot of the memory that the build has left, so a cache that a call fills is of no use to the next.
+All that can be known beforehand is therefore computed when a `Method` is created.
+"""
+
+import functools
+from collections.abc import Callable
+from types import CoroutineType, GeneratorType
+from typing import Any
+
+from . import runtime
+from .classes import parameters_of
+from .errors import MethodError, ValueMismatch
+from .hints import hints_of
+from .state import ObjectState, StateModel, running_on
+from .values import alternatives, codec_of
+from .wit_values import JsonTree, Signature, WitType, from_tree, to_tree
+
+# The kinds of WIT whose values componentize-py gives and takes as they are.
+_NATIVE = {"bool": bool, "string": str, "f64": float} | {f"{sign}{bits}": int for sign in "us" for bits in (8, 16, 32, 64)}
+
+
+class Method:
+    """A method with its signature in WIT. `result_hint` and `error_hint` have the classes that componentize-py has generated."""
+
+    def __init__(self, model: StateModel, name: str, signature: Signature, result_hint: Any, error_hint: Any) -> None:
+        self._model, self._name, self._signature = model, name, signature
+        parameters = parameters_of(model.cls, name)
+        if len(parameters) < len(signature.params):
+            raise ValueMismatch(f"{name} has {len(parameters)} parameters, but {len(signature.params)} in WIT")
+        self._parameters = parameters[: len(signature.params)]
+        self._arguments = [
+            _argument(f"the argument {parameter.name} of {name}", wit, parameter.annotation)
+            for parameter, (_, wit) in zip(parameters, signature.params)
+        ]
+        self._is_positional = all(one.kind <= one.POSITIONAL_OR_KEYWORD and one.default is one.empty for one in self._parameters)
+        returned = hints_of(getattr(model.cls, name)).get("return", Any)
+        self._result = _outcome(f"the result of {name}", signature.ok, returned, result_hint)
+        self._error = _outcome(f"the error of {name}", signature.err, JsonTree, error_hint)
+
+    def run(self, fields: Any, args: tuple[Any, ...]) -> Any:
+        """`fields` is None in a function, which runs without an object. Raises `ReturnedError`."""
+        state = ObjectState(self._model, fields) if fields else None
+        method = getattr(state.instance if state else self._model.cls(), self._name)
+        try:
+            result = running_on(state, lambda: _finished(self._call(method, args)))
+        except MethodError as error:
+            if not self._signature.can_fail:
+                raise ValueMismatch(f"{self._name} raised the error {error.payload!r}, but it has no `result` type in WIT") from error
+            raise ReturnedError(self._error(error.payload)) from None
+        result = self._result(result)
+        if state:
+            state.save()
+        return result
+
+    def _call(self, method: Callable[..., Any], args: tuple[Any, ...]) -> Any:
+        if self._is_positional:
+            return method(*[convert(given) for convert, given in zip(self._arguments, args)])
+        positional, named = [], {}
+        for parameter, convert, given in zip(self._parameters, self._arguments, args):
+            value = parameter.default if given is None and parameter.default is not parameter.empty else convert(given)
+            match parameter.kind:
+                case parameter.VAR_POSITIONAL:
+                    positional.extend(value or ())
+                case parameter.VAR_KEYWORD:
+                    named.update(value or {})
+                case parameter.KEYWORD_ONLY:
+                    named[parameter.name] = value
+                case _:
+                    positional.append(value)
+        return method(*positional, **named)
+
+
+class ReturnedError(Exception):
+    """A method has raised a `MethodError`. The argument is its payload, as componentize-py takes it."""
+
+
+def _argument(what: str, wit: WitType, hint: Any) -> Callable[[Any], Any]:
+    inner = wit.parts[0] if wit.kind == "option" else wit
+    is_native = _NATIVE.get(inner.kind) in alternatives(hint)
+    if is_native or (hint is Any and not _has_json(wit)):
+        return lambda value: value
+    _prepare(hint)
+    return functools.partial(_converted, what, wit, Any, hint)
+
+
+def _outcome(what: str, wit: WitType | None, hint: Any, generated: Any) -> Callable[[Any], Any]:
+    if wit is None:
+        return lambda _: None
+    _prepare(hint)
+    convert = functools.partial(_converted, what, wit, hint, generated)
+    match wit.kind:
+        case "s64" if hint is int:
+            return lambda value: value if type(value) is int and value.bit_length() < 64 else convert(value)
+        case "string" if hint is str:
+            return lambda value: value if type(value) is str and value.isascii() else convert(value)
+    return convert
+
+
+def _has_json(wit: Any) -> bool:
+    """Searches a type, or a pair of a name and a type."""
+    if isinstance(wit, WitType):
+        return wit.kind == "json" or any(map(_has_json, wit.parts))
+    return wit is not None and _has_json(wit[1])
+
+
+def _prepare(hint: Any) -> None:
+    """Fills the caches for the classes in an annotation."""
+    try:
+        codec_of(hint)
+    except (ValueMismatch, NameError):
+        pass  # with WIT that is written by hand, an annotation can be anything
+
+
+def _converted(what: str, wit: WitType, source: Any, target: Any, value: Any) -> Any:
+    """Checks a value with the annotation `source`, and returns it with the classes of the annotation `target`."""
+    try:
+        return from_tree(wit, to_tree(wit, value, source), target)
+    except ValueMismatch as error:
+        raise error.within(what) from None
+
+
+def _finished(result: Any) -> Any:
+    """Runs a generator, or the coroutine of an `async` method, to its end."""
+    if type(result) is GeneratorType:
+        return list(result)
+    return runtime.run(result) if type(result) is CoroutineType else result

@@ -1,0 +1,136 @@
+"""Derived signatures, and the values that pass through them."""
+
+import unittest
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from enum import Enum, IntEnum, StrEnum
+from typing import Any, Literal, NotRequired, TypedDict
+from uuid import UUID
+
+from oprc_sdk import atomic, json_text, readonly
+from oprc_sdk.declarations import DeclarationError, Interface, section_entry
+from oprc_sdk.wit_values import Signature, from_tree, to_tree
+
+Colour = Enum("Colour", {"DARK_GREEN": "dark-green"})
+Status = StrEnum("Status", ["ON_HOLD"])
+Swapped = Enum("Swapped", {"A": "b", "B": "a"})
+Level = IntEnum("Level", ["LOW"])
+
+
+@dataclass
+class Visit:
+    day: date
+    price: Decimal | None = None
+
+
+@dataclass
+class Line:
+    unit_price: Decimal
+    count: int = 1
+    total: Decimal = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.total = self.unit_price * self.count
+
+
+@dataclass
+class Stay(Visit): ...
+
+
+class Note(TypedDict):
+    text: NotRequired[str]
+
+
+def signature_for(hint: Any) -> str:
+    def take(self: Any, value: Any) -> None: ...
+
+    take.__annotations__ = {"value": hint, "return": None}
+    return Interface("Shop", type("Shop", (), {"take": take})).signatures["take"]
+
+
+def sent(hint: Any, value: Any) -> str:
+    return json_text.write(to_tree(Signature(signature_for(hint)).params[0][1], value, hint)).decode()
+
+
+def received(hint: Any, text: str) -> Any:
+    return from_tree(Signature(signature_for(hint)).params[0][1], json_text.parse(text.encode()), hint)
+
+
+class DeclarationsTest(unittest.TestCase):
+    def test_values_arrive_with_their_types_and_have_the_json_of_their_source(self) -> None:
+        day = date(2026, 1, 2)
+        for hint, wit, value, text in [
+            (set[int], "list<s64>", {-1}, "[-1]"),
+            (Sequence[date] | None, "option<list<string>>", [day], '["2026-01-02"]'),
+            (tuple[UUID, Decimal], "tuple<string, json>", (UUID(int=0), Decimal("1.0")), f'["{UUID(int=0)}",1.0]'),
+            (datetime, "string", datetime(2026, 1, 2, tzinfo=UTC), '"2026-01-02T00:00:00+00:00"'),
+            (timedelta, "json", timedelta(seconds=1), "1.000000"),
+            (Colour, "enum { dark-green }", Colour.DARK_GREEN, '"dark-green"'),
+            (Status, "string", Status.ON_HOLD, '"on_hold"'),
+            (Swapped, "string", Swapped.A, '"b"'),
+            (Level, "s64", Level.LOW, "1"),
+            (Literal["a", "b"], "enum { a, b }", "b", '"b"'),
+            (Visit, "record { day: string, price: option<json> }", Visit(day, Decimal(2)), '{"day":"2026-01-02","price":2}'),
+            (Line, "json", Line(Decimal("4.50")), '{"unit_price":4.50,"count":1,"total":4.50}'),
+            (Note, "json", {}, "{}"),
+            (dict[int, bytes], "json", {1: b"a"}, '{"1":"YQ=="}'),
+            (Decimal | str, "json", "1", '"1"'),
+            (Any, "json", day, '{"$type":"date","$value":"2026-01-02"}'),
+        ]:
+            with self.subTest(hint):
+                derived = signature_for(hint).replace("record { json-text: string }", "json")
+                self.assertEqual(derived, f"take: func(value: {wit}) -> result<_, json>")
+                self.assertEqual(sent(hint, value), text)
+                self.assertEqual(repr(received(hint, text)), repr(value))
+
+    def test_more_special_values_are_passed_as_declared(self) -> None:
+        self.assertEqual(sent(dict[str, list[str]], {"a": (Status.ON_HOLD,)}), '{"a":["on_hold"]}')
+        self.assertEqual(sent(Iterator[str], iter([Status.ON_HOLD])), '["on_hold"]')
+
+    def test_argument_needs_no_defaults_and_no_tag_if_one_type_fits(self) -> None:
+        self.assertEqual(received(Visit | Line, '{"unitPrice": "4.50"}'), Line(Decimal("4.50")))
+
+    def test_wrong_arguments_are_rejected(self) -> None:
+        for hint, text, reason in [
+            (Line, '{"unit_price": 1, "cuont": 2}', "cuont: Line has no such member"),
+            (Visit | Stay, '{"day": "2026-01-02"}', "could be Visit or Stay"),
+            (Decimal, '"NaN"', "expected decimal"),
+            (Decimal, "null", "expected decimal"),
+            (date, '"soon"', "expected date"),
+            (Literal["A"], '"B"', "expected 'A'"),
+        ]:
+            with self.subTest(text), self.assertRaisesRegex(TypeError, reason):
+                received(hint, text)
+
+    def test_what_cannot_be_declared_is_named(self) -> None:
+        with self.assertRaisesRegex(DeclarationError, "Shop.take: the parameter value: .* Callable"):
+            signature_for(Callable[[], int])
+        with self.assertRaisesRegex(DeclarationError, "cannot tell get_url from getURL"):
+            Interface("Shop", type("Shop", (), dict.fromkeys(["get_url", "getURL"], lambda self: None)))
+
+    def test_only_public_methods_are_declared_with_their_marks(self) -> None:
+        class Base:
+            @atomic
+            def move_all(self) -> None:
+                """Moves."""
+
+        @dataclass
+        class Shop(Base):
+            @readonly
+            @staticmethod
+            def rate() -> None: ...
+            @staticmethod
+            def upgrade_state() -> None: ...
+            @property
+            def size(self) -> None: ...
+            @classmethod
+            def empty(cls) -> None: ...
+            def _check(self) -> None: ...
+
+        self.assertEqual(list(Interface("Shop", Shop).signatures), ["move_all", "rate"])
+        methods = {"move-all": {"doc": "Moves.", "atomic": True}, "rate": {"readonly": True}}
+        self.assertEqual(section_entry(Shop, methods), {"methods": methods})
+        with self.assertRaisesRegex(DeclarationError, "move_all is marked as atomic"):
+            section_entry(Shop, ["rate"])

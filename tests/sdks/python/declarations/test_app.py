@@ -1,0 +1,93 @@
+import json
+import os
+import subprocess
+import sys
+import urllib.request
+from dataclasses import replace
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from pathlib import Path
+from uuid import UUID
+
+import pytest
+
+from app import Line, Result, Shop, Size, Status, Store
+from oprc_sdk import CallError
+from oprc_sdk.testing import TestServer
+
+INNER = Result(
+    id=UUID(int=7),
+    at=datetime(2026, 12, 24, 18, 0, 0, 1, UTC),
+    total=Decimal("12345678901234567890.10"),
+    size=Size.NONE,
+    status=Status.ON_HOLD,
+    days={date(2026, 1, 2)},
+    lines={3: Line(Decimal("9.00"))},
+    data=b"\xff",
+    extra={"wide": 2**70, "pair": (1.0, Decimal("0.10"))},
+)
+VALUE = replace(INNER, next=INNER)
+
+
+def rest(oprc: TestServer, path: str, body: str | None = None) -> str:
+    request = urllib.request.Request(f"{oprc.url}/api/v1/classes/{path}", body and body.encode(), {"Content-Type": "application/json"})
+    return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request).read().decode()
+
+
+def test_values_keep_their_types_in_calls_messages_and_timers(oprc: TestServer) -> None:
+    assert repr(oprc.object(Shop).pass_on(VALUE)) == repr(VALUE)
+    oprc.object(Store, "timed").later(VALUE)
+    oprc.advance(timedelta(hours=1))
+    for id in ("called", "sent", "timed"):
+        assert repr(oprc.object(Store, id).read()) == repr(VALUE)
+    assert [oprc.functions(Shop).json(value) for value in (None, {1}, "a")] == [None, {1}, "a"]
+
+
+def test_rest_has_the_names_of_the_source(oprc: TestServer) -> None:
+    invoke = "Shop/objects/rest/invoke"
+    assert rest(oprc, f"{invoke}/double", '{"line": {"unit_price": "4.50"}}') == '{"unit_price":9.00,"status":"on_hold"}'
+    assert rest(oprc, f"{invoke}/sendMessage", '{"from_": "ann"}') == '"hello ann 2 10"'
+    assert oprc.object(Shop).sendMessage("ann", limit=None) == "hello ann 2 None"
+
+
+def test_class_has_its_own_methods_with_their_marks_and_docs(oprc: TestServer) -> None:
+    methods = {method["name"]: method for method in json.loads(rest(oprc, "Shop"))["methods"]}
+    assert (methods["list"]["readonly"], methods["list"]["doc"]) == (True, "Returns the items.")
+    assert "read" not in methods
+
+
+def test_error_of_an_atomic_method_undoes_its_calls(oprc: TestServer) -> None:
+    with pytest.raises(CallError, match="declined") as raised:
+        oprc.object(Shop).undone(VALUE)
+    assert raised.value.payload == {"reason": "declined", "retry_after": 5}
+    assert oprc.object(Store, "undone").read() is None
+
+
+def test_exception_has_its_message_and_line(oprc: TestServer) -> None:
+    with pytest.raises(CallError, match=r"ZeroDivisionError: .* \(app.py:\d+ in größe\)"):
+        oprc.object(Shop).größe()
+    with pytest.raises(CallError, match="Shop._add is not a public method"):
+        oprc.object(Shop).hidden_timer()
+
+
+def test_trigger_passes_a_change(oprc: TestServer) -> None:
+    shop = oprc.object(Shop, "watched")
+    assert shop.add("tea", "tea") == {"tea": 2}
+    assert shop.list() == ["tea", "tea"]
+    oprc.wait_until_idle()
+    [change] = [change for change in oprc.object(Store, "audit").recorded() if change.object == "watched"]
+    assert (change.class_, change.action, change.new) == ("Shop", "create", b'["tea","tea"]')
+
+
+def test_edit_is_built_on_the_same_base_and_is_not_for_production(oprc: TestServer) -> None:
+    source, component = Path("app.py"), Path("target/shop.wasm")
+    text = source.read_text(encoding="utf-8")
+    try:
+        source.write_text(text.replace('"hello"', '"howdy"'), encoding="utf-8")
+        build = subprocess.run([sys.executable, "-m", "oprc_sdk.build"], env={**os.environ, "OPRC_DEV": "1"}, capture_output=True, text=True)
+    finally:
+        source.write_text(text, encoding="utf-8")
+    assert (build.returncode, build.stderr) == (0, "")
+    assert b"howdy" in component.read_bytes()
+    deploy = subprocess.run([os.environ.get("OPRC_BINARY", "oprc"), "deploy", "--server", oprc.url], capture_output=True, text=True)
+    assert deploy.returncode != 0 and "development build" in deploy.stderr

@@ -6,7 +6,7 @@ import { deployForm } from './deploy.js';
 import { badge, button, confirmed, facts, h, link, notify, pages, time } from './dom.js';
 import { deadLetters, objectLocks } from './failures.js';
 import { indexes } from './indexes.js';
-import { logs } from './logs.js';
+import { failedCalls, logs } from './logs.js';
 import { methodForms } from './methods.js';
 import { objects } from './objects.js';
 import { statistics } from './statistics.js';
@@ -28,11 +28,12 @@ const PARTS = [
   ['indexes', 'Indexes', indexes],
   ['calls', 'Statistics', statistics],
   ['logs', 'Output', logs],
+  ['failed-calls', 'Failed calls', failedCalls],
   ['versions', 'Versions', versions],
   ['settings', 'Settings', settings],
   ['inbox', 'Inbox', inbox],
   ['dead-letters', 'Dead letters', deadLetters],
-  ['held', 'Durable turns', objectLocks],
+  ['locks', 'Durable turns', objectLocks],
 ];
 
 /** The page of a class. `part` is one of `PARTS`. */

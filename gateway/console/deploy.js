@@ -3,8 +3,8 @@
 import { parse, path, send } from './api.js';
 import { failure, h, href, notify, table } from './dom.js';
 
-/** The class in the table `[class]` of a manifest. */
-const MANIFEST_NAME = /^\[class\][^[]*?^name\s*=\s*["']([^"']+)["']/m;
+/** The first class of a manifest. */
+const MANIFEST_NAME = /^\[?\[class\][^[]*?^name\s*=\s*["']([^"']+)["']/m;
 
 /** A form that takes files also if they are dropped anywhere in the page, until `signal` aborts. */
 export function deployForm({ signal }) {

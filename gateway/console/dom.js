@@ -156,12 +156,13 @@ export function notify(message) {
 /** What the gateway says about a failed request. */
 export function problem(error) {
   if (!(error instanceof ApiError)) return h('p', {}, error.message);
-  const { code, hint, error: own, backtrace } = error.problem;
+  const { code, hint, error: own, backtrace, output } = error.problem;
   return [
     h('p', {}, h('strong', {}, error.message), ' ', code && badge(code)),
     own !== undefined && json(own),
+    backtrace && block(backtrace),
+    output && h('details', {}, h('summary', {}, 'Output'), block(output.join('\n'))),
     hint && h('p', {}, hint.split('`').map((part, at) => (at % 2 ? h('code', {}, part) : part))),
-    backtrace && h('details', {}, h('summary', {}, 'Backtrace'), block(backtrace)),
   ];
 }
 

@@ -1,7 +1,7 @@
 // Dead letters and durable turns: what needs an operator.
 
 import { get, parse, path, send } from './api.js';
-import { badge, button, confirmed, count, facts, failure, h, json, link, notify, pages, time } from './dom.js';
+import { badge, block, button, confirmed, count, facts, failure, h, json, link, notify, pages, time } from './dom.js';
 
 /** Larger numbers are shown as `100+`. */
 const COUNT_MAX = 100;
@@ -28,7 +28,7 @@ export function failures({ signal }) {
     state.textContent = `${result} ${count(searched, 'class', 'classes')}.`;
   };
   search().catch((error) => signal.aborted || state.replaceWith(failure(error)));
-  return [h('h1', {}, 'Failures'), state, found];
+  return [h('h1', {}, 'Failures'), state, found, h('p', {}, 'The page of each ', link('class', 'classes'), ' lists its recent failed calls.')];
 }
 
 /** The first dead letters and durable turns of a class, or null if the user may not read them or the class was removed. */
@@ -87,6 +87,7 @@ function letterDetails(name, letter) {
     h('h2', {}, object === null ? method : [link(object, 'classes', name, 'objects', object), `.${method}`]),
     h('p', {}, badge(problem.code, 'bad'), ` ${problem.detail}`),
     problem.error !== undefined && json(problem.error),
+    problem.backtrace && block(problem.backtrace),
     facts([
       ['Attempts', attempts],
       ['Last attempt', time(dead)],

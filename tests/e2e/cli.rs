@@ -230,7 +230,12 @@ async fn failures(server: Server) {
         ),
         (
             vec!["invoke", &object, "explode", "--idempotency-key", "boom"],
-            vec!["trap", "backtrace", "explode", "invocation id boom"],
+            vec![
+                "explode: panic: the prober exploded (",
+                ".rs:",
+                "(trap)\n  ",
+                "invocation id boom",
+            ],
         ),
         (
             vec!["invoke", &object, "refuse", "[\"not today\", 1]"],

@@ -78,7 +78,8 @@ impl Drop for Project {
 fn changes_are_deployed_and_the_state_is_kept() {
     run(async {
         let port = free_port();
-        let manifest = "[class]\nname = \"Prober\"\ncomponent = \"target/prober.wasm\"\nbuild = \"sh build.sh\"\n";
+        let manifest = "[class]\nname = \"Prober\"\ncomponent = \"target/prober.wasm\"\nbuild = \"sh build.sh\"\n\
+                        messages.attempts = 1\n";
         let project = Project::new(format!("http://127.0.0.1:{port}"), manifest);
         let folder = project.path("project").to_str().unwrap().to_owned();
         let args = ["dev", &folder, "--server", &project.server].map(str::to_owned);
@@ -109,6 +110,14 @@ fn changes_are_deployed_and_the_state_is_kept() {
             project.log().contains("a.say stdout: hello").then_some(())
         })
         .await;
+
+        project
+            .cli(&["invoke", "Prober/b", "explode", "--async"], None)
+            .await
+            .ok();
+        project
+            .prints("b.explode host: panic: the prober exploded (")
+            .await;
 
         project.write("build.sh", "echo 'a semicolon is missing' >&2\nexit 3\n");
         project.prints("a semicolon is missing").await;
@@ -146,7 +155,7 @@ fn changes_are_deployed_and_the_state_is_kept() {
             session.err.contains("closed") && session.err.contains(":quit"),
             "{session:#?}"
         );
-        assert!(session.ok().ends_with("\n5\n6\n"));
+        assert!(session.ok().contains("\n5\n6\n"));
         assert!(
             TcpStream::connect(("127.0.0.1", port)).is_err(),
             "the server has ended"
@@ -168,6 +177,64 @@ fn running_server_and_prebuilt_component_are_used() {
         let generation = format!("\n\"{}\"\n", guests::generation(1));
         assert!(session.ok().ends_with(&generation));
         server.cli(&["rm", &class, "--purge"]).await.ok();
+    });
+}
+
+/// A manifest with two classes of one component. The second has one read-only method.
+fn two_classes(first: &str, second: &str, readonly: &str) -> String {
+    format!(
+        "[[class]]\nname = '{first}'\ncomponent = 'prober.bin'\nbuild = 'echo $OPRC_DEV >> .builds'\n\
+         [[class]]\nname = '{second}'\nreadonly = ['{readonly}']\n"
+    )
+}
+
+#[test]
+fn several_classes_are_built_once_and_called_from_the_prompt() {
+    run(async {
+        let server = Server::shared(Kind::Embedded).await;
+        let (first, second) = (unique("Order"), unique("Stock"));
+        let project = Project::new(server.url(), &two_classes(&first, &second, "value"));
+        let input = project.path("input");
+        fs::write(&input, format!("a.add [1]\n{second}/a.add [5]\n:quit\n")).unwrap();
+        project.cli(&["dev", "project"], Some(&input)).await.ok();
+        assert_eq!(
+            fs::read_to_string(project.path("project/.builds")).unwrap(),
+            "1\n"
+        );
+        for (class, value) in [(first, "1\n"), (second, "5\n")] {
+            assert_eq!(
+                server
+                    .cli(&["invoke", &format!("{class}/a"), "value"])
+                    .await
+                    .ok(),
+                value
+            );
+            server.cli(&["rm", &class, "--purge"]).await.ok();
+        }
+    });
+}
+
+#[test]
+fn deploy_checks_all_classes_before_it_changes_one() {
+    run(async {
+        let server = Server::shared(Kind::Embedded).await;
+        let (first, second) = (unique("Order"), unique("Stock"));
+        let project = Project::new(server.url(), &two_classes(&first, &second, "absent"));
+        let deploy = ["deploy", "--manifest", "project/oprc.toml"];
+        assert!(project.cli(&deploy, None).await.fails(1).contains("absent"));
+        server.cli(&["describe", &first]).await.fails(1);
+
+        let only_first = [&deploy[..], &["--class", &first]].concat();
+        project.cli(&only_first, None).await.ok();
+        project.write("oprc.toml", two_classes(&first, &second, "value"));
+        let printed = project.cli(&deploy, None).await.ok();
+        for (result, class) in [("unchanged:", first), ("deployed", second)] {
+            assert!(
+                printed.contains(&format!("{result} {class} version 1")),
+                "{printed}"
+            );
+            server.cli(&["rm", &class, "--purge"]).await.ok();
+        }
     });
 }
 

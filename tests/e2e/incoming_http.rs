@@ -338,8 +338,8 @@ async fn failures_are_problem_documents(server: Server) {
     let class = web(&server, "").await;
     let get = |path: &'static str| class.http.get(at(&class, path)).send();
     for (path, why) in [
-        ("/trap", "trapped"),
-        ("/after", "trapped"),
+        ("/trap", "panic: "),
+        ("/after", "panic: "),
         ("/silent", "without a response"),
         ("/gives-up", "LoopDetected"),
         ("/unfinished", "did not finish"),

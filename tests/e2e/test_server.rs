@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 const HOUR_MS: u64 = 3_600_000;
 const MANIFEST: &str = r#"
-[class]
+[[class]]
 name = "Mail"
 component = "target/mailer.wasm"
 build = "mkdir -p target && cp mailer.bin target/mailer.wasm"
@@ -21,9 +21,12 @@ build = "mkdir -p target && cp mailer.bin target/mailer.wasm"
 name = "yearly"
 cron = "0 0 1 1 *"
 method = "bump"
+
+[[class]]
+name = "Archive"
 "#;
 
-/// A running test server with the class `Mail`.
+/// A running test server with the classes `Mail` and `Archive`.
 struct TestServer {
     process: Child,
     /// What it has printed.
@@ -124,7 +127,7 @@ impl Drop for TestServer {
 #[test]
 fn timers_and_schedules_run_when_the_clock_is_advanced() {
     let server = TestServer::start();
-    assert_eq!(server.ready["classes"], json!(["Mail"]));
+    assert_eq!(server.ready["classes"], json!(["Mail", "Archive"]));
     run(async {
         server.post("receiver", HOUR_MS).await;
         server

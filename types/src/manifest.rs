@@ -1,11 +1,12 @@
-//! Parses the manifest of a class (`oprc.toml`) into [`ClassSettings`], with defaults filled in. Unknown keys
+//! Parses the manifest of a project (`oprc.toml`) into the [`ClassSettings`] of each class, with defaults filled in. Unknown keys
 //! are errors, so that a misspelled key is not ignored.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::thread;
+use std::{fmt, thread};
 
-use serde::de::Error as _;
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+use serde::de::{Error as _, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use toml::de::{DeTable, DeValue};
 
@@ -36,7 +37,7 @@ const LISTED_METHODS_MAX: usize = 1_024;
 /// Most replicas of a partition.
 const REPLICAS_MAX: u32 = 7;
 
-/// A parsed manifest.
+/// What a manifest says about one class.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manifest {
     /// The name of the class, if given.
@@ -67,7 +68,31 @@ impl Default for Manifest {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
-    class: Option<ClassTable>,
+    #[serde(default, deserialize_with = "class_tables")]
+    class: Vec<ClassTable>,
+}
+
+/// Accepts `[class]` and `[[class]]`. With an untagged enum, errors would lose their key and line.
+fn class_tables<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<ClassTable>, D::Error> {
+    struct Tables;
+
+    impl<'de> Visitor<'de> for Tables {
+        type Value = Vec<ClassTable>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a table [class], or several tables [[class]]")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, table: A) -> Result<Self::Value, A::Error> {
+            ClassTable::deserialize(MapAccessDeserializer::new(table)).map(|class| vec![class])
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, tables: A) -> Result<Self::Value, A::Error> {
+            Vec::deserialize(SeqAccessDeserializer::new(tables))
+        }
+    }
+
+    value.deserialize_any(Tables)
 }
 
 #[derive(Deserialize, Default)]
@@ -171,11 +196,22 @@ struct OwnGridTable {
 }
 
 impl Manifest {
-    /// Parses the text of an `oprc.toml`.
+    /// Parses the text of an `oprc.toml` with one class.
+    ///
+    /// # Errors
+    /// Those of [`Self::parse_all`]; `invalid` for several classes.
+    pub fn parse(text: &str) -> Result<Self, Problem> {
+        let [class] = <[Self; 1]>::try_from(Self::parse_all(text)?)
+            .map_err(|all| invalid(format!("it has {} classes; one is allowed here", all.len())))?;
+        Ok(class)
+    }
+
+    /// Parses the text of an `oprc.toml`, and returns its classes in their order: at least one. If there are several, each
+    /// has its own name, and `component` and `build` default to those of the first.
     ///
     /// # Errors
     /// `invalid` with the position and what is allowed; `payload-too-large` for more than 64 KiB.
-    pub fn parse(text: &str) -> Result<Self, Problem> {
+    pub fn parse_all(text: &str) -> Result<Vec<Self>, Problem> {
         if text.len() > MANIFEST_BYTES_MAX {
             let detail = format!(
                 "the manifest has {} bytes; {MANIFEST_BYTES_MAX} are allowed",
@@ -184,8 +220,50 @@ impl Manifest {
             return Err(Problem::new(Code::PayloadTooLarge, detail).on("parse", "manifest"));
         }
         check_depth(text)?;
-        let file: File = toml::from_str(text).map_err(|error| invalid_toml(&error))?;
-        let class = file.class.unwrap_or_default();
+        let mut file: File = toml::from_str(text).map_err(|error| invalid_toml(&error))?;
+        if file.class.len() <= 1 {
+            return Ok(vec![Self::check(file.class.pop().unwrap_or_default())?]);
+        }
+        let mut classes: Vec<Self> = Vec::new();
+        for table in file.class {
+            let Some(name) = table.name.clone() else {
+                let number = classes.len() + 1;
+                return Err(invalid(format!("[[class]] number {number} has no name")));
+            };
+            let mut class = Self::check(table).map_err(|problem| Problem {
+                detail: format!("class {name}: {}", problem.detail),
+                ..problem
+            })?;
+            if classes.iter().any(|earlier| earlier.name == class.name) {
+                return Err(invalid(format!("two classes have the name {name}")));
+            }
+            if let Some(first) = classes.first() {
+                class.component = class.component.or_else(|| first.component.clone());
+                class.build = class.build.or_else(|| first.build.clone());
+            }
+            classes.push(class);
+        }
+        Ok(classes)
+    }
+
+    /// Returns the one of `classes` that is named `class`, or that has no name.
+    ///
+    /// # Errors
+    /// `invalid` with the names of the others.
+    pub fn select(classes: Vec<Self>, class: &ClassName) -> Result<Self, Problem> {
+        let mut others = Vec::new();
+        for manifest in classes {
+            match &manifest.name {
+                Some(name) if name != class => others.push(name.to_string()),
+                _ => return Ok(manifest),
+            }
+        }
+        let detail = format!("the manifest is for class {}", others.join(" and "));
+        let hint = "deploy it under the name in the manifest, or change class.name in the manifest";
+        Err(Problem::new(Code::Invalid, detail).hint(hint))
+    }
+
+    fn check(class: ClassTable) -> Result<Self, Problem> {
         let readonly = check_methods("readonly", class.readonly)?;
         let atomic = check_methods("atomic", class.atomic)?;
         if let Some(both) = atomic.iter().find(|name| readonly.contains(name)) {

@@ -328,3 +328,40 @@ fn manifest_above_64_kib_is_rejected() {
         Code::PayloadTooLarge
     );
 }
+
+const FIRST_CLASS: &str =
+    "[[class]]\nname = 'A'\ncomponent = 'a.wasm'\nbuild = 'make'\nreadonly = ['get']\n";
+
+#[test]
+fn later_classes_inherit_only_component_and_build() {
+    let later = "[[class]]\nname = 'B'\ncomponent = 'b.wasm'\n[class.limits]\ncpu_ms = 7\n[[class]]\nname = 'C'";
+    let text = format!("{FIRST_CLASS}{later}");
+    let classes = Manifest::parse_all(&text).unwrap();
+    let select = |name| Manifest::select(classes.clone(), &ClassName::parse(name).unwrap());
+    let (b, c) = (select("B").unwrap(), select("C").unwrap());
+    assert_eq!(
+        (b.component, b.settings.limits.cpu_ms),
+        (Some("b.wasm".into()), 7)
+    );
+    assert_eq!(
+        (c.component, c.build),
+        (Some("a.wasm".into()), Some("make".into()))
+    );
+    assert_eq!(c.settings, Manifest::default().settings);
+    assert!(select("D").unwrap_err().detail.ends_with("A and B and C"));
+    assert!(error(&text).contains("3 classes"));
+}
+
+#[test]
+fn error_in_a_later_class_has_its_line_or_name() {
+    for (second, expected) in [
+        ("name = 'B'\nredonly = []", "line 8"),
+        ("name = 'B'\natomic = 1", "line 8"),
+        ("name = 'B'\nlimits.cpu_ms = 0", "class B: cpu_ms = 0"),
+        ("name = 'A'", "two classes have the name A"),
+        ("", "number 2 has no name"),
+    ] {
+        let error = error(&format!("{FIRST_CLASS}[[class]]\n{second}"));
+        assert!(error.contains(expected), "{error}");
+    }
+}

@@ -35,7 +35,7 @@ pub(crate) struct DeployArgs {
     /// With `@sha256:DIGEST` at the end, a remote component is deployed only if it has this digest.
     #[arg(value_name = "FILE.wasm|URL")]
     pub(crate) component: Option<PathBuf>,
-    /// Name of the class [default: the name in the manifest, or the name of the file]
+    /// Name of the class [default: all classes of the manifest, or the name of the file]
     #[arg(long, value_name = "CLASS")]
     pub(crate) class: Option<ClassName>,
     /// The manifest [default: oprc.toml in the current directory, if it exists]

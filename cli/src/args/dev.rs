@@ -11,6 +11,7 @@ use super::client::ClientArgs;
 #[command(
     after_help = "At the prompt:\n  alice.increment {\"by\": 5}    # calls a method of an object\n  \
     total                        # calls a function of the class\n  \
+    Stock/tea.count              # calls another class of the project\n  \
     :logs                        # shows recent output of the class\n  :quit"
 )]
 pub(crate) struct DevArgs {

@@ -1,7 +1,10 @@
 //! `oprc dead-letters`: lists, retries or deletes messages that could not be delivered.
 
+use std::collections::HashSet;
+
 use reqwest::Method;
 use serde::Deserialize;
+use serde_json::value::RawValue;
 
 use super::pagination;
 use super::relative_time::age;
@@ -35,6 +38,10 @@ struct Sender {
 struct Problem {
     code: String,
     detail: String,
+    /// The method's own error.
+    error: Option<Box<RawValue>>,
+    #[serde(default)]
+    backtrace: String,
 }
 
 /// The response to `retry` and `purge`.
@@ -63,8 +70,23 @@ async fn list(client: &Client, args: &DeadLettersArgs) -> Result<(), Failure> {
 
 fn table(letters: Vec<DeadLetter>) -> String {
     let released: String = letters.iter().filter_map(released_turn).collect();
+    let causes = causes(&letters);
     let header = ["id", "for", "from", "attempts", "age", "problem"];
-    output::table(header, letters.into_iter().map(row)) + &released
+    output::table(header, letters.into_iter().map(row)) + &causes + &released
+}
+
+/// A paragraph for each stack or error of a method. Many letters often have the same one, so only the first of them gets it.
+fn causes(letters: &[DeadLetter]) -> String {
+    let mut seen = HashSet::new();
+    let paragraphs = letters.iter().filter_map(|DeadLetter { id, problem, .. }| {
+        let cause = problem
+            .error
+            .as_deref()
+            .map_or(problem.backtrace.as_str(), RawValue::get);
+        (!cause.is_empty() && seen.insert(cause))
+            .then(|| format!("\n\n{id}: {}{}", problem.detail, output::lines_below(cause)))
+    });
+    paragraphs.collect()
 }
 
 /// The paragraph below the table for the dead letter of a released turn.
@@ -128,6 +150,18 @@ mod tests {
     use super::*;
     use oprc_types::clock::now_ms;
     use serde_json::json;
+
+    #[test]
+    fn stack_follows_the_table_once() {
+        let problem =
+            json!({ "code": "trap", "detail": "KeyError: 1", "backtrace": "a.py:1\na.py:2" });
+        let letter = |id| json!({ "id": id, "method": "m", "attempts": 1, "problem": problem, "dead_at_ms": 0 });
+        let text = table(serde_json::from_value(json!([letter("01"), letter("02")])).unwrap());
+        assert!(
+            text.ends_with("\n\n01: KeyError: 1\n  a.py:1\n  a.py:2"),
+            "{text}"
+        );
+    }
 
     #[test]
     fn table_has_receiver_sender_and_problem() {

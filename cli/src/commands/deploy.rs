@@ -1,4 +1,4 @@
-//! `oprc deploy`: uploads a component, with its manifest if there is one, as a class.
+//! `oprc deploy`: uploads a component as a class, or deploys all classes of a manifest.
 
 use std::path::{Path, PathBuf};
 
@@ -37,12 +37,12 @@ enum ComponentSource {
     Remote(Reference),
 }
 
-/// A deployment that the server has accepted, or only checked.
-struct AcceptedDeployment {
+/// A deployment whose component has been read or downloaded.
+struct LoadedDeployment {
     deployment: Deployment,
+    component: Bytes,
     /// The path of the component, or its reference with the digest.
     origin: String,
-    response: Response,
 }
 
 /// The server's response.
@@ -56,37 +56,92 @@ struct Deployed {
 }
 
 pub(crate) async fn run(args: DeployArgs) -> Result<(), Failure> {
+    let client = Client::new(&args.client)?;
+    let classes = load(&args).await?;
     if args.dry_run {
-        preview(args).await
-    } else {
-        publish(args).await.map(drop)
+        return preview(&client, &classes, &args).await;
     }
+    // No class changes before all are checked. The deployment of the first one is its check.
+    let check = DeployOptions {
+        dry_run: true,
+        ..DeployOptions::from(&args)
+    };
+    for class in classes.iter().skip(1) {
+        class.submit(&client, check).await?;
+    }
+    publish_each(&client, &classes, &args).await
 }
 
-/// Prints what a deployment would change. The server checks it, but deploys nothing.
-async fn preview(args: DeployArgs) -> Result<(), Failure> {
-    let client = Client::new(&args.client)?;
-    let format = args.client.output;
-    let response = Box::pin(submit(args, &client)).await?.response;
-    match format {
-        Format::Json => output::json_text(&response.body),
-        Format::Table => output::line(&client.parse::<DeploymentPreview>(&response.body)?.text()),
+/// Prints what the deployments would change. The server checks them, but deploys nothing.
+async fn preview(
+    client: &Client,
+    classes: &[LoadedDeployment],
+    args: &DeployArgs,
+) -> Result<(), Failure> {
+    for (index, class) in classes.iter().enumerate() {
+        let body = class.submit(client, args.into()).await?.body;
+        separate(index, args.client.output)?;
+        match args.client.output {
+            Format::Json => output::json_text(&body)?,
+            Format::Table => output::line(&client.parse::<DeploymentPreview>(&body)?.text())?,
+        }
     }
+    Ok(())
 }
 
-/// Deploys what the flags and the manifest name, prints the result, and returns the name of the class.
-pub(crate) async fn publish(args: DeployArgs) -> Result<ClassName, Failure> {
+/// Deploys the classes that the flags and the manifest name, prints the results, and returns the names. Unlike [`run`], it
+/// does not check all classes first, which would take further uploads.
+pub(crate) async fn publish(args: DeployArgs) -> Result<Vec<ClassName>, Failure> {
     let client = Client::new(&args.client)?;
-    let format = args.client.output;
-    let AcceptedDeployment {
-        deployment,
-        origin,
-        response,
-    } = Box::pin(submit(args, &client)).await?;
-    if format == Format::Json {
-        output::json_text(&response.body)?;
-        return Ok(deployment.class);
+    let classes = load(&args).await?;
+    publish_each(&client, &classes, &args).await?;
+    Ok(classes
+        .into_iter()
+        .map(|class| class.deployment.class)
+        .collect())
+}
+
+/// The same as [`publish`], but prints nothing on standard output.
+pub(crate) async fn publish_silently(args: DeployArgs) -> Result<Vec<ClassName>, Failure> {
+    let client = Client::new(&args.client)?;
+    let mut names = Vec::new();
+    for class in load(&args).await? {
+        class.submit(&client, DeployOptions::from(&args)).await?;
+        names.push(class.deployment.class);
     }
+    Ok(names)
+}
+
+async fn publish_each(
+    client: &Client,
+    classes: &[LoadedDeployment],
+    args: &DeployArgs,
+) -> Result<(), Failure> {
+    for (index, class) in classes.iter().enumerate() {
+        let response = class.submit(client, args.into()).await?;
+        separate(index, args.client.output)?;
+        match args.client.output {
+            Format::Json => output::json_text(&response.body)?,
+            Format::Table => print_deployed(client, class, &response)?,
+        }
+    }
+    Ok(())
+}
+
+/// Prints an empty line between the tables of two classes.
+fn separate(index: usize, format: Format) -> Result<(), Failure> {
+    if index > 0 && format == Format::Table {
+        output::line("")?;
+    }
+    Ok(())
+}
+
+fn print_deployed(
+    client: &Client,
+    class: &LoadedDeployment,
+    response: &Response,
+) -> Result<(), Failure> {
+    let (deployment, origin) = (&class.deployment, &class.origin);
     let deployed: Deployed = client.parse(&response.body)?;
     let result = if response.status == StatusCode::OK {
         "unchanged:"
@@ -110,54 +165,78 @@ pub(crate) async fn publish(args: DeployArgs) -> Result<ClassName, Failure> {
             "hint: to deploy the same component again, name it with its digest: {origin}"
         ));
     }
-    Ok(deployment.class)
+    Ok(())
 }
 
-/// The same as [`publish`], but prints nothing on standard output.
-pub(crate) async fn publish_silently(args: DeployArgs) -> Result<ClassName, Failure> {
-    let client = Client::new(&args.client)?;
-    Box::pin(submit(args, &client))
-        .await
-        .map(|accepted| accepted.deployment.class)
+/// Reads the manifest and the components. Classes with the same source get the same bytes, even if a tag moves meanwhile.
+async fn load(args: &DeployArgs) -> Result<Vec<LoadedDeployment>, Failure> {
+    let mut classes: Vec<LoadedDeployment> = Vec::new();
+    for deployment in resolve_all(args)? {
+        let source = &deployment.component;
+        let earlier = classes
+            .iter()
+            .find(|class| class.deployment.component == *source);
+        let (component, origin) = match (earlier, source) {
+            (Some(earlier), _) => (earlier.component.clone(), earlier.origin.clone()),
+            (None, ComponentSource::File(path)) => {
+                let component = input_file::bounded_file(path, COMPONENT_BYTES_MAX)?;
+                (component, path.display().to_string())
+            }
+            (None, ComponentSource::Remote(reference)) => {
+                let download = Box::pin(download::download(reference, &args.download)).await?;
+                (download.component, download.pinned.to_string())
+            }
+        };
+        classes.push(LoadedDeployment {
+            deployment,
+            component,
+            origin,
+        });
+    }
+    Ok(classes)
 }
 
-/// Uploads what the flags and the manifest name.
-async fn submit(args: DeployArgs, client: &Client) -> Result<AcceptedDeployment, Failure> {
+/// Determines the deployment of each class in the manifest. Among several classes, `--class` selects one.
+fn resolve_all(args: &DeployArgs) -> Result<Vec<Deployment>, Failure> {
     let default_manifest = || {
         Path::new(DEFAULT_MANIFEST)
             .is_file()
             .then(|| DEFAULT_MANIFEST.into())
     };
-    let manifest_path = args.manifest.or_else(default_manifest);
-    let manifest = manifest_path.as_deref().map(read_manifest).transpose()?;
-    let deployment = resolve(
-        args.component,
-        args.class,
-        manifest_path.as_deref().zip(manifest),
-    )?;
-    let (component, origin) = match &deployment.component {
-        ComponentSource::File(path) => {
-            let component = input_file::bounded_file(path, COMPONENT_BYTES_MAX)?;
-            (component, path.display().to_string())
-        }
-        ComponentSource::Remote(reference) => {
-            let download = Box::pin(download::download(reference, &args.download)).await?;
-            (download.component, download.pinned.to_string())
-        }
+    let Some(path) = args.manifest.clone().or_else(default_manifest) else {
+        return Ok(vec![resolve(
+            args.component.clone(),
+            args.class.clone(),
+            None,
+        )?]);
     };
-    let options = DeployOptions {
-        force: args.force,
-        canary: args.canary,
-        dry_run: args.dry_run,
-        quiet: args.client.output == Format::Json,
+    let (text, mut classes) = read_manifest(&path)?;
+    if let Some(class) = &args.class
+        && classes.len() > 1
+    {
+        let selected = Manifest::select(classes, class)
+            .map_err(|problem| Failure::Problem(Box::new(problem.on("deploy", class).into())))?;
+        classes = vec![selected];
+    }
+    let resolve_class = |class| {
+        let manifest = (path.as_path(), (text.clone(), class));
+        resolve(args.component.clone(), args.class.clone(), Some(manifest))
     };
-    let manifest = deployment.manifest.clone();
-    let response = deploy(client, &deployment.class, component, manifest, options).await?;
-    Ok(AcceptedDeployment {
-        deployment,
-        origin,
-        response,
-    })
+    classes.into_iter().map(resolve_class).collect()
+}
+
+impl LoadedDeployment {
+    async fn submit(&self, client: &Client, options: DeployOptions) -> Result<Response, Failure> {
+        let (class, manifest) = (&self.deployment.class, self.deployment.manifest.clone());
+        Box::pin(deploy(
+            client,
+            class,
+            self.component.clone(),
+            manifest,
+            options,
+        ))
+        .await
+    }
 }
 
 /// Options of a deployment.
@@ -171,6 +250,17 @@ pub(crate) struct DeployOptions {
     pub(crate) dry_run: bool,
     /// Show the progress only on a terminal, because a program reads standard error.
     pub(crate) quiet: bool,
+}
+
+impl From<&DeployArgs> for DeployOptions {
+    fn from(args: &DeployArgs) -> Self {
+        Self {
+            force: args.force,
+            canary: args.canary,
+            dry_run: args.dry_run,
+            quiet: args.client.output == Format::Json,
+        }
+    }
 }
 
 /// Uploads a component and waits until it is deployed. Shows the progress of both.
@@ -204,8 +294,8 @@ pub(crate) async fn deploy(
     deployment_progress::follow(client, class, response, options.quiet).await
 }
 
-/// Reads and parses a manifest. Also returns its text, which the server gets.
-pub(crate) fn read_manifest(path: &Path) -> Result<(String, Manifest), Failure> {
+/// Reads a manifest. Returns its text, which the server gets, and its classes.
+pub(crate) fn read_manifest(path: &Path) -> Result<(String, Vec<Manifest>), Failure> {
     let bytes = input_file::bounded_file(path, MANIFEST_BYTES_MAX)?;
     let invalid = |problem: Problem| {
         let problem = Problem {
@@ -221,8 +311,8 @@ pub(crate) fn read_manifest(path: &Path) -> Result<(String, Manifest), Failure> 
             format!("the manifest is not text: {error}"),
         ))
     })?;
-    let manifest = Manifest::parse(text).map_err(invalid)?;
-    Ok((text.to_owned(), manifest))
+    let classes = Manifest::parse_all(text).map_err(invalid)?;
+    Ok((text.to_owned(), classes))
 }
 
 /// Determines the name of the class and the source of the component. Flags override the manifest.

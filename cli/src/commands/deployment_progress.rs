@@ -8,13 +8,16 @@ use oprc_types::id::ClassName;
 use reqwest::StatusCode;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use tokio::time::sleep;
 
 use crate::client::{Client, Response};
 use crate::failure::Failure;
 use crate::problem::Problem;
 use crate::{message, output};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The pause between two readings is 2 % of the deployment's time so far, within these bounds.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// How long the command repeats requests that fail, for example while a gateway restarts.
 const RETRY_TIME: Duration = Duration::from_secs(30);
 /// Without a terminal, the command prints a line for each new state, and repeats it after this time.
@@ -87,20 +90,23 @@ async fn poll(
             message::print(&text);
         }
         status_line.set_message(text);
+        sleep(Duration::from_millis(deployment.elapsed_ms / 50).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         response = read_again(client, class, &deployment.id).await?;
     }
 }
 
-/// Reads the state after a pause.
+/// Reads the state, and repeats the request after a transient failure.
 async fn read_again(client: &Client, class: &ClassName, id: &str) -> Result<Response, Failure> {
     let mut first_failure = None;
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
         let path = ["classes", class.as_str(), "deployments", id];
         match client.get(&path, &[]).await {
             Err(failure)
                 if failure.is_transient()
-                    && first_failure.get_or_insert_with(Instant::now).elapsed() < RETRY_TIME => {}
+                    && first_failure.get_or_insert_with(Instant::now).elapsed() < RETRY_TIME =>
+            {
+                sleep(PAUSE_MAX).await;
+            }
             response => return response,
         }
     }

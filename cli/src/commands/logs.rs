@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use oprc_types::id::ClassName;
 use serde::Deserialize;
 use tokio::time::sleep;
 
@@ -17,7 +18,7 @@ const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(args: LogsArgs) -> Result<(), Failure> {
     if args.follow {
-        follow(&args).await
+        follow(&args, |line| Some(line.shown(None))).await
     } else {
         read(&args).await
     }
@@ -32,7 +33,7 @@ async fn read(args: &LogsArgs) -> Result<(), Failure> {
     }
     let lines: Lines = client.parse(&response.body)?;
     for line in &lines.items {
-        output::line(&line.shown())?;
+        output::line(&line.shown(None))?;
     }
     if !lines.missing.is_empty() {
         message::print(&format!(
@@ -43,12 +44,16 @@ async fn read(args: &LogsArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn follow(args: &LogsArgs) -> Result<(), Failure> {
+/// Prints lines as they arrive. Unless the format is JSON, `text` returns what to print for a line, if anything.
+pub(super) async fn follow(
+    args: &LogsArgs,
+    text: impl Fn(&Line) -> Option<String>,
+) -> Result<(), Failure> {
     let client = Client::for_streams(&args.client)?;
     let mut tail = args.tail.to_string();
     let mut was_connected = false;
     loop {
-        let receive = |event| show(&client, args.client.output, &event).map(|()| false);
+        let receive = |event| show(&client, args.client.output, &event, &text).map(|()| false);
         match client
             .follow(
                 &path(args),
@@ -74,7 +79,12 @@ async fn follow(args: &LogsArgs) -> Result<(), Failure> {
     }
 }
 
-fn show(client: &Client, format: Format, event: &Event) -> Result<(), Failure> {
+fn show(
+    client: &Client,
+    format: Format,
+    event: &Event,
+    text: impl Fn(&Line) -> Option<String>,
+) -> Result<(), Failure> {
     if event.data.is_empty() {
         return Ok(());
     }
@@ -86,7 +96,7 @@ fn show(client: &Client, format: Format, event: &Event) -> Result<(), Failure> {
         ),
         (Format::Table, _) => {
             let line: Line = client.parse(event.data.as_bytes())?;
-            output::line(&line.shown())
+            text(&line).map_or(Ok(()), |text| output::line(&text))
         }
     }
 }
@@ -110,19 +120,27 @@ struct Lines {
 }
 
 #[derive(Deserialize)]
-struct Line {
+pub(super) struct Line {
     time_us: u64,
     #[serde(default)]
     object: Option<String>,
     method: String,
+    invocation: String,
     stream: String,
     #[serde(rename = "line")]
     text: String,
+    #[serde(default)]
+    backtrace: String,
 }
 
 impl Line {
-    /// `14:03:07.123456 alice.increment stderr: text`, in UTC.
-    fn shown(&self) -> String {
+    /// Whether the host reports in this line why the invocation has failed.
+    pub(super) fn is_failure_of(&self, invocation: &str) -> bool {
+        self.stream == "host" && self.invocation == invocation
+    }
+
+    /// `14:03:07.123456 alice.increment stderr: text`, in UTC, and the stack of a failure below. `class` precedes the object.
+    pub(super) fn shown(&self, class: Option<&ClassName>) -> String {
         let Self {
             object,
             method,
@@ -133,7 +151,13 @@ impl Line {
         let of = object
             .as_ref()
             .map_or_else(|| method.clone(), |object| format!("{object}.{method}"));
-        format!("{} {of} {stream}: {text}", time_of_day(self.time_us))
+        let class = class.map(|class| format!("{class}/")).unwrap_or_default();
+        let (time, stack) = (
+            time_of_day(self.time_us),
+            output::lines_below(&self.backtrace),
+        );
+        let text = text.replace('\n', "\n  ");
+        format!("{time} {class}{of} {stream}: {text}{stack}")
     }
 }
 
@@ -155,11 +179,13 @@ mod tests {
 
     #[test]
     fn line_has_time_origin_and_text() {
-        let shown = |text: &str| serde_json::from_str::<Line>(text).unwrap().shown();
+        let shown = |text: &str| serde_json::from_str::<Line>(text).unwrap().shown(None);
         let of_object = r#"{"time_us":1764165787123456,"node":"1","class":"C","object":"alice","method":"say","invocation":"i",
             "stream":"stdout","line":"a\tb"}"#;
         assert_eq!(shown(of_object), "14:03:07.123456 alice.say stdout: a\tb");
         let of_function = r#"{"time_us":0,"method":"f","invocation":"i","stream":"stderr","line":"x","trace_id":"t"}"#;
         assert_eq!(shown(of_function), "00:00:00.000000 f stderr: x");
+        let failure = r#"{"time_us":0,"method":"f","invocation":"i","stream":"host","line":"x","backtrace":"a\nb"}"#;
+        assert_eq!(shown(failure), "00:00:00.000000 f host: x\n  a\n  b");
     }
 }

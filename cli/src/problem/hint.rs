@@ -47,13 +47,8 @@ fn trap(problem: &Problem) -> String {
         .object
         .map(|object| format!(" --object {}", shell_word(object)))
         .unwrap_or_default();
-    let backtrace = if problem.output().is_empty() {
-        ""
-    } else {
-        ", `--output json` the backtrace"
-    };
     format!(
-        "`oprc logs {}{object}` shows the output of the method{backtrace}",
+        "`oprc logs {}{object}` shows the output of the method",
         subject.class
     )
 }

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use super::document::Problem;
 use super::hint;
+use crate::output::lines_below;
 
 /// The problem in one or more lines, without a line end.
 pub(crate) fn text(problem: &Problem) -> String {
@@ -12,9 +13,10 @@ pub(crate) fn text(problem: &Problem) -> String {
     if let Some(error) = problem.function_error() {
         let _ = write!(text, "\n  {error}"); // writing to a String cannot fail, here and below
     }
-    let output = problem.output();
-    for line in &output {
-        let _ = write!(text, "\n  {line}");
+    text.push_str(&lines_below(problem.member("backtrace")));
+    let output = problem.output().join("\n");
+    if !output.is_empty() {
+        let _ = write!(text, "\noutput:{}", lines_below(&output));
     }
     match problem.member("outcome") {
         "unknown" => text.push_str("\nnote: the call may have taken effect"),
@@ -33,11 +35,6 @@ pub(crate) fn text(problem: &Problem) -> String {
     if !hint.is_empty() {
         let _ = write!(text, "\nhint: {hint}");
     }
-    // most frames belong to the panic handler: the backtrace is shown only if there is no panic message
-    let backtrace = problem.member("backtrace").trim_end();
-    if output.is_empty() && !backtrace.is_empty() {
-        let _ = write!(text, "\nbacktrace:\n{backtrace}");
-    }
     text
 }
 
@@ -48,20 +45,12 @@ mod tests {
     use oprc_types::error::Code;
 
     #[test]
-    fn trap_has_a_hint_and_a_backtrace() {
-        let body = br#"{"code":"trap","operation":"invoke","subject":"Counter/alice.increment","detail":"unreachable",
-            "hint":"see the log","backtrace":"0: counter!increment\n","status":500}"#;
-        let problem = Problem::parse(body).unwrap();
-        let expected = "invoke Counter/alice.increment: unreachable (trap)\nhint: `oprc logs Counter --object alice` \
-                        shows the output of the method\nbacktrace:\n0: counter!increment";
-        assert_eq!(text(&problem), expected);
-        let body = br#"{"code":"trap","operation":"invoke","subject":"Counter/alice.increment","detail":"unreachable",
-            "backtrace":"0: counter!increment\n","output":["panicked at src/lib.rs:1:2:","no"]}"#;
-        let panicked = Problem::parse(body).unwrap();
-        let expected = "invoke Counter/alice.increment: unreachable (trap)\n  panicked at src/lib.rs:1:2:\n  no\nhint: \
-                        `oprc logs Counter --object alice` shows the output of the method, `--output json` the \
-                        backtrace";
-        assert_eq!(text(&panicked), expected);
+    fn trap_has_its_message_then_its_stack_and_output() {
+        let body = br#"{"code":"trap","operation":"invoke","subject":"Counter/alice.add","detail":"TypeError: no (a.ts:3 in f)",
+            "hint":"see the log","backtrace":"at f (a.ts:3)\nat add (a.ts:9)\n","output":["adding"]}"#;
+        let expected = "invoke Counter/alice.add: TypeError: no (a.ts:3 in f) (trap)\n  at f (a.ts:3)\n  at add (a.ts:9)\n\
+                        output:\n  adding\nhint: `oprc logs Counter --object alice` shows the output of the method";
+        assert_eq!(text(&Problem::parse(body).unwrap()), expected);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Runs the build command of a project. Its processes never outlive the command.
 
+use std::collections::HashSet;
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -11,6 +12,7 @@ use tokio::process::Command;
 
 use super::source_files::SourceFiles;
 use crate::failure::Failure;
+use crate::message;
 
 /// The process group of a build. Dropping it kills the processes that still run: tools start others, which a signal to the
 /// shell alone does not reach.
@@ -25,15 +27,34 @@ impl Drop for BuildProcesses {
     }
 }
 
-/// Builds the component of the project in `dir`, unless it is newer than all source files there.
+/// Builds the components of the project in `dir`, except those that are newer than all source files there.
 ///
 /// # Errors
-/// The build command fails.
-pub(crate) async fn build_if_changed(dir: &Path, manifest: &Manifest) -> Result<(), Failure> {
-    match &manifest.build {
-        Some(command) if !is_current(dir, manifest) => run_build_command(command, dir).await,
-        _ => Ok(()),
+/// A build command fails.
+pub(crate) async fn build_if_changed(dir: &Path, classes: &[Manifest]) -> Result<(), Failure> {
+    for command in build_commands(classes.iter().filter(|class| !is_current(dir, class))) {
+        run_build_command(command, dir, &[]).await?;
     }
+    Ok(())
+}
+
+/// Builds all components of the project in `dir`. `OPRC_DEV=1` tells the commands to prefer a quick build.
+///
+/// # Errors
+/// A build command fails.
+pub(crate) async fn build_for_dev(dir: &Path, classes: &[Manifest]) -> Result<(), Failure> {
+    for command in build_commands(classes.iter()) {
+        message::print("building the component");
+        run_build_command(command, dir, &[("OPRC_DEV", "1")]).await?;
+    }
+    Ok(())
+}
+
+/// The build commands of the classes in their order, each once.
+fn build_commands<'a>(classes: impl Iterator<Item = &'a Manifest>) -> Vec<&'a str> {
+    let mut seen = HashSet::new();
+    let commands = classes.filter_map(|class| class.build.as_deref());
+    commands.filter(|command| seen.insert(*command)).collect()
 }
 
 /// Whether the component was built after the last change.
@@ -57,12 +78,13 @@ fn is_current(dir: &Path, manifest: &Manifest) -> bool {
 ///
 /// # Errors
 /// The command cannot be started, or it fails.
-pub(crate) async fn run_build_command(command: &str, dir: &Path) -> Result<(), Failure> {
+async fn run_build_command(command: &str, dir: &Path, env: &[(&str, &str)]) -> Result<(), Failure> {
     let failed = |error: io::Error| Failure::operation("running the build command", error);
     let mut shell = Command::new("sh");
     shell
         .args(["-c", command])
         .current_dir(dir)
+        .envs(env.iter().copied())
         .stdin(Stdio::null())
         .stdout(io::stderr());
     let mut child = shell
@@ -91,7 +113,7 @@ mod tests {
     #[tokio::test]
     async fn command_runs_in_the_directory_of_the_project() {
         let dir = tempfile::tempdir().unwrap();
-        run_build_command("mkdir target\necho built > target/result", dir.path())
+        run_build_command("mkdir target\necho built > target/result", dir.path(), &[])
             .await
             .unwrap();
         assert_eq!(
@@ -102,7 +124,7 @@ mod tests {
 
     #[tokio::test]
     async fn failed_command_is_an_error_with_its_exit_code() {
-        let result = run_build_command("exit 7", Path::new(".")).await;
+        let result = run_build_command("exit 7", Path::new("."), &[]).await;
         assert!(matches!(result, Err(Failure::Build(status)) if status.code() == Some(7)));
     }
 
@@ -123,7 +145,7 @@ mod tests {
                 .unwrap();
         };
         set_time(&source, SystemTime::now() - Duration::from_mins(1));
-        let manifest = Manifest::parse(manifest).unwrap();
+        let manifest = Manifest::parse_all(manifest).unwrap();
         let builds = async || {
             build_if_changed(dir.path(), &manifest).await.unwrap();
             fs::read_to_string(dir.path().join("builds"))
@@ -150,7 +172,7 @@ mod tests {
             }
         };
         let pid = tokio::select! {
-            result = run_build_command("sleep 600 & echo $! > pid; wait", dir.path()) => panic!("{result:?}"),
+            result = run_build_command("sleep 600 & echo $! > pid; wait", dir.path(), &[]) => panic!("{result:?}"),
             pid = pid => pid,
         };
         // a killed process is a zombie until its new parent has collected it

@@ -8,7 +8,7 @@ mod name;
 mod source_files;
 mod template;
 
-pub(crate) use build::{build_if_changed, run_build_command};
+pub(crate) use build::{build_for_dev, build_if_changed};
 pub(crate) use name::ProjectName;
 pub(crate) use source_files::SourceFiles;
 pub(crate) use template::{PYTHON, ProjectFile, RUST, TYPESCRIPT, Template};

@@ -52,7 +52,7 @@ async fn serve(dirs: &[PathBuf]) -> Result<(), Failure> {
     let url = process.url();
     let mut classes = Vec::new();
     for dir in dirs {
-        classes.push(deploy_project(dir, &url).await?);
+        classes.extend(deploy_project(dir, &url).await?);
     }
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
         .await
@@ -67,11 +67,11 @@ async fn serve(dirs: &[PathBuf]) -> Result<(), Failure> {
     }
 }
 
-/// Builds and deploys the project in `dir`.
-async fn deploy_project(dir: &Path, server: &str) -> Result<ClassName, Failure> {
+/// Builds and deploys all classes of the project in `dir`.
+async fn deploy_project(dir: &Path, server: &str) -> Result<Vec<ClassName>, Failure> {
     let manifest_file = dir.join(DEFAULT_MANIFEST);
-    let (_, manifest) = deploy::read_manifest(&manifest_file)?;
-    build_if_changed(dir, &manifest).await?;
+    let (_, classes) = deploy::read_manifest(&manifest_file)?;
+    build_if_changed(dir, &classes).await?;
     let server = Url::parse(server)
         .map_err(|error| Failure::operation("connecting to the server", error))?;
     let client = ClientArgs {

@@ -21,7 +21,7 @@ pub(crate) struct LogLineDocument {
     method: String,
     /// The invocation id.
     invocation: String,
-    /// `host` for messages of the host, such as the reason why it aborted the call.
+    /// `host` if the line is the reason why the call failed.
     #[schema(pattern = "^(stdout|stderr|host)$")]
     stream: &'static str,
     /// Absent if the call was not traced.
@@ -30,6 +30,9 @@ pub(crate) struct LogLineDocument {
     /// The text without the line break.
     #[serde(rename = "line")]
     text: String,
+    /// The stack of a trap or an exception, in a line of the stream `host`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backtrace: Option<String>,
 }
 
 impl LogLineDocument {
@@ -45,6 +48,7 @@ impl LogLineDocument {
             invocation: line.invocation,
             trace_id: nonempty(line.trace),
             text: line.text,
+            backtrace: nonempty(line.backtrace),
         }
     }
 }

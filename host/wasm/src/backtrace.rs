@@ -35,7 +35,8 @@ fn function_name(name: &str) -> String {
     if name.len() > MANGLED_BYTES_MAX {
         return truncated(name);
     }
-    truncated(rustc_demangle::demangle(name))
+    // the alternate form has no hashes
+    truncated(format_args!("{:#}", rustc_demangle::demangle(name)))
 }
 
 /// Formats `name` up to [`NAME_BYTES_MAX`], and marks a longer one with `...`. It stays on one line, so it cannot imitate a hint.

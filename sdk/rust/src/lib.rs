@@ -78,7 +78,7 @@ fn emit_bytes(topic: &str, payload: &[u8]) {
     }
 }
 
-/// Ends the call. Unlike that of a panic, the message reaches the caller.
+/// Ends the call. Unlike a panic, it names no line of the SDK in its message.
 fn abort(message: &str) -> ! {
     if IS_COMPONENT {
         context::abort(message);

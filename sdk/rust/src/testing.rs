@@ -58,7 +58,7 @@ pub struct TestObject<'s> {
 }
 
 impl TestServer {
-    /// The server that all tests of this process share. It has the class of this project, which is built first if it has
+    /// The server that all tests of this process share. It has the classes of this project, which is built first if it has
     /// changed. Tests also share the clock: one that advances it can make the timers of others run.
     pub fn shared() -> &'static Self {
         static SHARED: LazyLock<TestServer> =
@@ -201,6 +201,10 @@ impl TestServer {
         }
         let problem: Value = serde_json::from_slice(&body).unwrap_or_default();
         let text = |name: &str| problem[name].as_str().unwrap_or_default().to_owned();
+        if let Some(stack) = problem["backtrace"].as_str() {
+            // the test harness shows this if the test fails
+            eprintln!("{}: {}\n{stack}", text("subject"), text("detail"));
+        }
         Err(match text("code").as_str() {
             "function-error" => CallError::Method(problem["error"].to_string()),
             code => CallError::Problem {

@@ -1,4 +1,4 @@
-//! The console shows the past of an object, what waits for an object or a class, and the states of indexes.
+//! The console shows the past of an object, what waits for an object or a class, failed calls, and the states of indexes.
 
 use oprc_tests::{Class, Kind, WebPage, guests, review_page, run_on};
 use serde_json::json;
@@ -103,5 +103,43 @@ fn class_shows_its_inbox_and_its_indexes() {
         review_page(&mut page, "indexes").await;
         page.evaluate("window.fetch = realFetch; null");
         page.see("tr", "by-count-countready").await;
+    });
+}
+
+#[test]
+fn failed_calls_are_listed_and_open_with_their_stack_and_output() {
+    run_on(Kind::Embedded, |server| async move {
+        let class = Class::deploy(
+            &server,
+            "Failing",
+            guests::prober(),
+            "[class.messages]\nattempts = 1",
+        )
+        .await;
+        let alice = class.object("alice");
+        alice.invoke("say", json!(["all is well", ""])).await.ok();
+        let mut page = open(&class, "").await;
+        page.click("a", "Failed calls").await;
+        page.see(".empty", "no failed call").await;
+
+        let call = accepted(&later(alice.method("explode")).send().await);
+        decided(&class, &call).await;
+        alice
+            .invoke("refuse", json!(["closed", 1]))
+            .await
+            .expect(422);
+        page.click("button", "Refresh").await;
+        page.see(".cards li:first-child summary", "closed").await;
+        page.click("summary", "panic: the prober exploded (").await;
+        page.see("details[open] summary:has(time)", "alice.explode")
+            .await;
+        page.see("details[open] summary + pre", "explode").await;
+        page.see("details[open] h2 + pre", "panicked at").await;
+        page.see_no("main", "all is well").await;
+        review_page(&mut page, "failed-calls").await;
+
+        page.click("a", "Dead letters").await;
+        page.see("li > p", "panic: the prober exploded (").await;
+        page.see("li > pre", "explode").await;
     });
 }

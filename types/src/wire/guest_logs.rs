@@ -62,6 +62,9 @@ pub struct LogLine {
     /// The line without its line break.
     #[prost(string, tag = "7")]
     pub text: String,
+    /// The stack, if the host reports a trap; otherwise empty.
+    #[prost(string, tag = "8")]
+    pub backtrace: String,
 }
 
 /// The source of a line.
@@ -72,7 +75,7 @@ pub enum LogStream {
     Stdout = 0,
     /// The guest's standard error.
     Stderr = 1,
-    /// The host, which reports how a run ended.
+    /// The host, which reports why a run failed.
     Host = 2,
 }
 

@@ -130,14 +130,16 @@ async fn run_together(
     server.and(session)
 }
 
-/// Runs the three loops. They share the name of the class, which is `None` until the first deployment. Each attempt to deploy
-/// counts as a change of it.
+/// Runs the three loops. They share the names of the classes, of which there are none until the first deployment. Each attempt to deploy
+/// counts as a change of them.
 async fn run_session(dir: &Path, client: &ClientArgs) -> Result<(), Failure> {
-    let (deployed, class) = watch::channel(None);
+    let (deployed, classes) = watch::channel(Vec::new());
+    // the invocation id of the last call whose failure the prompt has printed
+    let reported = watch::Sender::new(None);
     tokio::select! {
         result = Box::pin(watch_loop::run(dir, client, &deployed)) => result,
-        result = Box::pin(prompt::run(class.clone(), client)) => result,
-        () = Box::pin(class_output::follow(class, client)) => Ok(()),
+        result = Box::pin(prompt::run(classes.clone(), &reported, client)) => result,
+        () = Box::pin(class_output::follow(classes, reported.subscribe(), client)) => Ok(()),
     }
 }
 

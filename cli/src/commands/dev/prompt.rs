@@ -1,4 +1,4 @@
-//! Executes the lines of standard input: calls of the deployed class, and commands.
+//! Executes the lines of standard input: calls of the deployed classes, and commands.
 
 use std::future::pending;
 use std::io::{self, IsTerminal as _};
@@ -27,12 +27,14 @@ use crate::standard_input;
 const OUTPUT_DELAY: Duration = Duration::from_millis(100);
 
 /// Executes lines until `:quit`, or until the user ends the input. If the input is not a terminal, its end has no effect, so that
-/// the command also runs without an input. Nothing is executed before the first deployment.
+/// the command also runs without an input. Nothing is executed before the first deployment. Sends the invocation id of each
+/// failed call to `reported`.
 ///
 /// # Errors
 /// The input cannot be read, or the prompt cannot be written.
 pub(super) async fn run(
-    mut class: watch::Receiver<Option<ClassName>>,
+    mut classes: watch::Receiver<Vec<ClassName>>,
+    reported: &watch::Sender<Option<String>>,
     client: &ClientArgs,
 ) -> Result<(), Failure> {
     let is_terminal = io::stdin().is_terminal();
@@ -40,34 +42,45 @@ pub(super) async fn run(
         return pending().await;
     }
     let has_prompt = is_terminal && io::stdout().is_terminal();
-    if class.wait_for(Option::is_some).await.is_err() {
+    if classes.wait_for(|names| !names.is_empty()).await.is_err() {
         return Ok(());
     }
     if has_prompt {
         message::print("calls: ID.METHOD [JSON] or FUNCTION [JSON]; commands: :logs, :quit");
+        if let Some(other) = classes.borrow().get(1) {
+            message::print(&format!("calls of another class: {other}/ID.METHOD [JSON]"));
+        }
     }
     let mut lines = standard_input::lines()?;
     loop {
-        let current = class.borrow_and_update().clone();
-        let Some(name) = current else { return Ok(()) };
+        let current = classes.borrow_and_update().clone();
+        let Some(name) = current.first() else {
+            return Ok(());
+        };
         if has_prompt {
             output::prompt(&format!("{name}> "))?;
         }
         let line = tokio::select! {
             line = lines.recv() => line,
             // the output of the deployment has hidden the prompt
-            Ok(()) = class.changed() => continue,
+            Ok(()) = classes.changed() => continue,
         };
         let result = match line.as_deref().map(str::parse::<PromptLine>) {
             None if is_terminal => return Ok(()),
             None => return pending().await,
             Some(Ok(PromptLine::Quit)) => return Ok(()),
             Some(Ok(PromptLine::Empty)) => continue,
-            Some(Ok(PromptLine::Logs)) => logs::run(recent_output(name, client)).await,
-            Some(Ok(PromptLine::Call(call))) => run_call(name, call, client).await,
+            Some(Ok(PromptLine::Logs)) => print_recent_output(&current, client).await,
+            Some(Ok(PromptLine::Call(mut call))) => {
+                let class = call.take_class(&current).unwrap_or(name);
+                run_call(class.clone(), call, client).await
+            }
             Some(Err(error)) => Err(Failure::Usage(error.to_string())),
         };
         if let Err(failure) = result {
+            if let Failure::Problem(problem) = &failure {
+                reported.send_replace(problem.invocation.clone());
+            }
             class_suggestion::explain(failure, client)
                 .await
                 .print(client.output == Format::Json);
@@ -83,14 +96,21 @@ fn is_in_foreground() -> bool {
     tcgetpgrp(io::stdin()).is_ok_and(|group| group == getpgrp())
 }
 
-fn recent_output(class: ClassName, client: &ClientArgs) -> LogsArgs {
-    LogsArgs {
-        class,
-        object: None,
-        tail: LOG_TAIL_DEFAULT as u32,
-        follow: false,
-        client: client.clone(),
+async fn print_recent_output(classes: &[ClassName], client: &ClientArgs) -> Result<(), Failure> {
+    for class in classes {
+        if classes.len() > 1 {
+            message::print(&format!("{class}:"));
+        }
+        let args = LogsArgs {
+            class: class.clone(),
+            object: None,
+            tail: LOG_TAIL_DEFAULT as u32,
+            follow: false,
+            client: client.clone(),
+        };
+        logs::run(args).await?;
     }
+    Ok(())
 }
 
 async fn run_call(class: ClassName, call: Call, client: &ClientArgs) -> Result<(), Failure> {

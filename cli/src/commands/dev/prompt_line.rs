@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use oprc_types::id::{IdError, MethodName, ObjectId};
+use oprc_types::id::{ClassName, IdError, MethodName, ObjectId};
 use serde::de::IgnoredAny;
 
 /// A line of the prompt.
@@ -16,7 +16,7 @@ pub(super) enum PromptLine {
     Quit,
 }
 
-/// `ID.METHOD [JSON]` or `FUNCTION [JSON]`.
+/// `ID.METHOD [JSON]` or `FUNCTION [JSON]`, optionally after `CLASS/`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Call {
     target: String,
@@ -76,6 +76,14 @@ fn parse_call(text: &str) -> Result<Call, PromptLineError> {
 }
 
 impl Call {
+    /// Removes a leading `CLASS/` and returns the class, if it is one of `classes`. Any other slash is part of the id.
+    pub(super) fn take_class<'c>(&mut self, classes: &'c [ClassName]) -> Option<&'c ClassName> {
+        let (name, _) = self.target.split_once('/')?;
+        let class = classes.iter().find(|class| class.as_str() == name)?;
+        self.target.drain(..=class.as_str().len());
+        Some(class)
+    }
+
     /// Finds out what the call names. Both ids and names of methods can contain dots: `names_with_interface` are those of the
     /// class that do.
     pub(super) fn target<'n>(

@@ -1,7 +1,7 @@
 //! Builds and deploys a project after each change of its files.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use oprc_types::id::ClassName;
 use oprc_types::manifest::Manifest;
@@ -12,12 +12,14 @@ use crate::args::{ClientArgs, DeployArgs, Format};
 use crate::commands::deploy::{self, DEFAULT_MANIFEST};
 use crate::failure::Failure;
 use crate::message;
-use crate::project::{SourceFiles, run_build_command};
+use crate::project::{SourceFiles, build_for_dev};
 
-/// Pause between two readings of the files. A build starts after two equal ones.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Shortest pause between two readings of the files. A build starts after two equal ones.
+const PAUSE_MIN: Duration = Duration::from_millis(40);
+/// In a large project, the pause is four times as long as a reading, up to this time.
+const PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// Builds and deploys the project in `dir` now and after each change, without end. Sends the name of the deployed class to
+/// Builds and deploys the project in `dir` now and after each change, without end. Sends the names of the deployed classes to
 /// `deployed`. If the build or the deployment fails, prints the error; the previous version keeps running.
 ///
 /// # Errors
@@ -25,34 +27,35 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) async fn run(
     dir: &Path,
     client: &ClientArgs,
-    deployed: &watch::Sender<Option<ClassName>>,
+    deployed: &watch::Sender<Vec<ClassName>>,
 ) -> Result<(), Failure> {
     let manifest_file = dir.join(DEFAULT_MANIFEST);
     loop {
         // read before the build, so that a change during the build starts another one
         let mut files = SourceFiles::read(dir)?;
-        let manifest = deploy::read_manifest(&manifest_file).map(|(_, manifest)| manifest);
-        let component = manifest
-            .as_ref()
-            .ok()
-            .and_then(|manifest| prebuilt_component(dir, manifest));
-        if let Some(component) = &component {
+        let classes = deploy::read_manifest(&manifest_file).map(|(_, classes)| classes);
+        let components: Vec<_> = classes
+            .iter()
+            .flatten()
+            .filter_map(|class| prebuilt_component(dir, class))
+            .collect();
+        for component in &components {
             files.add(component.clone());
         }
-        let result = match manifest {
-            Ok(manifest) => build_and_deploy(dir, manifest.build.as_deref(), client).await,
+        let result = match classes {
+            Ok(classes) => build_and_deploy(dir, &classes, client).await,
             Err(failure) => Err(failure),
         };
         match result {
-            Ok(class) => {
-                deployed.send_replace(Some(class));
+            Ok(names) => {
+                deployed.send_replace(names);
             }
             Err(failure) => {
                 failure.print(client.output == Format::Json);
                 deployed.send_modify(|_| ()); // the receivers learn of the attempt
             }
         }
-        let changed = next_change(dir, component.as_ref(), &files).await?;
+        let changed = next_change(dir, &components, &files).await?;
         message::print(&format!(
             "\n{} has changed",
             changed.strip_prefix(dir).unwrap_or(&changed).display()
@@ -60,7 +63,7 @@ pub(super) async fn run(
     }
 }
 
-/// The component of a project without a build command. Another tool builds it, so it is watched like a source file.
+/// The component of a class without a build command. Another tool builds it, so it is watched like a source file.
 fn prebuilt_component(dir: &Path, manifest: &Manifest) -> Option<PathBuf> {
     let component = manifest
         .component
@@ -71,13 +74,10 @@ fn prebuilt_component(dir: &Path, manifest: &Manifest) -> Option<PathBuf> {
 
 async fn build_and_deploy(
     dir: &Path,
-    build: Option<&str>,
+    classes: &[Manifest],
     client: &ClientArgs,
-) -> Result<ClassName, Failure> {
-    if let Some(command) = build {
-        message::print("building the component");
-        run_build_command(command, dir).await?;
-    }
+) -> Result<Vec<ClassName>, Failure> {
+    build_for_dev(dir, classes).await?;
     let args = DeployArgs {
         force: true, // methods come and go while a class is developed
         ..DeployArgs::of_manifest(dir.join(DEFAULT_MANIFEST), client.clone())
@@ -88,14 +88,14 @@ async fn build_and_deploy(
 /// Waits until files differ from `before` and nothing writes to them any more. Returns one of them.
 async fn next_change(
     dir: &Path,
-    component: Option<&PathBuf>,
+    components: &[PathBuf],
     before: &SourceFiles,
 ) -> Result<PathBuf, Failure> {
     let mut previous: Option<SourceFiles> = None;
     loop {
-        sleep(POLL_INTERVAL).await;
+        let started = Instant::now();
         let mut files = SourceFiles::read(dir)?;
-        if let Some(component) = component {
+        for component in components {
             files.add(component.clone());
         }
         if previous.as_ref() == Some(&files)
@@ -104,5 +104,6 @@ async fn next_change(
             return Ok(file.to_owned());
         }
         previous = Some(files);
+        sleep((started.elapsed() * 4).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }

@@ -86,6 +86,9 @@ struct DeadLetterProblemDocument {
     /// The error code, as in `Problem`.
     code: &'static str,
     detail: String,
+    /// The stack of a trap or an exception, innermost frame first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backtrace: Option<String>,
     /// The function's own error.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Value>)]
@@ -140,6 +143,7 @@ impl DeadLetterDocument {
             problem: DeadLetterProblemDocument {
                 code: letter.problem.kind().as_str(),
                 detail: letter.problem.detail,
+                backtrace: Some(letter.problem.backtrace).filter(|stack| !stack.is_empty()),
                 error: serde_json::from_str(&letter.problem.error).ok(),
             },
             sent_at_ms: letter.sent_ms,

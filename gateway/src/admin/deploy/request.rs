@@ -51,7 +51,7 @@ pub(super) async fn read_body(
         "multipart/form-data" => read_form(context, class, request).await,
         // the last type is curl's default; the host checks the content in any case
         "application/wasm" | OCTETS | "" | "application/x-www-form-urlencoded" => {
-            let manifest = for_class(in_query.unwrap_or_default(), class)?;
+            let manifest = Manifest::select(vec![in_query.unwrap_or_default()], class)?;
             check_declared_size(&request, COMPONENT_BYTES_MAX)?;
             let pieces = request.into_body().into_data_stream();
             let component = receive(context, pieces.map_err(|error| aborted(&error))).await?;
@@ -81,7 +81,7 @@ async fn read_form(
                 component = Some(receive(context, part.err_into()).await?);
             }
             "manifest" if manifest.is_none() => {
-                manifest = Some(for_class(read_manifest(part).await?, class)?);
+                manifest = Some(Manifest::select(read_manifest(part).await?, class)?);
             }
             name => {
                 let detail = format!("unknown or repeated part {name:?}");
@@ -94,7 +94,7 @@ async fn read_form(
     Ok((component, manifest.unwrap_or_default()))
 }
 
-async fn read_manifest(mut part: Field<'_>) -> Result<Manifest> {
+async fn read_manifest(mut part: Field<'_>) -> Result<Vec<Manifest>> {
     let mut bytes = Vec::new();
     while let Some(piece) = part.chunk().await? {
         if bytes.len() + piece.len() > MANIFEST_BYTES_MAX {
@@ -104,7 +104,7 @@ async fn read_manifest(mut part: Field<'_>) -> Result<Manifest> {
     }
     let text =
         str::from_utf8(&bytes).map_err(|_| ApiError::invalid("the manifest is not UTF-8"))?;
-    Ok(Manifest::parse(text)?)
+    Ok(Manifest::parse_all(text)?)
 }
 
 async fn receive(
@@ -113,15 +113,6 @@ async fn receive(
 ) -> Result<Component> {
     let pause_max = Duration::from_millis(context.state.config.body_ms);
     Component::receive(pieces, &context.state.limits.body_memory, pause_max).await
-}
-
-/// Returns the manifest unless it names another class.
-fn for_class(manifest: Manifest, class: &ClassName) -> Result<Manifest> {
-    if let Some(name) = manifest.name.as_ref().filter(|name| *name != class) {
-        let hint = "deploy it under the name in the manifest, or change class.name in the manifest";
-        return Err(ApiError::invalid(format!("the manifest is for class {name}")).hint(hint));
-    }
-    Ok(manifest)
 }
 
 /// Rejects a body with a too large `Content-Length` before reading it.

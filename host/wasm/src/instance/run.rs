@@ -86,10 +86,7 @@ impl<'p> InstanceRun<'p> {
         let result = match (data.take_http_misuse(), output) {
             (Some(misuse), _) => Err(misuse),
             (None, Some(Ok(value))) => Ok(value),
-            (None, Some(Err(error))) => Err(limit_error_size(
-                to_problem(&error, &data.memory),
-                &data.call,
-            )),
+            (None, Some(Err(error))) => Err(limit_error_size(to_problem(&error, data), &data.call)),
             (None, None) => Err(timeout_problem(
                 &data.call,
                 data.deadline,
@@ -101,7 +98,7 @@ impl<'p> InstanceRun<'p> {
         let memory_bytes = data.memory.bytes();
         let StoreData { access, call, .. } = self.store.into_data();
         if let Err(problem) = &result {
-            stdio::log_interruption(problem, &call, &*access);
+            stdio::log_failure(problem, &call, &*access);
         }
         // a call with wrong arguments has no instance
         if memory_bytes > 0 {

@@ -16,6 +16,7 @@ use tokio::io::AsyncWrite;
 use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
+use super::trap::PanicReport;
 use crate::call::{CallContext, ObjectAccess};
 use crate::error::misuse;
 use crate::logs::{GuestLogger, LogSource};
@@ -48,14 +49,26 @@ pub(crate) fn guest_logger(call: &CallContext, access: &dyn ObjectAccess) -> Gue
     }
 }
 
-/// Stores why the host ended a run, for readers of the class's logs. Ignores problems that did not interrupt the guest.
-pub(crate) fn log_interruption(problem: &Problem, call: &CallContext, access: &dyn ObjectAccess) {
-    if matches!(
-        problem.kind(),
-        Code::Trap | Code::CpuLimit | Code::MemoryLimit | Code::WallLimit
-    ) {
-        guest_logger(call, access).store(LogStream::Host, &problem.detail);
-    }
+/// Stores why a run has failed, for readers of the class's logs. Ignores problems that neither the guest nor its arguments
+/// have caused, such as a conflict after which the host retries the turn.
+pub(crate) fn log_failure(problem: &Problem, call: &CallContext, access: &dyn ObjectAccess) {
+    let text = match problem.kind() {
+        Code::FunctionError => &format!(
+            "the function returned the error {:.LINE_BYTES_MAX$}",
+            problem.error
+        ),
+        Code::Trap
+        | Code::CpuLimit
+        | Code::MemoryLimit
+        | Code::WallLimit
+        | Code::WriteLimit
+        | Code::CallTimeout
+        | Code::Denied
+        | Code::Invalid
+        | Code::PayloadTooLarge => &problem.detail,
+        _ => return,
+    };
+    guest_logger(call, access).store(LogStream::Host, text, &problem.backtrace);
 }
 
 /// One output stream of one turn. Clones share it.
@@ -73,6 +86,7 @@ struct LineWriter {
     lines_left: usize,
     /// The log of the process already reports that the rest is dropped.
     is_truncated: bool,
+    panic: PanicReport,
 }
 
 impl GuestOutput {
@@ -85,6 +99,11 @@ impl GuestOutput {
     pub(crate) fn begin_turn(&self, logger: GuestLogger) {
         let mut writer = self.0.lock();
         *writer = LineWriter::new(logger, writer.stream);
+    }
+
+    /// Returns the message and location of the Rust panic that this turn has printed, if any.
+    pub(super) fn panic(&self) -> Option<String> {
+        self.0.lock().panic.headline()
     }
 
     fn append(&self, bytes: &[u8]) {
@@ -101,6 +120,7 @@ impl LineWriter {
             bytes_left: TURN_BYTES_MAX,
             lines_left: TURN_LINES_MAX,
             is_truncated: false,
+            panic: PanicReport::default(),
         }
     }
 
@@ -125,7 +145,8 @@ impl LineWriter {
         }
         let line = std::mem::take(&mut self.line);
         let text = String::from_utf8_lossy(&line);
-        self.logger.store(self.stream, &text);
+        self.logger.store(self.stream, &text, "");
+        self.panic.read_line(&text);
         if self.lines_left > 0 && line.len() <= self.bytes_left {
             self.lines_left -= 1;
             self.bytes_left -= line.len();

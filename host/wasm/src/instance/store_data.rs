@@ -72,7 +72,7 @@ pub(crate) struct StoreData {
     /// A nested call or the use of HTTP ends the run with [`FreshInstanceNeeded`].
     pub(crate) ends_before_effect: bool,
     /// Standard output and error. Created with `wasi`.
-    output: Option<[GuestOutput; 2]>,
+    pub(super) output: Option<[GuestOutput; 2]>,
     /// Created at its first use, because seeding the random generators costs more than a small turn.
     wasi: Option<Box<WasiCtx>>,
     /// Created at its first use.

@@ -65,7 +65,7 @@ pub(crate) struct GuestLogger {
 
 impl GuestLogger {
     /// Stores a line for readers of the class's logs.
-    pub(crate) fn store(&self, stream: LogStream, text: &str) {
+    pub(crate) fn store(&self, stream: LogStream, text: &str, backtrace: &str) {
         if let Some(logs) = &self.context.logs {
             let source = self.source.clone();
             logs.append(GuestLogLine {
@@ -73,6 +73,7 @@ impl GuestLogger {
                 source,
                 stream,
                 text: text.to_owned(),
+                backtrace: backtrace.to_owned(),
             });
         }
     }
@@ -302,6 +303,7 @@ mod tests {
             source: Arc::new(source),
             stream: LogStream::Stdout,
             text: text.to_owned(),
+            backtrace: String::new(),
         });
     }
 

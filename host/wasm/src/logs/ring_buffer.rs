@@ -36,6 +36,8 @@ pub(super) struct GuestLogLine {
     pub(super) source: Arc<LogSource>,
     pub(super) stream: LogStream,
     pub(super) text: String,
+    /// The stack, if the line reports a trap.
+    pub(super) backtrace: String,
 }
 
 impl GuestLogLine {
@@ -43,7 +45,7 @@ impl GuestLogLine {
     fn bytes(&self) -> usize {
         let source = &self.source;
         let names = source.object.len() + source.method.len() + source.invocation.len();
-        self.text.len() + names + OVERHEAD_BYTES
+        self.text.len() + self.backtrace.len() + names + OVERHEAD_BYTES
     }
 
     /// Returns whether the line comes from `object`. `None` matches every line.
@@ -61,6 +63,7 @@ impl GuestLogLine {
             stream: self.stream as i32,
             trace: self.source.trace_id.clone(),
             text: self.text.clone(),
+            backtrace: self.backtrace.clone(),
         }
     }
 }
@@ -180,6 +183,7 @@ mod tests {
             source,
             stream: LogStream::Stdout,
             text: text.into(),
+            backtrace: String::new(),
         }
     }
 

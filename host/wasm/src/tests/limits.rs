@@ -211,11 +211,12 @@ async fn largest_payload_is_accepted() {
 async fn trap_has_a_backtrace() {
     let (_fixture, component) = types().await;
     let problem = call_error(&component, json("panic-with", "[\"oh no\"]"), Code::Trap).await;
-    assert_eq!(
-        problem.detail,
-        "the function trapped: wasm `unreachable` instruction executed"
+    assert!(
+        problem.detail.starts_with("panic: oh no (") && problem.detail.contains(".rs:"),
+        "{problem}"
     );
-    assert!(problem.backtrace.contains("panic"), "{}", problem.backtrace);
+    let stack = &problem.backtrace;
+    assert!(!stack.is_empty() && !stack.contains("abort"), "{stack}");
     let problem = call_error(&component, json("recurse", "[100000000]"), Code::Trap).await;
     assert!(
         problem.detail.contains("call stack exhausted") || problem.detail.contains("out of bounds"),

@@ -267,7 +267,7 @@ async fn context_describes_the_call() {
 async fn trap_or_error_after_a_write_is_reported() {
     let (_fixture, component) = types().await;
     let problem = call_error(&component, json("put-then-trap", "[\"k\"]"), Code::Trap).await;
-    assert!(problem.detail.contains("unreachable"), "{problem}");
+    assert!(problem.detail.contains("after the write"), "{problem}");
     let problem = call_error(
         &component,
         json("put-then-err", "[\"k\"]"),

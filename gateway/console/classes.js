@@ -61,6 +61,7 @@ async function methods({ name, signal }) {
   const called = (object) => shown.replaceChildren(...(object ? ['Show ', link(object, 'classes', name, 'objects', object)] : []));
   return [
     h('p', {}, `Version ${document.version}`, canaryBadge(document.canary)),
+    ...(document.doc ? [h('p', { class: 'doc' }, document.doc)] : []),
     h('label', {}, h('span', {}, 'Object id ', h('small', {}, 'empty to call a method as a function')), id),
     shown,
     methodForms(document, () => id.value.trim(), called),

@@ -154,7 +154,7 @@ function cases(hint, members, label, value) {
   return { element: group(label, hint, select, content), read: () => value(select.value, payload) };
 }
 
-/** A type that this version does not know. */
+/** `json`, or a type that this version does not know. */
 function unknown(type, label) {
   return jsonInput(label, type?.kind ?? 'JSON');
 }

@@ -3,7 +3,7 @@
 import { parse, path, send } from './api.js';
 import { badge, block, exclusively, failure, h, json } from './dom.js';
 import { InvalidInput, input, jsonInput } from './form.js';
-import { parseType } from './types.js';
+import { abbreviateJson, parseType } from './types.js';
 
 /**
  * A form for each method of a class document. `object` returns the id of the object to call, or an empty text to call functions.
@@ -19,14 +19,14 @@ export function methodForms(document, object, called) {
       body: inputs.length ? Object.fromEntries(inputs.map(({ name, read }) => [name, read()])) : undefined,
     });
     const form = callForm(document.class, object, called, inputs.map(({ element }) => element), read);
-    return h('details', { name: 'method', class: 'method' }, summary, form);
+    return h('details', { name: 'method', class: 'method' }, summary, method.doc && h('p', { class: 'doc' }, method.doc), form);
   });
   return h('div', { class: 'methods' }, forms, document.generic && anyMethod(document.class, object, called));
 }
 
 /** The signature, with `…` for the members of types. */
 function signature({ name, params, result }) {
-  const short = (type) => type.replace(/\{.*\}/s, '{…}');
+  const short = (type) => abbreviateJson(type).replace(/\{.*\}/s, '{…}');
   const parameters = params.map((param) => `${param.name}: ${short(param.type)}`).join(', ');
   return [h('strong', {}, name), `(${parameters})${result ? ` → ${short(result)}` : ''}`];
 }

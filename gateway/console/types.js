@@ -1,11 +1,14 @@
 // WIT types, as the API writes them: `record { by: u64, note: option<string> }`.
 
+/** Writes `json` for the record that stands for any JSON value. */
+export const abbreviateJson = (text) => text.replaceAll('record { json-text: string }', 'json');
+
 /**
  * Parses a type into `{kind, types}` for `list<u8>`, or `{kind, members}` for `record { by: u64 }`. Members are `{name, type}`. A
  * missing type is null.
  */
 export function parseType(text) {
-  const tokens = text.match(/[\w-]+|[<>{}():,]/g) ?? [];
+  const tokens = abbreviateJson(text).match(/[\w-]+|[<>{}():,]/g) ?? [];
   const separated = (close, item) => {
     const items = [];
     while (tokens.length && tokens[0] !== close) {

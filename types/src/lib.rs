@@ -28,6 +28,7 @@ pub mod invocation_id;
 pub mod json;
 pub mod limits;
 pub mod loopback;
+pub mod loose_names;
 pub mod manifest;
 pub mod path_segment;
 pub mod plain_json;

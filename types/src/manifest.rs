@@ -33,7 +33,7 @@ const PARSER_STACK_BYTES: usize = 16 * MIB;
 /// The name of the shared grid.
 pub const DEFAULT_GRID: &str = "default";
 /// Most methods that a manifest can list under one key.
-const LISTED_METHODS_MAX: usize = 1_024;
+pub(crate) const LISTED_METHODS_MAX: usize = 1_024;
 /// Most replicas of a partition.
 const REPLICAS_MAX: u32 = 7;
 

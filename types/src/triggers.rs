@@ -118,10 +118,10 @@ pub fn check_against_methods(
     let is_exported = |name: &String| generic || methods.iter().any(|method| method.name == *name);
     for (key, names) in settings.method_lists() {
         if let Some(absent) = names.iter().find(|name| !is_exported(name)) {
-            let detail =
-                format!("the manifest lists `{absent}` as {key}, but there is no such method");
-            return wrong(detail)
-                .map_err(|problem| problem.hint("use the name of an export, as in the WIT file"));
+            let detail = format!("`{absent}` is declared as {key}, but there is no such method");
+            let names: Vec<_> = methods.iter().map(|method| method.name.as_str()).collect();
+            let hint = format!("the component exports {}", names.join(", "));
+            return wrong(detail).map_err(|problem| problem.hint(hint));
         }
     }
     for (trigger, number) in settings.triggers.iter().zip(1..) {

@@ -12,6 +12,16 @@ pub use named_items::{Named, NamedItems};
 /// Maximum nesting depth of types. Parser and writer are recursive, so it limits their stack usage too.
 pub const DEPTH_MAX: usize = 32;
 
+/// The record in which a guest takes and gives the text of any JSON value.
+pub const JSON_RECORD: &str = "record { json-text: string }";
+/// The member of [`JSON_RECORD`].
+pub const JSON_MEMBER: &str = "json-text";
+
+/// Writes `json` for each [`JSON_RECORD`] in a text for callers, who never see that record.
+pub fn abbreviate_json(text: &str) -> String {
+    text.replace(JSON_RECORD, "json")
+}
+
 /// A WIT type that has a JSON form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each is the WIT type of that name")]
@@ -31,6 +41,8 @@ pub enum WitType {
     String,
     /// `list<u8>`, which is base64 in JSON.
     Bytes,
+    /// Any JSON value. In WIT it is [`JSON_RECORD`].
+    Json,
     List(Box<WitType>),
     Record(NamedItems<(String, WitType)>),
     Tuple(Vec<WitType>),
@@ -57,6 +69,14 @@ impl WitType {
             .ty(0)
             .filter(|_| reader.rest.is_empty())
             .ok_or_else(|| ParseTypeError(reader.rest.to_owned()))
+    }
+
+    /// The type of a record with these fields.
+    pub fn record(fields: NamedItems<(String, Self)>) -> Self {
+        match &*fields {
+            [(name, Self::String)] if name == JSON_MEMBER => Self::Json,
+            _ => Self::Record(fields),
+        }
     }
 
     /// Whether a JSON value may be omitted.
@@ -101,7 +121,7 @@ impl<'a> Reader<'a> {
                 WitType::Tuple(self.separated(">", |reader| reader.ty(depth + 1))?)
             }
             "result" => self.result(depth)?,
-            "record" => WitType::Record(self.braced(|reader| {
+            "record" => WitType::record(self.braced(|reader| {
                 let name = reader.name()?.to_owned();
                 reader.eat(": ")?;
                 Some((name, reader.ty(depth + 1)?))
@@ -205,6 +225,7 @@ impl fmt::Display for WitType {
             Self::Char => f.write_str("char"),
             Self::String => f.write_str("string"),
             Self::Bytes => f.write_str("list<u8>"),
+            Self::Json => f.write_str(JSON_RECORD),
             Self::List(item) => write!(f, "list<{item}>"),
             Self::Option(some) => write!(f, "option<{some}>"),
             Self::Record(fields) => braced(f, "record", fields, |f, (name, ty)| {
@@ -266,6 +287,7 @@ mod tests {
         let names = || prop::collection::vec(name(), 1..4).prop_map(NamedItems::new);
         let leaf = prop_oneof![
             plain,
+            Just(WitType::Json),
             names().prop_map(WitType::Enum),
             names().prop_map(WitType::Flags)
         ];

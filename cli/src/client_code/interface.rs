@@ -2,6 +2,7 @@
 //! accepted that are valid.
 
 use oprc_types::id::{ClassName, MethodName};
+use oprc_types::printable::printable;
 use oprc_types::wit_types::WitType;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
@@ -12,6 +13,8 @@ pub(crate) struct ClassInterface {
     #[serde(deserialize_with = "class_name")]
     pub(crate) class: String,
     pub(crate) version: u64,
+    #[serde(default, deserialize_with = "comment")]
+    pub(super) doc: String,
     pub(crate) methods: Vec<Method>,
 }
 
@@ -24,6 +27,8 @@ pub(crate) struct Method {
     #[serde(deserialize_with = "optional_wit_type")]
     result: Option<WitType>,
     pub(super) readonly: bool,
+    #[serde(default, deserialize_with = "comment")]
+    pub(super) doc: String,
 }
 
 /// A parameter of a method.
@@ -59,6 +64,16 @@ impl Method {
             .rposition(|param| !param.ty.is_option())
             .map_or(0, |last| last + 1)
     }
+}
+
+/// Makes documentation one line that continues a comment: it is empty, or begins with a space.
+fn comment<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    let line: String = text
+        .split_whitespace()
+        .flat_map(|word| [" ", word])
+        .collect();
+    Ok(printable(&line).into_owned())
 }
 
 fn class_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {

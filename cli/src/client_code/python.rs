@@ -12,6 +12,7 @@ const TEMPLATE: Template = Template {
     text: include_str!("runtime/client.py"),
     types: "# types\n\n\n",
     methods: "    # methods\n\n",
+    escape: |doc| doc.replace('\\', "\\\\").replace('"', "\\\""),
 };
 
 /// Names that the module has already.
@@ -109,6 +110,7 @@ fn hint(ty: &WitType, types: &NamedTypes) -> String {
         WitType::F32 | WitType::F64 => "float",
         WitType::Char | WitType::String => "str",
         WitType::Bytes => "bytes",
+        WitType::Json => "Any",
         WitType::Record(_) | WitType::Variant(_) | WitType::Enum(_) => types.name_of(ty),
         WitType::Flags(_) => return format!("list[{}]", types.name_of(ty)),
         WitType::List(item) => return format!("list[{}]", hint(item, types)),
@@ -170,11 +172,12 @@ fn method_text(method: &Method, name: &str, types: &NamedTypes) -> String {
         .error()
         .map(|ty| format!(" Its own error has the type `{}`.", hint(ty, types)));
     format!(
-        "    def {name}({}) -> {}:\n        \"\"\"Calls `{}`.{}\"\"\"\n        {keyword}self._call({})\n",
+        "    def {name}({}) -> {}:\n        \"\"\"Calls `{}`.{doc}{}\"\"\"\n        {keyword}self._call({})\n",
         params.join(", "),
         optional_hint(method.value(), types),
         method.name,
         error.unwrap_or_default(),
         arguments.join(", "),
+        doc = (TEMPLATE.escape)(&method.doc),
     )
 }

@@ -11,6 +11,7 @@ const TEMPLATE: Template = Template {
     text: include_str!("runtime/client.rs"),
     types: "// types\n\n",
     methods: "    // methods\n\n",
+    escape: str::to_owned,
 };
 
 /// The standard library and `serde` implement traits for tuples up to this length. Longer ones are `serde_json::Value`.
@@ -145,6 +146,7 @@ fn type_text(ty: &WitType, types: &NamedTypes) -> String {
         WitType::Char => "char",
         WitType::String => "String",
         WitType::Bytes => "Bytes",
+        WitType::Json => "serde_json::Value",
         WitType::Record(_) | WitType::Variant(_) | WitType::Enum(_) => types.name_of(ty),
         WitType::Flags(_) => return format!("Vec<{}>", types.name_of(ty)),
         WitType::List(item) => return format!("Vec<{}>", type_text(item, types)),
@@ -184,7 +186,7 @@ fn method_text(method: &Method, name: &str, types: &NamedTypes) -> String {
         .error()
         .map(|ty| format!(" Its own error has the type `{}`.", type_text(ty, types)));
     format!(
-        "    /// Calls `{wit_name}`.{}\n    pub async fn {name}({}) -> Result<{}, CallError> {{\n        \
+        "    /// Calls `{wit_name}`.{doc}{}\n    pub async fn {name}({}) -> Result<{}, CallError> {{\n        \
          self.call_method(\"{wit_name}\", [{}], {}).await\n    }}\n",
         error.unwrap_or_default(),
         params.join(", "),
@@ -192,5 +194,6 @@ fn method_text(method: &Method, name: &str, types: &NamedTypes) -> String {
         arguments.join(", "),
         method.readonly,
         wit_name = method.name,
+        doc = (TEMPLATE.escape)(&method.doc),
     )
 }

@@ -10,6 +10,8 @@ pub(super) struct Template {
     pub(super) types: &'static str,
     /// The line that the methods replace, with the empty line after it.
     pub(super) methods: &'static str,
+    /// Changes a line of documentation so that it cannot end its comment.
+    pub(super) escape: fn(&str) -> String,
 }
 
 impl Template {
@@ -22,6 +24,8 @@ impl Template {
         methods: &str,
     ) -> String {
         debug_assert!(self.text.contains(self.types) && self.text.contains(self.methods));
+        let summary = "The exported methods.";
+        let documented = format!("{summary}{}", (self.escape)(&interface.doc));
         let parts = self
             .text
             .split("MyClassClient")
@@ -33,6 +37,7 @@ impl Template {
             .replace("version 0", &format!("version {}", interface.version))
             .replace(self.types, types)
             .replace(self.methods, methods)
+            .replacen(summary, &documented, 1)
     }
 }
 

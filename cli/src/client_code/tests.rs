@@ -232,3 +232,31 @@ async fn error_of_the_method_has_its_type() {
         Some(PaintError { code: 7, note: 0.5 })
     );
 }
+
+#[test]
+fn documentation_cannot_end_its_comment_and_json_has_any_type() {
+    let doc = "a\n*/ \"\"\" \\";
+    let method = json!({ "name": "f", "doc": doc, "params": [], "result": "record { json-text: string }", "readonly": false });
+    let class = json!({ "class": "A", "doc": doc, "version": 1, "methods": [method] });
+    let class = interface(&class.to_string());
+    for (code, comment, result) in [
+        (
+            python_client(&class),
+            r#". a */ \"\"\" \\"#,
+            "f(self) -> Any",
+        ),
+        (
+            typescript_client(&class),
+            r#". a *\/ """ \"#,
+            "f(): Promise<unknown>",
+        ),
+        (
+            rust_client(&class),
+            r#". a */ """ \"#,
+            "f(&self) -> Result<serde_json::Value",
+        ),
+    ] {
+        assert_eq!(code.matches(comment).count(), 2, "{code}");
+        assert!(code.contains(result), "{code}");
+    }
+}

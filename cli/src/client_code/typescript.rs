@@ -12,6 +12,7 @@ const TEMPLATE: Template = Template {
     text: include_str!("runtime/client.ts"),
     types: "// types\n\n",
     methods: "  // methods\n\n",
+    escape: |doc| doc.replace("*/", "*\\/"),
 };
 
 /// Names of types that the module uses.
@@ -37,6 +38,7 @@ const GLOBAL_NAMES: &[&str] = &[
     "Error",
     "JsonRule",
     "Promise",
+    "RegExp",
     "RequestInit",
     "Response",
     "Uint8Array",
@@ -172,6 +174,7 @@ fn type_text(ty: &WitType, types: &NamedTypes) -> String {
         WitType::S64 | WitType::U64 => "bigint",
         WitType::Char | WitType::String => "string",
         WitType::Bytes => "Uint8Array",
+        WitType::Json => "unknown",
         WitType::Record(_) | WitType::Variant(_) | WitType::Enum(_) => types.name_of(ty),
         WitType::Flags(_) => return format!("Array<{}>", types.name_of(ty)),
         WitType::List(item) => return format!("Array<{}>", type_text(item, types)),
@@ -233,10 +236,11 @@ fn method_text(method: &Method, name: &str, types: &NamedTypes) -> String {
         .error()
         .map(|ty| format!(" Its own error has the type `{}`.", type_text(ty, types)));
     format!(
-        "  /** Calls `{wit_name}`.{} */\n  {name}({}): Promise<{value}> {{\n    return this.#call(\"{wit_name}\", \
+        "  /** Calls `{wit_name}`.{doc}{} */\n  {name}({}): Promise<{value}> {{\n    return this.#call(\"{wit_name}\", \
          {arguments}{rules});\n  }}\n",
         error.unwrap_or_default(),
         params.join(", "),
         wit_name = method.name,
+        doc = (TEMPLATE.escape)(&method.doc),
     )
 }

@@ -46,6 +46,7 @@ struct Canary {
 struct Description {
     #[serde(flatten)]
     deployment: Deployment,
+    doc: Option<String>,
     grid: String,
     limits: Map<String, Value>,
     #[serde(default)]
@@ -273,9 +274,11 @@ impl Description {
         }
         let properties = output::table_without_header(properties);
         let age = age(*deployed_at_ms);
+        let doc = self.doc.as_ref().map(|doc| format!("{doc}\n\n"));
         format!(
-            "{class} version {version}, deployed {age} ago\n{properties}\n\n{}",
-            self.methods.table()
+            "{class} version {version}, deployed {age} ago\n{properties}\n\n{}{}",
+            doc.unwrap_or_default(),
+            self.methods.documented_table()
         )
     }
 

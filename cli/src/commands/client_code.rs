@@ -18,6 +18,7 @@ pub(crate) async fn run(args: ClientCodeArgs) -> Result<(), Failure> {
         class,
         version,
         methods,
+        ..
     } = &interface;
     if methods.is_empty() {
         return Err(Failure::Usage(format!(

@@ -1,5 +1,6 @@
 //! The methods of a class, as `describe` and the deployment commands show them.
 
+use oprc_types::wit_types::abbreviate_json;
 use serde::Deserialize;
 
 use crate::output;
@@ -23,6 +24,8 @@ struct Method {
     readonly: bool,
     #[serde(default)]
     atomic: bool,
+    #[serde(default)]
+    doc: String,
 }
 
 impl Methods {
@@ -37,15 +40,25 @@ impl Methods {
 
     /// A table of the signatures, and a line for each handler.
     pub(crate) fn table(&self) -> String {
+        self.table_with(|_| "")
+    }
+
+    /// As [`Self::table`], with the documentation of each method below its signature.
+    pub(crate) fn documented_table(&self) -> String {
+        self.table_with(|method| &method.doc)
+    }
+
+    fn table_with(&self, doc: impl Fn(&Method) -> &str) -> String {
         let access = |method: &Method| match (method.readonly, method.atomic) {
             (true, _) => "read-only".to_owned(),
             (false, true) => "atomic".to_owned(),
             (false, false) => "read-write".to_owned(),
         };
-        let rows = self
-            .typed
-            .iter()
-            .map(|method| [access(method), method.signature.clone()]);
+        let rows = self.typed.iter().flat_map(|method| {
+            let signature = [access(method), abbreviate_json(&method.signature)];
+            let lines = doc(method).lines().filter(|line| !line.is_empty());
+            std::iter::once(signature).chain(lines.map(|line| [String::new(), format!("  {line}")]))
+        });
         let mut parts = Vec::new();
         if !self.typed.is_empty() {
             parts.push(output::table(["access", "method"], rows));
@@ -77,6 +90,14 @@ mod tests {
         let expected = "access      method\nread-write  increment: func(by: u64) -> u64\nread-only   value: func() -> u64\n\
                         atomic      transfer: func(to: string)";
         assert_eq!(methods.table(), expected);
+    }
+
+    #[test]
+    fn documentation_is_below_the_signature() {
+        let method = json!({ "signature": "f: func() -> record { json-text: string }", "readonly": true, "doc": "Reads." });
+        let methods: Methods = serde_json::from_value(json!({ "methods": [method] })).unwrap();
+        let expected = "access     method\nread-only  f: func() -> json\n             Reads.";
+        assert_eq!(methods.documented_table(), expected);
     }
 
     #[test]

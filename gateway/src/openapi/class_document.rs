@@ -3,7 +3,7 @@
 
 use oprc_types::catalog::{Class, Method};
 use oprc_types::error::Code;
-use oprc_types::wit_types::WitType;
+use oprc_types::wit_types::{WitType, abbreviate_json};
 use serde_json::{Map, Value, json};
 
 use super::gateway_document::problem_response;
@@ -55,6 +55,9 @@ pub(super) fn class_document(gateway: &Value, class: &Class) -> Value {
         if let Some((method, types)) = method.zip(types) {
             types.add_to(&mut operation, method);
         }
+        if let Some(method) = method {
+            add_doc(&mut operation, &method.doc);
+        }
         if let Some(parameters) = operation["parameters"].as_array_mut() {
             let is_open =
                 |name: &Value| path.contains(&format!("{{{}}}", name.as_str().unwrap_or_default()));
@@ -82,6 +85,7 @@ pub(super) fn class_document(gateway: &Value, class: &Class) -> Value {
     );
     let mut document = gateway.clone();
     document["info"] = json!({ "title": class.name, "version": class.version.to_string(), "description": description });
+    add_doc(&mut document["info"], &class.doc);
     document["tags"] = json!([
         { "name": "methods", "description": "Calls on an object." },
         { "name": "functions", "description": "The same methods without an object." },
@@ -89,6 +93,14 @@ pub(super) fn class_document(gateway: &Value, class: &Class) -> Value {
     document["paths"] = paths;
     document["components"]["schemas"] = schemas.into();
     document
+}
+
+/// Puts documentation from the source of the class before the description of `item`.
+fn add_doc(item: &mut Value, doc: &str) {
+    if !doc.is_empty() {
+        let description = item["description"].as_str().unwrap_or_default();
+        item["description"] = format!("{doc}\n\n{description}").into();
+    }
 }
 
 /// The types of a method, as parts of an operation.
@@ -136,7 +148,7 @@ impl MethodTypes {
     }
 
     fn add_to(&self, operation: &mut Value, method: &Method) {
-        operation["description"] = format!("`{}`", method.signature()).into();
+        operation["description"] = format!("`{}`", abbreviate_json(&method.signature())).into();
         operation["requestBody"] =
             json!({ "required": requires_body(method), "content": self.arguments });
         for parameter in operation["parameters"].as_array_mut().into_iter().flatten() {

@@ -99,6 +99,7 @@ mod tests {
             }],
             result: result.into(),
             readonly: false,
+            doc: String::new(),
         };
         Class {
             methods: vec![method; methods],

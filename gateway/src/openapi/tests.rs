@@ -72,6 +72,7 @@ pub(super) fn class_with(types: &[&str]) -> Class {
             params,
             result: (*ty).into(),
             readonly: index % 2 == 0,
+            doc: String::new(),
         }
     };
     Class {

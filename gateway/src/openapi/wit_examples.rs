@@ -29,6 +29,7 @@ fn example(ty: &WitType) -> Value {
         WitType::Char => json!("a"),
         WitType::String => json!("text"),
         WitType::Bytes => json!("AAEC"),
+        WitType::Json => json!({}),
         WitType::List(item) => json!([example(item)]),
         WitType::Record(fields) => fields
             .iter()

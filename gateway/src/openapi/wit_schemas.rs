@@ -182,6 +182,7 @@ impl<'a> SchemaCollector<'a> {
             WitType::Char => json!({ "type": "string", "minLength": 1, "maxLength": 1 }),
             WitType::String => json!({ "type": "string" }),
             WitType::Bytes => reference("Bytes"),
+            WitType::Json => json!({ "description": "Any JSON value." }),
             WitType::List(item) => json!({ "type": "array", "items": self.schema_at(item, depth) }),
             WitType::Record(fields) => self.record(fields, depth),
             WitType::Tuple(types) => {

@@ -109,7 +109,9 @@ impl ObjectConnection {
                     (context, Some(permit))
                 };
                 let request = self.client.invocation(&context, address, &payload, id);
-                request.run_any_method(None, Some(self.class_id)).await
+                request
+                    .run_any_method(&method, None, Some(self.class_id))
+                    .await
             };
             let Err(error) = result.await else {
                 return Ok(());

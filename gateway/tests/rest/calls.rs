@@ -1,5 +1,7 @@
 //! Calls of methods and functions over REST.
 
+use oprc_types::id::Digest;
+use oprc_types::manifest::Manifest;
 use oprc_types::wire::PayloadForm;
 use reqwest::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE};
 
@@ -235,4 +237,34 @@ async fn panic_is_an_internal_error() {
         200,
     )
     .await;
+}
+
+#[tokio::test]
+async fn host_gets_the_exported_name_of_a_method() {
+    let server = start().await;
+    for path in ["objects/alice/invoke/In_crement", "functions/INCREMENT"] {
+        let request = server.post(&format!("/classes/Counter/{path}"), "[1]");
+        request.send().await.unwrap();
+    }
+    let names: Vec<_> = server
+        .host
+        .invocations()
+        .into_iter()
+        .map(|it| it.method)
+        .collect();
+    assert_eq!(names, ["increment", "increment"]);
+}
+
+#[tokio::test]
+async fn method_of_a_socket_is_denied_in_any_spelling() {
+    let server = start().await;
+    let manifest = Manifest::parse("[class.socket]\non_close = 'reset'").unwrap();
+    server
+        .host
+        .put_class("Room", Digest::of(b"room"), manifest.settings);
+    server.mesh.announce_catalog(server.host.view().into());
+    for prefer in ["wait=1", "respond-async"] {
+        let request = server.post("/classes/Room/objects/a/invoke/reSet", "[]");
+        problem(request.header("Prefer", prefer), 403, "denied").await;
+    }
 }

@@ -144,10 +144,10 @@ pub(crate) async fn preview(
     Ok(Answer::Deployed(Box::new(deployed)))
 }
 
-/// Compiles the component of a deployment, and checks the settings against it.
+/// Compiles the component of a deployment, adds its declarations to the settings, and checks these against it.
 async fn check_revision(
     host: &DeployContext,
-    deploy: Deploy,
+    mut deploy: Deploy,
     canary_percent: Option<u32>,
     deadline: Instant,
 ) -> Result<NewRevision, Problem> {
@@ -171,13 +171,13 @@ async fn check_revision(
             return Err(problem.on("deploy", &class));
         }
     };
-    let methods = component.methods(&deploy.settings.readonly)?;
+    let (methods, doc) = component.declare(&class, &mut deploy.settings)?;
     let generic = component.is_generic();
     let serves_http = component.serves_http();
     egress_policy(&deploy.settings)?;
     check_against_methods(&class, &deploy.settings, &methods, generic)?;
     component
-        .check_calls(&deploy.settings)
+        .check_calls(&class, &deploy.settings)
         .map_err(|problem| problem.on("deploy", &class))?;
     let state = Box::pin(component.describe_state(&class, &deploy.settings)).await;
     let state = state.map_err(|problem| problem.on("deploy", &class))?;
@@ -189,6 +189,7 @@ async fn check_revision(
         generic,
         serves_http,
         state,
+        doc,
         deployed_at_ms: now_ms(),
         force: deploy.force,
         canary: canary_percent,

@@ -85,7 +85,7 @@ pub(crate) async fn submit(
 /// Rejects an invocation that could only fail later.
 fn check(loaded: &LoadedClass, method: &MethodName, invoke: &Invoke) -> Result<(), Problem> {
     let class = &loaded.class;
-    if !loaded.component.has_method(method.as_str()) {
+    if !loaded.component.has_method(&loaded.name, method.as_str()) {
         let detail = format!("class {} has no method `{method}`", loaded.name);
         return Err(Problem::not_run(Code::NotFound, detail));
     }

@@ -152,6 +152,7 @@ pub(super) fn new_revision(
         methods: Vec::new(),
         generic: false,
         serves_http: false,
+        doc: String::new(),
         state: None,
         deployed_at_ms: 0,
         force: false,

@@ -169,13 +169,14 @@ impl<'a> WriteSetBuilder<'a> {
         let unlimited = ClassAccess::default();
         let access = self.class.settings.access.as_ref().unwrap_or(&unlimited);
         let depth = self.source.trigger_depth() + u32::from(triggered);
-        for message in messages {
+        for mut message in messages {
             // Access rules go by names, so a purged class must not get the rights of the next class with its name.
             let named = catalog.class(from.as_str());
             if message.class != *from && named.is_some_and(|named| named.id != self.class.id) {
                 return Err(purged());
             }
             let object = message.object.as_ref();
+            message.method = catalog.exported_name(&message.class, object, &message.method);
             catalog.check_use(from, access, &message.class, ClassUse::Call)?;
             catalog.check_public_for(from, access, &message.class, object, &message.method)?;
             let mut outgoing = address(&catalog, message, partition.group());

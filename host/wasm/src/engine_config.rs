@@ -62,7 +62,7 @@ const IMAGE_BYTES_PER_BYTE: usize = 8;
 /// A larger image is created only if data fills half of it.
 const SPARSE_IMAGE_BYTES_MAX: usize = 16 * MIB;
 /// Changes with what the compiler writes for the same engine.
-const CODE_FORMAT: u32 = 10;
+const CODE_FORMAT: u32 = 11;
 
 /// Creates the main engine for concurrent turns that have up to `slots` slots; see [`slots_of`].
 ///

@@ -143,6 +143,7 @@ pub(super) fn new_version(
         methods: deploy.methods.clone(),
         generic: deploy.generic,
         serves_http: deploy.serves_http,
+        doc: deploy.doc.clone(),
         state: deploy.state.clone(),
         deployed_at_ms: deploy.deployed_at_ms,
         canary: None,

@@ -162,6 +162,7 @@ mod tests {
             params,
             result: result.into(),
             readonly: false,
+            doc: String::new(),
         }
     }
 

@@ -22,6 +22,8 @@ pub struct NewRevision {
     pub generic: bool,
     /// The component handles HTTP requests itself.
     pub serves_http: bool,
+    /// The documentation of the class.
+    pub doc: String,
     /// What the objects store, if the component declares it.
     pub state: Option<StateShape>,
     /// The clock of the deploying host, in milliseconds since the Unix epoch.
@@ -43,6 +45,7 @@ impl NewRevision {
             methods: self.methods,
             generic: self.generic,
             serves_http: self.serves_http,
+            doc: self.doc,
             state: self.state,
             deployed_at_ms: self.deployed_at_ms,
             keep_methods: !self.force,

@@ -25,6 +25,7 @@ pub(super) fn roll_back(
         methods: target.methods.clone(),
         generic: target.generic,
         serves_http: target.serves_http,
+        doc: target.doc.clone(),
         state: target.state.clone(),
         deployed_at_ms: rollback.at_ms,
         // A rollback may remove methods that were added since.

@@ -47,6 +47,9 @@ pub struct Class {
     /// What its objects store. `None` unless the component exports `oprc:odgm/stored-state`.
     #[prost(message, optional, tag = "13")]
     pub state: Option<StateShape>,
+    /// Its documentation; empty if the component declares none.
+    #[prost(string, tag = "14")]
+    pub doc: String,
     /// The component exports `wasi:http/incoming-handler`, so the class serves HTTP requests itself.
     #[prost(bool, tag = "79")]
     pub serves_http: bool,
@@ -76,9 +79,12 @@ pub struct Method {
     /// The WIT type of its result, such as `result<u64, string>`; empty if it has none.
     #[prost(string, tag = "3")]
     pub result: String,
-    /// The manifest lists it as read-only.
+    /// The manifest or the component declares it read-only.
     #[prost(bool, tag = "4")]
     pub readonly: bool,
+    /// Its documentation; empty if the component declares none.
+    #[prost(string, tag = "5")]
+    pub doc: String,
 }
 
 /// A parameter.
@@ -93,7 +99,7 @@ pub struct Param {
 }
 
 impl Class {
-    /// Copies all but the methods, the schema of the state and the canary, for a request that keeps the class while it waits.
+    /// Copies all but the methods, the documentation, the schema of the state and the canary, for a request that keeps the class while it waits.
     ///
     /// The methods can take a megabyte, and each waiting request could keep those of another revision.
     #[must_use]
@@ -105,6 +111,7 @@ impl Class {
             settings: self.settings.clone(),
             schedule_starts_ms: self.schedule_starts_ms.clone(),
             methods: Vec::new(),
+            doc: String::new(),
             canary: None,
             state: self.state.as_ref().map(|state| StateShape {
                 version: state.version,
@@ -117,18 +124,6 @@ impl Class {
     /// The state version. 0 if the class does not declare its state.
     pub fn state_version(&self) -> u32 {
         self.state.as_ref().map_or(0, |state| state.version)
-    }
-
-    /// The method that code in any language means by `name`: the one with this name, or else one whose name differs only in case,
-    /// hyphens and underscores.
-    pub fn method_like(&self, name: &str) -> Option<&Method> {
-        fn letters(name: &str) -> impl Iterator<Item = u8> {
-            let kept = name.bytes().filter(|byte| !b"-_".contains(byte));
-            kept.map(|byte| byte.to_ascii_lowercase())
-        }
-        let mut methods = self.methods.iter();
-        let exact = methods.clone().find(|method| method.name == name);
-        exact.or_else(|| methods.find(|method| letters(&method.name).eq(letters(name))))
     }
 
     /// The slot of one of the class's objects. `name` is the parsed name of the class.

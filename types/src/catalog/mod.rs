@@ -9,7 +9,9 @@ mod class_config;
 mod class_list;
 mod class_team;
 mod class_use;
+mod declarations;
 mod deployment_limits;
+mod method_names;
 mod partition_logs;
 mod public_methods;
 mod redundancy;
@@ -26,6 +28,7 @@ pub use class_config::{
     ConfigEntry, ConfigValue, EncryptedSecret, check_new_values, check_total, merge_config,
 };
 pub use class_list::{ClassChanges, ClassList};
+pub use declarations::{ClassDeclaration, Declarations};
 pub use deployment_limits::MissingScope;
 pub use redundancy::Redundancy;
 pub use settings::{

@@ -118,6 +118,7 @@ fn signature_is_wit() {
         params: vec![by],
         result: "u64".into(),
         readonly: false,
+        doc: String::new(),
     };
     assert_eq!(method.signature(), "increment: func(by: u64) -> u64");
     method.result.clear();

@@ -2,6 +2,8 @@
 
 use std::ops::Deref;
 
+use crate::loose_names;
+
 /// Up to this number of items, a search compares each name. This is faster than a binary search, and needs no index.
 const LINEAR_SEARCH_MAX: usize = 8;
 
@@ -32,6 +34,8 @@ pub struct NamedItems<T> {
     items: Vec<T>,
     /// The positions in `items`, sorted by name. Empty up to [`LINEAR_SEARCH_MAX`] items.
     by_name: Vec<usize>,
+    /// All positions, sorted so that the spellings of one name are neighbours.
+    by_spelling: Vec<usize>,
 }
 
 impl<T: Named> NamedItems<T> {
@@ -42,7 +46,24 @@ impl<T: Named> NamedItems<T> {
             by_name.extend(0..items.len());
             by_name.sort_unstable_by_key(|&position| items[position].name());
         }
-        Self { items, by_name }
+        let mut by_spelling: Vec<usize> = (0..items.len()).collect();
+        by_spelling
+            .sort_unstable_by(|&a, &b| loose_names::compare(items[a].name(), items[b].name()));
+        Self {
+            items,
+            by_name,
+            by_spelling,
+        }
+    }
+
+    /// Returns the position of the item with this name, or else of the only one that it is a spelling of; see [`loose_names`].
+    pub fn position_like(&self, name: &str) -> Option<usize> {
+        self.position_of(name).or_else(|| {
+            let name_at = |position: usize| self.items[position].name();
+            let is_before = |at: &usize| loose_names::compare(name_at(*at), name).is_lt();
+            let rest = &self.by_spelling[self.by_spelling.partition_point(is_before)..];
+            loose_names::find(rest.iter().copied().take(2), name_at, name)
+        })
     }
 
     /// Returns the position of the item with this name.

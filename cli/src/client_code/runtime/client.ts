@@ -181,24 +181,29 @@ function randomKey(): string {
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-/** Writes bytes as base64 text, and `bigint` as text of digits. */
+/** Writes bytes as base64 text, and `bigint` as a number with all its digits. */
 function toJson(args: object): string {
-  return JSON.stringify(args, function (this: any, name: string, value: unknown) {
+  const mark = randomKey();
+  const text = JSON.stringify(args, function (this: any, name: string, value: unknown) {
     const original: unknown = this[name]; // before `toJSON`, which a `Buffer` has
-    if (typeof original === "bigint") return original.toString();
+    if (typeof original === "bigint") return mark + original;
     if (typeof original === "number" && !Number.isFinite(original)) {
       throw new TypeError(`${name}: ${original} has no JSON form`);
     }
     if (original instanceof Uint8Array) return btoa(Array.from(original, (byte) => String.fromCharCode(byte)).join(""));
     return value;
   });
+  return text.replace(new RegExp(`"${mark}(-?\\d+)"`, "g"), "$1");
 }
 
-/** Parses JSON. Integers with 16 or more digits become text, because a `number` would round them. */
+/** Parses JSON. An integer that a `number` could round becomes a `bigint`. */
 function parseExactly(text: string): unknown {
-  const isLong = /^-?\d{16,}$/;
+  const mark = randomKey();
+  const isLong = (token: string) => /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token));
   const tokens = /"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g;
-  return JSON.parse(text.replace(tokens, (token) => (isLong.test(token) ? `"${token}"` : token)));
+  const marked = text.replace(tokens, (token) => (isLong(token) ? `"${mark}${token}"` : token));
+  const isMarked = (value: unknown) => typeof value === "string" && value.startsWith(mark);
+  return JSON.parse(marked, (_, value) => (isMarked(value) ? BigInt(value.slice(mark.length)) : value));
 }
 
 function fromJson(value: any, rule: JsonRule | undefined): any {

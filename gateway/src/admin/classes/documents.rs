@@ -76,6 +76,9 @@ impl From<&Class> for ClassSummary {
 pub(crate) struct ClassDocument<'a> {
     /// The class's name.
     class: &'a str,
+    /// The documentation in the source; absent if the component declares none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    doc: Option<&'a str>,
     /// The number of the deployment, from 1.
     version: u64,
     /// SHA-256 of the component.
@@ -155,6 +158,7 @@ impl<'a> ClassDocument<'a> {
         let suspension = view.suspension(&class.name);
         Self {
             class: &class.name,
+            doc: Some(class.doc.as_str()).filter(|doc| !doc.is_empty()),
             version: class.version,
             digest: hex(&class.digest),
             deployed_at_ms: class.deployed_at_ms,
@@ -272,6 +276,9 @@ impl<'a> From<&'a Schedule> for ScheduleDocument<'a> {
 #[schema(as = Method)]
 pub(crate) struct MethodDocument<'a> {
     name: &'a str,
+    /// The documentation in the source; absent if the component declares none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    doc: Option<&'a str>,
     /// The whole signature in WIT.
     signature: String,
     params: Vec<ParamDocument<'a>>,
@@ -297,6 +304,7 @@ pub(crate) fn methods<'a>(class: &'a Class) -> Vec<MethodDocument<'a>> {
     let param = |Param { name, ty }: &'a Param| ParamDocument { name, ty };
     let document = |method: &'a Method| MethodDocument {
         name: &method.name,
+        doc: Some(method.doc.as_str()).filter(|doc| !doc.is_empty()),
         signature: method.signature(),
         params: method.params.iter().map(param).collect(),
         result: Some(method.result.as_str()).filter(|result| !result.is_empty()),

@@ -49,9 +49,15 @@ async fn change(
     method: Option<&MethodName>,
     suspended: bool,
 ) -> NoContent {
+    let catalog = context.load_catalog().await?;
+    // A quarantine outlives its method, and must be found under its own name then.
+    let method = method.map(|name| match catalog.check_method(class, name) {
+        Err(_) if !suspended => name.to_string(),
+        _ => catalog.exported_name(class, None, name).to_string(),
+    });
     let op = Op::ChangeSuspension(ChangeSuspension {
         class: class.to_string(),
-        method: method.map(MethodName::to_string),
+        method,
         suspended,
     });
     let answer = change_catalog(context, op, Idempotency::Natural);

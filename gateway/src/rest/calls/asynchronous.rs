@@ -35,13 +35,13 @@ pub(crate) async fn submit(
     request: &mut InvocationRequest<'_>,
 ) -> Result<(AsyncInvocationId, Invocation)> {
     let context = request.context;
-    request.address.check_callable(context).await?;
+    let method = request.address.resolve(context).await?;
     request.id.add_caller(context.caller.name());
     let MethodAddress { class, object, .. } = request.address;
     let id = &request.id.invocation;
     let operation = |revision| {
         Op::Submit(Submit {
-            invoke: request.invoke(None, Consistency::Lease, revision),
+            invoke: request.invoke(&method, None, Consistency::Lease, revision),
         })
     };
     let target = Target::Invocation(class, object, id);

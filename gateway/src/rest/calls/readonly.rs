@@ -11,6 +11,7 @@ use oprc_types::catalog::Param;
 use oprc_types::id::{ClassName, Digest, MethodName, ObjectId};
 use oprc_types::json::write_string;
 use oprc_types::wire::{Invoked, PayloadForm, Tag};
+use oprc_types::wit_types::NamedItems;
 use serde::de::IgnoredAny;
 
 use super::guest_headers::guest_headers;
@@ -49,17 +50,10 @@ pub(crate) async fn call(
 ) -> Result<Response> {
     let (_, deployed) = context.find_class(&class).await?;
     let serving = deployed.serving(CallTarget::Object(&object));
-    let described = serving
-        .methods
-        .iter()
-        .find(|described| described.name == method.as_str());
+    let described = serving.method_like(method.as_str());
     let payload = arguments(described.map_or(&[], |method| &method.params), &uri)?;
-    if !serving
-        .settings
-        .readonly
-        .iter()
-        .any(|name| name == method.as_str())
-    {
+    let name = described.map_or(method.as_str(), |method| &method.name);
+    if !serving.settings.readonly.iter().any(|it| it == name) {
         let error = ApiError::method_not_allowed(&Method::GET, "POST".to_owned());
         return Err(
             error.hint("use POST; only methods that the manifest lists in `readonly` support GET")
@@ -113,7 +107,7 @@ fn content_tag(payload: &[u8]) -> Tag {
 /// # Errors
 /// `invalid` for an unknown parameter, and if one occurs several times and is not a list.
 fn arguments(params: &[Param], uri: &Uri) -> Result<Bytes> {
-    let pairs = query::pairs(uri)?;
+    let mut pairs = query::pairs(uri)?;
     let known = |name: &str, is_list| QueryParameter {
         name: name.to_owned(),
         is_list,
@@ -123,7 +117,16 @@ fn arguments(params: &[Param], uri: &Uri) -> Result<Bytes> {
         .iter()
         .map(|param| known(&param.name, list_item(param).is_some()));
     let known: Vec<_> = of_method.chain([known("consistency", false)]).collect();
-    query::check(&pairs, &known)?;
+    if query::check(&pairs, &known).is_err() {
+        // The names may have another spelling.
+        let names: NamedItems<_> = known.iter().map(|known| known.name.clone()).collect();
+        for (name, _) in &mut pairs {
+            if let Some(param) = names.position_like(name).and_then(|at| params.get(at)) {
+                name.clone_from(&param.name);
+            }
+        }
+        query::check(&pairs, &known)?;
+    }
     let mut values: HashMap<&str, Vec<&str>> = HashMap::new();
     for (name, value) in &pairs {
         values.entry(name).or_default().push(value);
@@ -216,6 +219,7 @@ mod tests {
                 r#"{"v":18446744073709551615}"#,
             ),
             ("u64", "v=x", r#"{"v":"x"}"#),
+            ("u8", "V_=1", r#"{"v":1}"#),
             ("bool", "v=true", r#"{"v":true}"#),
             ("string", "v=true", r#"{"v":"true"}"#),
             ("string", "v=a+%22b%22", r#"{"v":"a \"b\""}"#),

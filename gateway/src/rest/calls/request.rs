@@ -40,21 +40,26 @@ impl MethodAddress<'_> {
         Ok(())
     }
 
-    /// Checks that a client with the scope `call` or more may call the method by its name.
+    /// Returns the exported name of the method, and checks that a client with the scope `call` or more may call it.
     ///
     /// # Errors
     /// `denied`, and those of [`Context::find_class`].
-    pub(crate) async fn check_callable(&self, context: &Context) -> Result<()> {
+    pub(crate) async fn resolve(&self, context: &Context) -> Result<MethodName> {
         let mut catalog = context.state.catalog();
-        // The checks pass for an unknown class, and the call would then fetch the catalog.
-        if !context.caller.is_admin() && catalog.class(self.class.as_str()).is_none() {
+        // For an unknown class, the checks pass and the name stays, and the call would then fetch the catalog.
+        let is_foreign_to_wit = |c: char| c == '_' || c.is_ascii_uppercase();
+        if catalog.class(self.class.as_str()).is_none()
+            && (!context.caller.is_admin() || self.method.as_str().contains(is_foreign_to_wit))
+        {
             (catalog, _) = Box::pin(context.find_class(self.class)).await?;
         }
-        self.check_not_for_sockets(&catalog)?;
+        let name = catalog.exported_name(self.class, self.object, self.method);
+        let method = &name;
+        MethodAddress { method, ..*self }.check_not_for_sockets(&catalog)?;
         if context.caller.is_outside_caller(self.class) {
-            catalog.check_public(self.class, self.object, self.method)?;
+            catalog.check_public(self.class, self.object, method)?;
         }
-        Ok(())
+        Ok(name)
     }
 
     /// The methods of `[class.socket]` trust the id of the connection in their arguments, and clients can learn the ids of others.
@@ -111,9 +116,10 @@ pub(crate) struct InvocationRequest<'a> {
 
 impl InvocationRequest<'_> {
     /// The call as a message to a host. `readonly` and `revision` are what the gateway knows of the class;
-    /// the host rejects the call if they are out of date.
+    /// the host rejects the call if they are out of date. `method` is the exported name.
     pub(crate) fn invoke(
         &self,
+        method: &MethodName,
         readonly: Option<bool>,
         consistency: Consistency,
         revision: u64,
@@ -121,7 +127,7 @@ impl InvocationRequest<'_> {
         Invoke {
             class: self.address.class.as_str().to_owned(),
             object: self.address.object.map(|object| object.as_str().to_owned()),
-            method: self.address.method.as_str().to_owned(),
+            method: method.as_str().to_owned(),
             payload: self.payload.clone(),
             form: self.form as i32,
             result_form: self.accept as i32,
@@ -144,10 +150,10 @@ impl InvocationRequest<'_> {
     /// Runs the call and returns its result. `consistency` is `None` for the gateway's default.
     ///
     /// # Errors
-    /// As [`MethodAddress::check_callable`] and [`Context::call`].
+    /// As [`MethodAddress::resolve`] and [`Context::call`].
     pub(crate) async fn run(&self, consistency: Option<Consistency>) -> Result<Invoked> {
-        self.address.check_callable(self.context).await?;
-        self.run_any_method(consistency, None).await
+        let method = self.address.resolve(self.context).await?;
+        self.run_any_method(&method, consistency, None).await
     }
 
     /// As [`Self::run`], without the check of the method. For a method of `[class.socket]`, `socket_class` is the number of the class
@@ -157,16 +163,13 @@ impl InvocationRequest<'_> {
     /// As [`Context::call`].
     pub(crate) async fn run_any_method(
         &self,
+        method: &MethodName,
         consistency: Option<Consistency>,
         socket_class: Option<u64>,
     ) -> Result<Invoked> {
         let state = &self.context.state;
         let consistency = state.consistency(consistency);
-        let MethodAddress {
-            class,
-            object,
-            method,
-        } = self.address;
+        let MethodAddress { class, object, .. } = self.address;
         let target = object.map_or(Target::Function(class), |object| {
             Target::object_read(class, object, consistency)
         });
@@ -183,7 +186,7 @@ impl InvocationRequest<'_> {
                 Some(_) => Idempotency::Deduplicated,
             };
             let revision = known.map_or(0, |class| class.revision);
-            let mut invoke = self.invoke(Some(readonly), consistency, revision);
+            let mut invoke = self.invoke(method, Some(readonly), consistency, revision);
             if let Some(class_id) = socket_class {
                 invoke.class_id = class_id;
                 invoke.is_from_outside = false;

@@ -105,7 +105,9 @@ impl StoredTurn<'_> {
             return Err(Problem::not_run(Code::Conflict, detail));
         }
         let (version, method) = (class.class.version, &turn.record.invoke.method);
-        if !class.component.has_method(method) || class.class.settings.readonly.contains(method) {
+        if !class.component.has_method(&class.name, method)
+            || class.class.settings.is_readonly(method)
+        {
             let detail =
                 format!("version {version} of the class has no method {method} that writes");
             return Err(Problem::not_run(Code::Conflict, detail));

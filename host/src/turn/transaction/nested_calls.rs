@@ -86,7 +86,11 @@ impl CallingRun<'_> {
     ///
     /// # Errors
     /// `invalid` if a read-only method calls one that writes. This ends the run.
-    pub(super) fn plan(&self, callee: Callee, catalog: &CatalogView) -> Result<CallPlan, Problem> {
+    pub(super) fn plan(
+        &self,
+        mut callee: Callee,
+        catalog: &CatalogView,
+    ) -> Result<CallPlan, Problem> {
         let kind = if self.is_atomic {
             ClassUse::AtomicCall
         } else {
@@ -96,6 +100,7 @@ impl CallingRun<'_> {
         let from = &self.call.class;
         let access = &self.call.access;
         let object = callee.object.as_ref();
+        callee.method = catalog.exported_name(&callee.class, object, &callee.method);
         let allowed = catalog.check_use(from, access, &callee.class, kind);
         let public = catalog.check_public_for(from, access, &callee.class, object, &callee.method);
         if let Err(denied) = allowed.and(public) {

@@ -393,3 +393,25 @@ fn guest_gets_only_certain_outcomes() {
         );
     }
 }
+
+#[test]
+fn rules_apply_to_any_spelling_of_a_method() {
+    let mut view = catalog();
+    let mut class = Class::clone(view.class("C").unwrap());
+    class.methods.push(oprc_types::catalog::Method {
+        name: "value".into(),
+        ..Default::default()
+    });
+    view.classes = [class].into();
+    let from = CallingRun {
+        call: &call_with_callers(0),
+        object: None,
+        reads_only: true,
+        is_atomic: false,
+        number: 0,
+    };
+    let Ok(CallPlan::Send(outgoing)) = from.plan(callee(Some("b"), "Value"), &view) else {
+        panic!("a read-only method may call another one");
+    };
+    assert_eq!(outgoing.invoke.method, "value");
+}

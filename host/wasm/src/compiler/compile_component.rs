@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::{fs, io, thread};
 
+use oprc_types::catalog::Declarations;
 use rustix::process::{Resource, Rlimit, Signal, getpid, getrlimit, kill_process, nice, setrlimit};
 use serde::{Deserialize, Serialize};
 use wasmparser::{Parser, Payload, Validator};
@@ -101,14 +102,35 @@ pub(super) fn machine_code(component: &[u8], cache_dir: &Path) -> wasmtime::Resu
         engine = new_compiler_engine(component.len(), true, None)?;
         validate(engine.get_wasm_features())?;
     }
+    let section = declarations(component)?;
     let cache = FunctionCache::open(cache_dir, &version, component).map(Arc::new);
     let store = cache.clone().map(|cache| cache as _);
     let engine = new_compiler_engine(component.len(), is_async, store)?;
-    let code = engine.precompile_component(component)?;
+    let mut code = engine.precompile_component(component)?;
+    code.reserve_exact(section.len() + size_of::<u32>());
+    code.extend(section);
+    code.extend((section.len() as u32).to_le_bytes());
     if let Some(cache) = cache {
         let _ = cache.finish(cache_dir); // without its file, the next compilation only takes longer
     }
     Ok(file_content(code, is_async))
+}
+
+/// Returns the content of the section `oprc:classes`. Those of nested components describe other exports, and are ignored.
+fn declarations(component: &[u8]) -> wasmtime::Result<&[u8]> {
+    let (mut found, mut depth) = (None, 0);
+    for payload in Parser::new(0).parse_all(component) {
+        match payload? {
+            Payload::Version { .. } => depth += 1,
+            Payload::End(_) => depth -= 1,
+            Payload::CustomSection(it) if depth == 1 && it.name() == Declarations::SECTION => {
+                wasmtime::ensure!(found.is_none(), "it has several sections {}", it.name());
+                found = Some(it.data());
+            }
+            _ => {}
+        }
+    }
+    Ok(found.unwrap_or(Declarations::IMPLICIT))
 }
 
 /// Returns whether a valid component, or one of its parts, imports WASI 0.3. Only the async engine links these interfaces, also

@@ -1,6 +1,7 @@
 //! Stores compiled code on disk, so that a host compiles a component once for each engine version.
 //!
-//! A file contains the code, one byte that names its engine, and the SHA-256 of both. Its name has the engine's code version and
+//! A file contains the code, the section `oprc:classes` and its length in four bytes, one byte that names the engine, and the SHA-256
+//! of all that. So a load does not read the component itself. The file's name has the engine's code version and
 //! the component's digest. The process executes this code, so only its own user can access the directory and its files. A file
 //! with a wrong checksum is deleted. Any other one stays as long as the component store has its component.
 //!
@@ -160,6 +161,17 @@ fn verify(file: File) -> io::Result<CompiledCode> {
 }
 
 impl CompiledCode {
+    /// Reads the content of the section `oprc:classes`.
+    pub(crate) fn declarations(&self) -> io::Result<Vec<u8>> {
+        let mut length = [0; 4];
+        let end = self.bytes.saturating_sub(length.len());
+        self.file.read_exact_at(&mut length, end as u64)?;
+        let start = end.saturating_sub(u32::from_le_bytes(length) as usize);
+        let mut section = vec![0; end - start];
+        self.file.read_exact_at(&mut section, start as u64)?;
+        Ok(section)
+    }
+
     /// Loads the code into the engine. Maps its file if possible: the file system may forbid executable files, or lack `/dev/fd`.
     ///
     /// # Errors

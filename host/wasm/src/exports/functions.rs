@@ -16,7 +16,7 @@ use crate::value::{
     NAMES_BYTES_MAX, Signature, TypeBudget, UnsupportedType, WitType, convert_type,
 };
 
-/// Methods of one component.
+/// Methods of one class.
 const METHODS_MAX: usize = 500;
 /// Text of all signatures of one component. The catalog stores them.
 const SIGNATURES_BYTES_MAX: usize = 256 * 1024;
@@ -94,15 +94,16 @@ impl<'a> FunctionExport<'a> {
 ///
 /// A method has the name of its function. If there are several functions with this name, those of interfaces have their
 /// qualified names. The functions of a resource always have its name before theirs, as in `account.deposit`.
+/// `signature_bytes` counts for all classes of the component.
 pub(super) fn collect_methods(
-    functions: &[FunctionExport<'_>],
+    functions: &[&FunctionExport<'_>],
+    signature_bytes: &mut usize,
 ) -> Result<BTreeMap<String, ExportedFunction>, Problem> {
     if functions.len() > METHODS_MAX {
         let detail = format!("the component exports more than {METHODS_MAX} functions");
         return Err(invalid(detail).hint("split it into several classes"));
     }
     let mut methods = BTreeMap::new();
-    let mut signature_bytes = 0;
     for function in functions {
         let namesakes = functions.iter().filter(|it| it.name == function.name);
         let name = &match function.name.split_once(']') {
@@ -118,7 +119,7 @@ pub(super) fn collect_methods(
             (convert_signature(name, &function.func)?, None)
         };
         let export = ExportedFunction {
-            signature_text: signature.describe(name, false).signature().into(),
+            signature_text: signature.describe(name).signature().into(),
             bytes_to_bytes: constructor.is_none()
                 && signature.accepts_raw_body()
                 && signature.result == Some(WitType::Bytes),
@@ -131,12 +132,12 @@ pub(super) fn collect_methods(
             invalid(format!("an exported function has an invalid name: {error}"))
                 .hint("rename it in the WIT of the component")
         })?;
-        signature_bytes += export.signature_text.len();
-        if signature_bytes > SIGNATURES_BYTES_MAX {
+        *signature_bytes += export.signature_text.len();
+        if *signature_bytes > SIGNATURES_BYTES_MAX {
             return Err(invalid(format!(
                 "the signatures together take more than {SIGNATURES_BYTES_MAX} bytes"
             ))
-            .hint("use types with fewer names, or split the component into several classes"));
+            .hint("use types with fewer names, or split the component into several"));
         }
         if methods.insert(name.to_owned(), export).is_some() {
             let detail = format!("the component exports two functions with the name `{name}`");
@@ -151,7 +152,7 @@ pub(super) fn collect_methods(
 fn resource_method(
     name: &str,
     method: &FunctionExport<'_>,
-    functions: &[FunctionExport<'_>],
+    functions: &[&FunctionExport<'_>],
 ) -> Result<(Signature, Constructor), Problem> {
     if method.func.async_() {
         let detail = format!("the method `{name}` of a resource is async, which is not supported");

@@ -2,10 +2,11 @@
 //!
 //! A component that could never run a call is rejected here, at deployment, with a message that says what to change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use oprc_types::catalog::Method;
+use oprc_types::catalog::{Declarations, Method};
 use oprc_types::error::Problem;
+use oprc_types::id::ClassName;
 use oprc_types::wit_types::NamedItems;
 use wasmtime::Engine;
 use wasmtime::component::types::{ComponentFunc, ComponentInstance, ComponentItem, Type};
@@ -45,7 +46,11 @@ const SUPPORTED_IMPORTS: &[&str] = &[
 
 /// The exports of a component that the host can call.
 pub(crate) struct ComponentExports {
-    pub(crate) interface: ComponentInterface,
+    pub(crate) declarations: Declarations,
+    /// The methods for the `interface` of each declared class.
+    interfaces: BTreeMap<Option<String>, ComponentInterface>,
+    /// The component exports `oprc:odgm/handler`.
+    pub(crate) is_generic: bool,
     pub(crate) http_handler: Option<HttpHandler>,
     pub(crate) state: Option<StateExport>,
 }
@@ -99,11 +104,16 @@ fn has_only_types(import: &ComponentItem, engine: &Engine) -> bool {
 }
 
 impl ComponentExports {
-    /// Finds and checks the exports of a component.
+    /// Finds and checks the exports of a component, for the classes that its `section` declares.
     ///
     /// # Errors
     /// `invalid-component` if there is nothing to call, or an export has an unsupported type or a duplicate name.
-    pub(crate) fn find(component: &Component, engine: &Engine) -> Result<Self, Problem> {
+    pub(crate) fn find(
+        component: &Component,
+        engine: &Engine,
+        section: &[u8],
+    ) -> Result<Self, Problem> {
+        let declarations = Declarations::parse(section)?;
         let ty = component.component_type();
         let mut functions = Vec::new();
         let mut handler = None;
@@ -128,13 +138,38 @@ impl ComponentExports {
                 }
             }
         }
-        let methods = collect_methods(&functions)?;
-        let interface = ComponentInterface::select(methods, handler, http_handler.is_some())?;
+        let declared: BTreeSet<_> = declarations.classes().map(|it| &it.interface).collect();
+        let mut interfaces = BTreeMap::new();
+        let mut signature_bytes = 0;
+        for name in declared {
+            let mut own: Vec<_> = functions.iter().collect();
+            if let Some(name) = name {
+                let missing = || {
+                    invalid(format!(
+                        "the declared interface `{name:.200}` is not exported"
+                    ))
+                };
+                ty.exports(engine)
+                    .find(|it| it.0 == name)
+                    .ok_or_else(missing)?;
+                own.retain(|function| function.interface == Some(name));
+            }
+            let methods = collect_methods(&own, &mut signature_bytes)?;
+            let interface = ComponentInterface::select(methods, handler, http_handler.is_some())?;
+            interfaces.insert(name.clone(), interface);
+        }
         Ok(Self {
-            interface,
+            declarations,
+            interfaces,
+            is_generic: handler.is_some(),
             http_handler,
             state,
         })
+    }
+
+    /// Returns the methods of a class. Fails like [`Declarations::class`].
+    pub(crate) fn interface(&self, class: &ClassName) -> Result<&ComponentInterface, Problem> {
+        Ok(&self.interfaces[&self.declarations.class(class)?.interface])
     }
 }
 
@@ -161,24 +196,12 @@ impl ComponentInterface {
     }
 
     /// Returns the catalog entries of the methods in name order. A generic component has none.
-    ///
-    /// # Errors
-    /// `invalid-component` if `readonly` names a method that a typed component does not export.
-    pub(crate) fn describe(&self, readonly: &[String]) -> Result<Vec<Method>, Problem> {
+    pub(crate) fn describe(&self) -> Vec<Method> {
         let Self::Typed(methods) = self else {
-            return Ok(Vec::new());
+            return Vec::new();
         };
-        if let Some(absent) = readonly.iter().find(|name| !methods.contains_key(*name)) {
-            let hint = format!("the component exports {}", names(methods));
-            return Err(invalid(format!(
-                "the manifest lists `{absent}` as read-only, but there is no such method"
-            ))
-            .hint(hint));
-        }
-        let described = methods
-            .iter()
-            .map(|(name, export)| export.signature.describe(name, readonly.contains(name)));
-        Ok(described.collect())
+        let described = methods.iter().map(|(name, it)| it.signature.describe(name));
+        described.collect()
     }
 }
 

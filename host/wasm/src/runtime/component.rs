@@ -63,6 +63,7 @@ impl LoadedComponent {
     /// `invalid-component` if the host does not support its imports or exports.
     pub(crate) fn new(
         component: &Component,
+        declarations: &[u8],
         linker: &Linker<StoreData>,
         limits: RunResources,
     ) -> Result<Self, Problem> {
@@ -76,7 +77,7 @@ impl LoadedComponent {
                 error_chain(&error)
             ))
         })?;
-        let exports = ComponentExports::find(component, &engine)?;
+        let exports = ComponentExports::find(component, &engine, declarations)?;
         Ok(Self {
             engine,
             pre,
@@ -86,22 +87,29 @@ impl LoadedComponent {
         })
     }
 
-    /// Returns the methods in name order, with those in `readonly` marked. A generic component has none.
+    /// Adds what the component declares about `class` to its `settings`. Returns its methods in name order, and its documentation.
     ///
     /// # Errors
-    /// `invalid-component` if `readonly` names a method that the component does not export.
-    pub fn methods(&self, readonly: &[String]) -> Result<Vec<Method>, Problem> {
-        self.exports.interface.describe(readonly)
+    /// `invalid-component` if the component has no such class, or contradicts the settings.
+    pub fn declare(
+        &self,
+        class: &ClassName,
+        settings: &mut ClassSettings,
+    ) -> Result<(Vec<Method>, String), Problem> {
+        let declared = self.exports.declarations.class(class)?;
+        let mut methods = self.exports.interface(class)?.describe();
+        declared.apply(class, settings, &mut methods)?;
+        Ok((methods, declared.doc.clone().unwrap_or_default()))
     }
 
     /// Returns whether the component exports `oprc:odgm/handler`, which gets the calls of all methods.
     pub fn is_generic(&self) -> bool {
-        matches!(self.exports.interface, ComponentInterface::Generic(_))
+        self.exports.is_generic
     }
 
-    /// Returns whether the component exports this method, or accepts any.
-    pub fn has_method(&self, name: &str) -> bool {
-        let ComponentInterface::Typed(methods) = &self.exports.interface else {
+    /// Returns whether `class` has this method, or accepts any.
+    pub fn has_method(&self, class: &ClassName, name: &str) -> bool {
+        let Ok(ComponentInterface::Typed(methods)) = self.exports.interface(class) else {
             return self.is_generic();
         };
         methods.contains_key(name)
@@ -167,7 +175,7 @@ impl LoadedComponent {
             (Some(_), UPGRADE_METHOD) => return Ok(CallPlan::Upgrade),
             _ => {}
         }
-        let methods = match &self.exports.interface {
+        let methods = match self.exports.interface(&call.class)? {
             ComponentInterface::Generic(index) => return Ok(CallPlan::Handler(index)),
             ComponentInterface::Typed(methods) => methods,
         };

@@ -283,8 +283,11 @@ impl Shared {
     ) -> Result<Result<Arc<LoadedComponent>, String>, Problem> {
         self.check_engine(team, code.is_async)?;
         let linker = self.linkers.select(code.is_async, &self.limits.ticker)?;
-        let loaded = match code.load(linker.engine()) {
-            Ok(component) => LoadedComponent::new(&component, linker, self.limits.clone())?,
+        let component = code.load(linker.engine());
+        let loaded = match component.and_then(|it| Ok((it, code.declarations()?))) {
+            Ok((component, section)) => {
+                LoadedComponent::new(&component, &section, linker, self.limits.clone())?
+            }
             Err(error) => return Ok(Err(error_chain(&error))),
         };
         let loaded = Arc::new(loaded);

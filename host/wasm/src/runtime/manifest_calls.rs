@@ -2,6 +2,7 @@
 
 use oprc_types::catalog::ClassSettings;
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::ClassName;
 use oprc_types::limits::MIB;
 use oprc_types::wire::PayloadForm;
 
@@ -19,8 +20,8 @@ impl LoadedComponent {
     ///
     /// # Errors
     /// `invalid-component` for a missing method, `invalid` for wrong arguments, `payload-too-large` for large ones.
-    pub fn check_calls(&self, settings: &ClassSettings) -> Result<(), Problem> {
-        let ComponentInterface::Typed(methods) = &self.exports.interface else {
+    pub fn check_calls(&self, class: &ClassName, settings: &ClassSettings) -> Result<(), Problem> {
+        let ComponentInterface::Typed(methods) = self.exports.interface(class)? else {
             return Ok(());
         };
         let bytes_max = arguments_bytes_max(&settings.limits);

@@ -88,7 +88,10 @@ async fn arguments_of_all_schedules_have_one_limit() {
             )
         };
         let manifest: String = (0..schedules).map(schedule).collect();
-        component.check_calls(&Manifest::parse(&manifest).unwrap().settings)
+        component.check_calls(
+            &super::class("Bench"),
+            &Manifest::parse(&manifest).unwrap().settings,
+        )
     };
     check(1).unwrap();
     assert_eq!(check(2).unwrap_err().kind(), Code::PayloadTooLarge);

@@ -243,7 +243,7 @@ async fn functions_of_a_language_toolchain_are_not_methods() {
             .load_text(&exporting_init(params))
             .await
             .unwrap();
-        let methods = component.methods(&[]).unwrap();
+        let methods = super::methods(&component, &[]);
         assert_eq!(
             methods
                 .iter()
@@ -266,7 +266,7 @@ async fn functions_of_the_same_name_have_that_of_their_interface() {
     let text = exporting("(export \"a:b/c@1.2.0\" (instance $x)) (export \"d\" (instance $x))");
     let fixture = Fixture::new();
     let component = fixture.load_text(&text).await.unwrap();
-    let methods = component.methods(&["c.go".to_owned()]).unwrap();
+    let methods = super::methods(&component, &["c.go".to_owned()]);
     assert_eq!(
         methods
             .iter()
@@ -300,7 +300,7 @@ async fn component_with_too_many_functions_is_rejected() {
         .load_text(&exporting(&names[..500]))
         .await
         .unwrap();
-    assert_eq!(largest.methods(&[]).unwrap().len(), 500);
+    assert_eq!(super::methods(&largest, &[]).len(), 500);
     let (detail, hint) = rejection(&wat::parse_str(exporting(&names)).unwrap()).await;
     assert_eq!(detail, "the component exports more than 500 functions");
     assert!(hint.contains("several classes"), "{hint}");
@@ -353,31 +353,15 @@ async fn repeated_enums_with_long_names_are_rejected_before_they_are_written_out
 }
 
 #[tokio::test]
-async fn unknown_name_in_readonly_is_rejected() {
-    let fixture = Fixture::new();
-    let component = fixture
-        .load_text(&exporting(&["go", "stop"]))
-        .await
-        .unwrap();
-    let problem = component
-        .methods(&["go".into(), "value".into()])
-        .unwrap_err();
-    assert_eq!(problem.kind(), Code::InvalidComponent);
-    assert_eq!(
-        problem.detail,
-        "the manifest lists `value` as read-only, but there is no such method"
-    );
-    assert_eq!(problem.hint, "the component exports go, stop");
-    assert!(component.methods(&["go".into()]).unwrap()[0].readonly);
-}
-
-#[tokio::test]
 async fn schedule_needs_a_method_that_accepts_its_arguments() {
     let fixture = Fixture::new();
     let component = fixture.load_text(&exporting(&["go"])).await.unwrap();
     let check = |call: &str| {
         let manifest = format!("[[class.schedule]]\nname = \"s\"\ncron = \"* * * * *\"\n{call}");
-        component.check_calls(&Manifest::parse(&manifest).unwrap().settings)
+        component.check_calls(
+            &super::class("Bench"),
+            &Manifest::parse(&manifest).unwrap().settings,
+        )
     };
     check("function = \"go\"").unwrap();
     check("method = \"go\"\narguments = []").unwrap();
@@ -396,6 +380,7 @@ async fn web_socket_needs_methods_that_accept_its_arguments() {
     let component = fixture.load_text(&exporting(&["go"])).await.unwrap();
     let check = |methods: &str| {
         component.check_calls(
+            &super::class("Bench"),
             &Manifest::parse(&format!("[class.socket]\n{methods}"))
                 .unwrap()
                 .settings,

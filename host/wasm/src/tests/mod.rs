@@ -5,6 +5,7 @@
 mod async_components;
 mod compilation;
 mod copies;
+mod declarations;
 mod deploy;
 mod files;
 mod footprint;
@@ -28,6 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use oprc_types::catalog::{ClassSettings, Method};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest};
 use oprc_types::limits::{CPU_MS, WALL_MS};
@@ -84,6 +86,15 @@ fn fixture(change: impl FnOnce(&mut RuntimeConfig)) -> Fixture {
 
 fn class(name: &str) -> ClassName {
     test_class(name)
+}
+
+/// The methods of a component whose manifest has this list `readonly`.
+fn methods(component: &LoadedComponent, readonly: &[String]) -> Vec<Method> {
+    let mut settings = ClassSettings {
+        readonly: readonly.to_vec(),
+        ..ClassSettings::default()
+    };
+    component.declare(&class("Bench"), &mut settings).unwrap().0
 }
 
 fn runtime_in(dir: &std::path::Path) -> Runtime {

@@ -90,7 +90,7 @@ async fn error_of_the_constructor_counts_as_a_level_of_the_result() {
     };
     let deepest = component(&exports(DEPTH_MAX - 2));
     let loaded = Fixture::new().load_text(&deepest).await.unwrap();
-    let methods = loaded.methods(&[]).unwrap();
+    let methods = super::methods(&loaded, &[]);
     let signatures: Vec<_> = methods.iter().map(Method::signature).collect();
     assert!(
         matches!(&signatures[..], [only] if only.starts_with("r.get: func(a: u8) -> result<list<")),

@@ -213,7 +213,7 @@ async fn generic_handler_gets_every_method() {
     let fixture = super::Fixture::new();
     let component = fixture.load(&super::guest("guest_handler")).await.unwrap();
     assert!(component.is_generic());
-    assert_eq!(component.methods(&["anything".into()]).unwrap(), vec![]);
+    assert_eq!(super::methods(&component, &["anything".into()]), vec![]);
     for call in [raw("echo", b"a\0b"), json("echo", "a\0b")] {
         let output = run(&component, call).await.unwrap();
         assert_eq!(
@@ -247,7 +247,7 @@ async fn generic_handler_gets_every_method() {
 #[tokio::test]
 async fn signatures_are_printed_as_wit() {
     let (_fixture, component) = types().await;
-    let methods = component.methods(&["who".to_owned()]).unwrap();
+    let methods = super::methods(&component, &["who".to_owned()]);
     let signature = |name: &str| {
         methods
             .iter()

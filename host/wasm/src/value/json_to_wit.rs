@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use oprc_types::float::parse_float;
 use oprc_types::limits::MIB;
-use oprc_types::wit_types::NamedItems;
+use oprc_types::wit_types::{JSON_MEMBER, NamedItems};
 use wasmtime::component::Val;
 
 use super::json_text::{JsonString, ValueError, describe, excerpt, for_each_child};
@@ -95,6 +95,11 @@ pub(super) fn decode(
         }
         WitType::String => Val::String(owned(input.string("")?, memory)?),
         WitType::Bytes => bytes_value(&input.base64()?, memory)?,
+        WitType::Json => {
+            memory.reserve(VALUE_BYTES)?;
+            let text = Val::String(owned(json.into(), memory)?);
+            Val::Record(vec![(owned(JSON_MEMBER.into(), memory)?, text)])
+        }
         WitType::Enum(names) => Val::Enum(owned(input.one_of(names)?, memory)?),
         WitType::Flags(names) if json.starts_with('[') => input.flags(names, memory)?,
         WitType::List(item) if json.starts_with('[') => input.list(item, memory)?,
@@ -136,7 +141,7 @@ pub(super) fn decode_members(
     memory.reserve(fields.len() * VALUE_BYTES)?;
     let mut values: Vec<Option<Val>> = fields.iter().map(|_| None).collect();
     for_each_child(json, |name, member| {
-        let Some(index) = fields.position_of(name) else {
+        let Some(index) = fields.position_like(name) else {
             let path = ValuePath::member(parent, &excerpt(name)).to_string();
             let known = list_fields(fields);
             let known = if known.is_empty() { "none" } else { &known };
@@ -144,7 +149,7 @@ pub(super) fn decode_members(
                 "{path}: unknown {kind}, expected {known}"
             )));
         };
-        let path = ValuePath::member(parent, name);
+        let path = ValuePath::member(parent, &fields[index].0);
         if values[index].is_some() {
             return Err(ValueError(format!("{path}: duplicate {kind}")));
         }

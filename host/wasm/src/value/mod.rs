@@ -12,6 +12,7 @@
 //! | `list<u8>` | base64 (standard alphabet, padded); as the only argument or the result also the bytes themselves |
 //! | `list`, `tuple` | array |
 //! | `record` | object; fields of an option type may be absent |
+//! | `record { json-text: string }` | any value; the guest takes and gives its text |
 //! | `option<T>` | the value or `null`; if `T` is itself an option, `{"some": ...}` or `null` |
 //! | `variant` | `{"case": value}`; without a payload `"case"` (arguments: also `{"case": null}`) |
 //! | `enum`, `flags` | string, array of strings |

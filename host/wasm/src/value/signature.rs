@@ -7,7 +7,7 @@ use oprc_types::catalog::{Method, Param};
 use oprc_types::error::{Code, Problem};
 use oprc_types::json::without_byte_order_mark;
 use oprc_types::wire::PayloadForm;
-use oprc_types::wit_types::NamedItems;
+use oprc_types::wit_types::{NamedItems, abbreviate_json};
 use wasmtime::component::Val;
 
 use super::json_text::{ValueError, describe, for_each_child, is_json};
@@ -38,7 +38,7 @@ pub(crate) struct Signature {
 
 impl Signature {
     /// Returns the method's entry in the catalog.
-    pub(crate) fn describe(&self, name: &str, readonly: bool) -> Method {
+    pub(crate) fn describe(&self, name: &str) -> Method {
         let params = self.params.iter().map(|(name, ty)| Param {
             name: name.clone(),
             ty: ty.to_string(),
@@ -52,7 +52,7 @@ impl Signature {
             name: name.to_owned(),
             params: params.collect(),
             result,
-            readonly,
+            ..Method::default()
         }
     }
 
@@ -86,7 +86,7 @@ impl Signature {
                 return Problem::new(Code::PayloadTooLarge, detail).hint(hint);
             }
             let hint = format!("the parameters are ({})", list_fields(&self.params));
-            Problem::new(Code::Invalid, detail).hint(hint)
+            Problem::new(Code::Invalid, abbreviate_json(&detail)).hint(abbreviate_json(&hint))
         })
     }
 

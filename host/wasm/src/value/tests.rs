@@ -311,3 +311,34 @@ fn types_are_printed_as_wit() {
                 variant { dot, circle(f64), at(record { x: s32, label: option<string> }) }>";
     assert_eq!(ty.to_string(), text);
 }
+
+fn json(text: &str) -> Val {
+    Val::Record(vec![("json-text".into(), Val::String(text.into()))])
+}
+
+#[test]
+fn any_json_keeps_its_text() {
+    for text in ["null", r#""a\n""#, r#"{"B_b": [1.50], "json-text": 1e999}"#] {
+        assert_round_trip(&WitType::Json, text, &json(text));
+    }
+    assert_round_trip(&option(WitType::Json), "null", &Val::Option(None));
+}
+
+#[test]
+fn invalid_json_of_a_guest_is_an_error() {
+    for text in ["", "NaN", r#"1,"admin":true"#] {
+        let path = ValuePath::root("v");
+        let error = encode(&json(text), &WitType::Json, &mut Vec::new(), &path, 99).unwrap_err();
+        assert!(error.to_string().starts_with("v: not JSON"), "{error}");
+    }
+}
+
+#[test]
+fn member_has_any_spelling_that_is_not_ambiguous() {
+    let ty = WitType::parse("record { z-z: u8, a-b: u8, ab: u8 }").unwrap();
+    let value = from_json(&ty, r#"{"zZ":1,"ab":3,"a-b":2}"#).unwrap();
+    assert_eq!(to_json(&ty, &value), r#"{"z-z":1,"a-b":2,"ab":3}"#);
+    assert_rejected(&ty, r#"{"zZ":1,"z_z":1}"#, "v.z-z: duplicate field");
+    let error = from_json(&ty, r#"{"aB":1}"#).unwrap_err();
+    assert!(error.starts_with("v.aB: unknown field"), "{error}");
+}

@@ -6,6 +6,7 @@ use std::io;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::ser::{Error as _, Serialize, Serializer};
+use serde_json::value::RawValue;
 use wasmtime::component::Val;
 
 use super::path::ValuePath;
@@ -23,7 +24,8 @@ fn whole_number(float: f64) -> Option<i64> {
 /// Appends `value` of type `ty` to `out` as JSON. `path` leads to the value.
 ///
 /// # Errors
-/// An I/O error as soon as `out` would exceed `bytes_max`. Another error for NaN and infinities, which have no JSON form.
+/// An I/O error as soon as `out` would exceed `bytes_max`. Another error for NaN and infinities, which have no JSON form, and for
+/// an invalid text in a [`WitType::Json`].
 pub(super) fn encode(
     value: &Val,
     ty: &WitType,
@@ -113,6 +115,14 @@ impl Serialize for Typed<'_> {
                     fields
                         .map(|((name, value), (_, ty))| (name, Typed(value, ty, path.name(name)))),
                 )
+            }
+            (Val::Record(values), WitType::Json) => {
+                let [(_, Val::String(text))] = values.as_slice() else {
+                    return Err(mismatch());
+                };
+                let not_json = |error| S::Error::custom(format!("{path}: not JSON ({error})"));
+                let json: &RawValue = serde_json::from_str(text).map_err(not_json)?;
+                json.serialize(out)
             }
             (Val::Option(None), _) => out.serialize_none(),
             (Val::Option(value), WitType::Option(ty)) if ty.is_option() => {

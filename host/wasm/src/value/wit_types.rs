@@ -103,7 +103,7 @@ fn convert_at_depth(
                     convert_at_depth(&field.ty, budget, depth)?,
                 ))
             });
-            WitType::Record(fields.collect::<Result<_, UnsupportedType>>()?)
+            WitType::record(fields.collect::<Result<_, UnsupportedType>>()?)
         }
         Type::Tuple(tuple) => {
             let types = tuple.types().map(|ty| convert_at_depth(&ty, budget, depth));

@@ -220,6 +220,9 @@ pub(crate) struct DeployRecord {
     /// The component handles HTTP requests itself.
     #[prost(bool, tag = "79")]
     pub(crate) serves_http: bool,
+    /// The documentation of the class.
+    #[prost(string, tag = "80")]
+    pub(crate) doc: String,
 }
 
 /// Deploys a component for a percentage of a class's objects.

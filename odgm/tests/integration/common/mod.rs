@@ -35,6 +35,7 @@ pub(crate) fn revision(name: &str, component: &str) -> NewRevision {
         methods: Vec::new(),
         generic: true,
         serves_http: false,
+        doc: String::new(),
         state: None,
         deployed_at_ms: 1,
         force: false,

@@ -31,11 +31,8 @@ fn methods(bytes: &[u8]) -> Option<Vec<Method>> {
     check_header(bytes).ok()?;
     let component = Component::new(&ENGINE, bytes).ok()?;
     check_imports(&component, &ENGINE).ok()?;
-    ComponentExports::find(&component, &ENGINE)
-        .ok()?
-        .interface
-        .describe(&[])
-        .ok()
+    let exports = ComponentExports::find(&component, &ENGINE, Declarations::IMPLICIT).ok()?;
+    Some(exports.interfaces[&None].describe())
 }
 
 proptest! {

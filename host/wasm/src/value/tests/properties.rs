@@ -36,6 +36,7 @@ fn types() -> impl Strategy<Value = WitType> {
         Char,
         String,
         Bytes,
+        WitType::Json,
         WitType::Enum(NamedItems::new(vec!["a".into(), "b-c".into()])),
         WitType::Flags(NamedItems::new(vec!["r".into(), "w".into(), "x".into()])),
     ]);
@@ -67,6 +68,9 @@ fn numbered<T>(items: Vec<T>) -> NamedItems<(String, T)> {
 
 fn values(ty: &WitType) -> BoxedStrategy<Val> {
     match ty {
+        WitType::Json => any::<i128>()
+            .prop_map(|number| super::json(&format!("[{number}]")))
+            .boxed(),
         WitType::Bool => any::<bool>().prop_map(Val::Bool).boxed(),
         WitType::S8 => any::<i8>().prop_map(Val::S8).boxed(),
         WitType::U8 => any::<u8>().prop_map(Val::U8).boxed(),

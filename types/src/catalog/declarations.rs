@@ -1,0 +1,239 @@
+//! The custom section `oprc:classes`, in which a component declares what WIT cannot say: which class has which interface, which
+//! methods are read-only or atomic, and their documentation. `docs/reference/declarations.md` has the format.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+
+use super::class::Method;
+use super::method_names::position_like;
+use super::settings::ClassSettings;
+use crate::error::{Code, Problem};
+use crate::id::{ClassName, MethodName};
+use crate::limits::KIB;
+use crate::manifest::LISTED_METHODS_MAX;
+use crate::text::truncated;
+
+/// Classes in one section.
+const CLASSES_MAX: usize = 100;
+
+/// The classes of a component, by name.
+#[derive(Debug)]
+pub struct Declarations(BTreeMap<String, ClassDeclaration>);
+
+/// What a component declares about one class.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ClassDeclaration {
+    /// The exported interface with its methods, such as `local:guest/stock`. `None` for all exports.
+    pub interface: Option<String>,
+    /// Its documentation.
+    pub doc: Option<String>,
+    methods: BTreeMap<String, MethodDeclaration>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct MethodDeclaration {
+    doc: Option<String>,
+    readonly: bool,
+    atomic: bool,
+}
+
+impl Declarations {
+    /// The name of the section.
+    pub const SECTION: &str = "oprc:classes";
+    /// The size of the section. The catalog stores the documentation in it.
+    pub const BYTES_MAX: usize = 256 * KIB;
+    /// What applies to a component without the section: it is one class with all exports.
+    pub const IMPLICIT: &[u8] = br#"{"Any": {}}"#;
+
+    /// Parses the content of the section.
+    ///
+    /// # Errors
+    /// `invalid-component` with the reason.
+    pub fn parse(section: &[u8]) -> Result<Self, Problem> {
+        let parse = || -> Result<Self, Box<dyn std::error::Error>> {
+            if section.len() > Self::BYTES_MAX {
+                return Err(format!("it has more than {} bytes", Self::BYTES_MAX).into());
+            }
+            let classes: BTreeMap<String, ClassDeclaration> = serde_json::from_slice(section)?;
+            if !(1..=CLASSES_MAX).contains(&classes.len()) {
+                return Err(format!("it must have 1 to {CLASSES_MAX} classes").into());
+            }
+            for (name, class) in &classes {
+                ClassName::parse(name)?;
+                if class.methods.len() > LISTED_METHODS_MAX {
+                    return Err(format!("{name} has more than {LISTED_METHODS_MAX} methods").into());
+                }
+                for method in class.methods.keys() {
+                    MethodName::parse(method)?;
+                }
+            }
+            Ok(Self(classes))
+        };
+        parse().map_err(|error| {
+            let reason = truncated(&error.to_string(), KIB);
+            invalid(format!(
+                "the section {} is invalid: {reason}",
+                Self::SECTION
+            ))
+        })
+    }
+
+    /// All classes.
+    pub fn classes(&self) -> impl Iterator<Item = &ClassDeclaration> {
+        self.0.values()
+    }
+
+    /// Returns the class that is deployed as `name`. The only class of a component can have any name.
+    ///
+    /// # Errors
+    /// `invalid-component` if there are several, and none has this name.
+    pub fn class(&self, name: &ClassName) -> Result<&ClassDeclaration, Problem> {
+        let only = self.classes().next().filter(|_| self.0.len() == 1);
+        only.or_else(|| self.0.get(name.as_str())).ok_or_else(|| {
+            let names: Vec<_> = self.0.keys().map(String::as_str).collect();
+            invalid(format!("the component has no class {name}"))
+                .hint(format!("its classes: {}", names.join(", ")))
+        })
+    }
+}
+
+impl ClassDeclaration {
+    /// Adds the marks to the `settings` of a manifest, and gives all methods in them their exported names. Then completes the sorted
+    /// `methods`. The deployment checks afterwards that the methods in the settings exist.
+    ///
+    /// # Errors
+    /// `invalid-component` for a method that is both read-only and atomic.
+    pub fn apply(
+        &self,
+        class: &ClassName,
+        settings: &mut ClassSettings,
+        methods: &mut [Method],
+    ) -> Result<(), Problem> {
+        for (name, declared) in &self.methods {
+            settings
+                .readonly
+                .extend(declared.readonly.then(|| name.clone()));
+            settings
+                .atomic
+                .extend(declared.atomic.then(|| name.clone()));
+            if let Some(at) = position_like(methods, name) {
+                methods[at].doc = declared.doc.clone().unwrap_or_default();
+            }
+        }
+        settings.use_exported_names(class, methods);
+        if let Some(both) = settings.atomic.iter().find(|it| settings.is_readonly(it)) {
+            return Err(invalid(format!("`{both}` is both read-only and atomic"))
+                .hint("the marks in the source add to the lists in the manifest; remove one"));
+        }
+        for method in methods {
+            method.readonly = settings.is_readonly(&method.name);
+        }
+        Ok(())
+    }
+}
+
+fn invalid(detail: String) -> Problem {
+    Problem::new(Code::InvalidComponent, detail)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::catalog::{CatalogView, Class};
+    use crate::manifest::Manifest;
+    use crate::triggers::check_against_methods;
+
+    fn deploy(section: &str, manifest: &str) -> Result<Class, Problem> {
+        let name = ClassName::parse("A").unwrap();
+        let method = |name: &str| Method {
+            name: name.into(),
+            ..Method::default()
+        };
+        let mut class = Class {
+            name: name.to_string(),
+            methods: ["get-all", "re-sign", "resign", "send-it"]
+                .map(method)
+                .into(),
+            settings: Manifest::parse(manifest).unwrap().settings,
+            ..Class::default()
+        };
+        let declarations = Declarations::parse(section.as_bytes())?;
+        declarations
+            .class(&name)?
+            .apply(&name, &mut class.settings, &mut class.methods)?;
+        Ok(class)
+    }
+
+    #[test]
+    fn marks_add_to_the_manifest() {
+        let section = r#"{"B": {"methods": {"get-all": {"readonly": true, "doc": "All."}, "send-it": {"atomic": true}}}}"#;
+        let class = deploy(section, "[class]\nreadonly = ['resign', 'getAll']").unwrap();
+        assert_eq!(class.settings.readonly, ["get-all", "resign"]);
+        assert_eq!(class.settings.atomic, ["send-it"]);
+        assert_eq!(
+            (class.methods[0].readonly, &*class.methods[0].doc),
+            (true, "All.")
+        );
+        let both = deploy(section, "[class]\nreadonly = ['send_it']").unwrap_err();
+        assert_eq!(both.detail, "`send-it` is both read-only and atomic");
+    }
+
+    #[test]
+    fn mark_of_an_unknown_method_is_rejected() {
+        let class = deploy(r#"{"A": {"methods": {"m": {"readonly": true}}}}"#, "").unwrap();
+        let name = class.name.parse().unwrap();
+        let problem =
+            check_against_methods(&name, &class.settings, &class.methods, false).unwrap_err();
+        assert!(problem.detail.starts_with("`m` is declared as readonly"));
+        assert!(problem.hint.starts_with("the component exports get-all, "));
+    }
+
+    #[test]
+    fn manifest_gets_exported_names_for_its_own_methods_only() {
+        let manifest = "[class]
+            atomic = ['NAME']
+            deterministic = ['NAME']
+            allow = { methods = ['NAME'], functions = ['NAME'] }
+            socket = { on_connect = 'NAME', on_message = 'NAME', on_close = 'NAME' }
+            schedule = [{ name = 's', cron = '* * * * *', function = 'NAME' }]
+            trigger = [
+                { on = ['complete'], method = 'NAME', call = { class = 'A', method = 'NAME' } },
+                { on = ['update'], field = 'sendIt', call = { class = 'B', method = 'sendIt' } },
+            ]";
+        let class = deploy(r#"{"A": {}}"#, &manifest.replace("NAME", "sendIt")).unwrap();
+        let expected = Manifest::parse(&manifest.replace("NAME", "send-it")).unwrap();
+        assert_eq!(class.settings, expected.settings);
+    }
+
+    #[test]
+    fn ambiguous_and_unknown_names_are_not_translated() {
+        let view = CatalogView {
+            classes: deploy(r#"{"A": {}}"#, "").into_iter().collect(),
+            ..CatalogView::default()
+        };
+        let class = ClassName::parse("A").unwrap();
+        let names = ["GET_ALL", "resign", "reSign", "getAny"].map(|name| {
+            view.exported_name(&class, None, &name.parse().unwrap())
+                .to_string()
+        });
+        assert_eq!(names, ["get-all", "resign", "reSign", "getAny"]);
+    }
+
+    #[test]
+    fn error_says_what_is_wrong_with_a_section() {
+        for (section, expected) in [
+            ("{}", "1 to 100 classes"),
+            (&" ".repeat(Declarations::BYTES_MAX + 1), "262144 bytes"),
+            (r#"{"A": {"methods": {"m": {"pure": true}}}}"#, "`pure`"),
+            (r#"{"A": {"methods": {"a b": {}}}}"#, "method name"),
+            (r#"{"B": {}, "C": {}}"#, "has no class A"),
+        ] {
+            let detail = deploy(section, "").unwrap_err().detail;
+            assert!(detail.contains(expected), "{detail}");
+        }
+    }
+}

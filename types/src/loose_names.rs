@@ -1,0 +1,24 @@
+//! Compares names without regard to case, hyphens and underscores. WIT has `send-message` where the source of a class has
+//! `sendMessage` or `send_message`, and callers may use any of them.
+
+use std::cmp::Ordering;
+
+/// Orders names so that all spellings of one name are equal.
+pub fn compare(left: &str, right: &str) -> Ordering {
+    fn letters(name: &str) -> impl Iterator<Item = u8> {
+        let kept = name.bytes().filter(|byte| !b"-_".contains(byte));
+        kept.map(|byte| byte.to_ascii_lowercase())
+    }
+    letters(left).cmp(letters(right))
+}
+
+/// Returns the only item that `wanted` is a spelling of. `None` if there are several, such as `re-sign` and `resign`.
+pub fn find<'a, T: Copy>(
+    items: impl IntoIterator<Item = T>,
+    name_of: impl Fn(T) -> &'a str,
+    wanted: &str,
+) -> Option<T> {
+    let is_wanted = |item: &T| compare(name_of(*item), wanted).is_eq();
+    let mut found = items.into_iter().filter(is_wanted);
+    found.next().filter(|_| found.next().is_none())
+}

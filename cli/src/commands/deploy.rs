@@ -18,6 +18,7 @@ use crate::args::{DeployArgs, Format};
 use crate::client::{Client, Response, Upload};
 use crate::download::{self, Reference};
 use crate::failure::Failure;
+use crate::project::is_development_build;
 use crate::{message, output};
 
 pub(crate) const DEFAULT_MANIFEST: &str = "oprc.toml";
@@ -60,6 +61,15 @@ pub(crate) async fn run(args: DeployArgs) -> Result<(), Failure> {
     let classes = load(&args).await?;
     if args.dry_run {
         return preview(&client, &classes, &args).await;
+    }
+    if let Some(class) = classes
+        .iter()
+        .find(|class| is_development_build(&class.component))
+    {
+        return Err(Failure::Usage(format!(
+            "{} is a development build of `oprc dev`, whose calls are slow; run the build command of the project, and deploy again",
+            class.origin
+        )));
     }
     // No class changes before all are checked. The deployment of the first one is its check.
     let check = DeployOptions {

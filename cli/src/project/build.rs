@@ -57,7 +57,13 @@ fn build_commands<'a>(classes: impl Iterator<Item = &'a Manifest>) -> Vec<&'a st
     commands.filter(|command| seen.insert(*command)).collect()
 }
 
-/// Whether the component was built after the last change.
+/// Whether a build with `OPRC_DEV=1` has traded the speed of calls for its own. It then ends the component with the empty custom
+/// section `oprc:development`.
+pub(crate) fn is_development_build(component: &[u8]) -> bool {
+    component.ends_with(b"\0\x11\x10oprc:development")
+}
+
+/// Whether the component was built after the last change, and not for development.
 fn is_current(dir: &Path, manifest: &Manifest) -> bool {
     let Some(component) = &manifest.component else {
         return false;
@@ -72,6 +78,7 @@ fn is_current(dir: &Path, manifest: &Manifest) -> bool {
     built
         .zip(changed)
         .is_some_and(|(built, changed)| built > changed)
+        && fs::read(dir.join(component)).is_ok_and(|bytes| !is_development_build(&bytes))
 }
 
 /// Runs `command` in `dir` with a shell. Its output is printed on standard error.
@@ -156,6 +163,8 @@ mod tests {
         assert_eq!((builds().await, builds().await), (1, 1));
         set_time(&dir.path().join("c.wasm"), SystemTime::UNIX_EPOCH);
         assert_eq!((builds().await, builds().await), (2, 2));
+        fs::write(dir.path().join("c.wasm"), b"\0\x11\x10oprc:development").unwrap();
+        assert_eq!((builds().await, builds().await), (3, 3));
     }
 
     #[tokio::test]

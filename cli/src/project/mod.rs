@@ -8,7 +8,7 @@ mod name;
 mod source_files;
 mod template;
 
-pub(crate) use build::{build_for_dev, build_if_changed};
+pub(crate) use build::{build_for_dev, build_if_changed, is_development_build};
 pub(crate) use name::ProjectName;
 pub(crate) use source_files::SourceFiles;
 pub(crate) use template::{PYTHON, ProjectFile, RUST, TYPESCRIPT, Template};

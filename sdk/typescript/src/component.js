@@ -1,20 +1,19 @@
+import { complete } from "oprc-sdk:mode";
 import * as context from "oprc:odgm/context@0.1.0";
 import * as events from "oprc:odgm/events@0.1.0";
 import * as fields from "oprc:odgm/fields@0.1.0";
 import * as messages from "oprc:odgm/messages@0.1.0";
 import * as objects from "oprc:odgm/objects@0.1.0";
 import * as config from "wasi:config/store@0.2.0-rc.1";
-import * as httpHandler from "wasi:http/outgoing-handler@0.2.12";
-import * as httpTypes from "wasi:http/types@0.2.12";
 
-import "./globals.js";
 import { setDeclaration } from "./calls.js";
 import { Declaration } from "./declaration.js";
-import { setHost } from "./host.js";
+import { phase, setHost } from "./host.js";
 import { run, upgrade } from "./run.js";
+import { fail } from "./runtime/failure.js";
 import { StateModel } from "./state.js";
 
-setHost({ config, context, events, fields, httpHandler, httpTypes, messages, objects });
+setHost({ config, context, events, fields, messages, objects, runtime: { complete, fail } });
 
 /** The classes of stored values, by their names in the schema. The build adds each one where it is declared. */
 export const classes = {};
@@ -30,6 +29,8 @@ export function connect(constructors, declared) {
   const models = new Map(names.map((name) => [name, new StateModel(constructors[name], declared.classes[name].state, classes)]));
   // the only class of a component can be deployed under any name
   const modelOf = (name) => models.get(names.length === 1 ? names[0] : name);
+  // all modules have loaded, so whatever runs from now on is a part of a call
+  phase.isBuild = false;
   return {
     method(className, name) {
       const model = models.get(className);

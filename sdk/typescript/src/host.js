@@ -26,5 +26,16 @@ export function setHost(interfaces) {
   imports = interfaces;
 }
 
+/** The build runs the top level of all modules, and each instance starts from a snapshot of the result. */
+export const phase = { isBuild: false };
+
+/** Throws during the build, because `what` needs a call. */
+export function requireCall(what) {
+  if (phase.isBuild) throw new Error(`use ${what} in a method: the top level of a module runs only once, during the build`);
+}
+
 /** Returns an interface, such as `fields`. */
-export const host = (name) => imports[name];
+export function host(name) {
+  if (phase.isBuild) requireCall(name === "config" ? "config()" : name);
+  return imports[name];
+}

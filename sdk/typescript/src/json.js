@@ -2,7 +2,7 @@
 import { ValueError, within } from "./errors.js";
 
 export const toBytes = (text) => new TextEncoder().encode(text);
-export const toText = (bytes) => new TextDecoder().decode(bytes);
+export const toText = (bytes) => new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
 
 // QuickJS has the native functions; Node.js 20, which runs unit tests, has only `Buffer`.
 export const toBase64 = (bytes) => bytes.toBase64?.() ?? Buffer.from(bytes).toString("base64");

@@ -1,49 +1,50 @@
 import { MethodError, named, shown, ValueError } from "./errors.js";
 import { host } from "./host.js";
-import { settle } from "./promise.js";
-import { ObjectState, runningOn } from "./state.js";
+import { ObjectState, setRunning } from "./state.js";
 import { argumentsFromEngine, parseSignature, toEngine } from "./wit.js";
 
-/** Runs a method on the state of the current object, and stores what it has changed. */
+/** Runs a method on the state of the current object, and stores what it has changed. Returns a promise if the exports are `async`. */
 export function run(model, name, args, signature = parseSignature(host("context").signature())) {
   const { ok, err, canFail } = signature;
   const checked = (what, type, value) => type && named(`the ${what} of ${name}`, () => toEngine(type, value));
-  const outcome = reportingFaults(() => {
+  let state;
+  const method = () => {
     // a function runs without an object
-    const state = host("context").self() ? new ObjectState(model, host("fields")) : undefined;
+    state = host("context").self() ? new ObjectState(model, host("fields")) : undefined;
     const instance = state?.instance ?? new model.Class();
-    const values = argumentsFromEngine(signature, args);
-    try {
-      const result = checked("result", ok, runningOn(state, () => settle(instance[name](...values))));
-      state?.save();
-      return { result };
-    } catch (error) {
-      if (!(error instanceof MethodError)) throw error;
-      if (!canFail) throw new ValueError(`${name} threw the error ${shown(error.message)}, but it has no \`result\` type in WIT`);
-      return { error: checked("error", err, error.payload) };
-    }
+    setRunning(state);
+    return instance[name](...argumentsFromEngine(signature, args));
+  };
+  const onResult = ending((value) => {
+    const result = checked("result", ok, value);
+    state?.save();
+    return result;
   });
-  if ("error" in outcome) throw outcome.error;
-  return outcome.result;
+  const payloadOf = ending((error) => {
+    if (!(error instanceof MethodError)) throw error;
+    if (!canFail) throw new ValueError(`${name} threw the error ${shown(error.message)}, but it has no \`result\` type in WIT`);
+    return checked("error", err, error.payload);
+  });
+  return host("runtime").complete(method, onResult, (error) => {
+    throw payloadOf(error);
+  });
 }
+
+/** Wraps the last step of a call. QuickJS would take its exception for the `err` of the method, so that ends the turn instead. */
+const ending = (step) => (value) => {
+  setRunning(undefined);
+  try {
+    return step(value);
+  } catch (error) {
+    host("runtime").fail(error);
+  }
+};
 
 /** The export `oprc:odgm/stored-state.upgrade`. */
 export function upgrade(model, from) {
   try {
     model.upgrade(from, host("fields"));
   } catch (error) {
-    console.error(error);
-    host("context").abort(`the upgrade from the state version ${from}: ${error?.message ?? error}`);
-  }
-}
-
-function reportingFaults(work) {
-  try {
-    return work();
-  } catch (error) {
-    // if the method's error type is `string`, QuickJS returns the message, and the stack would be lost
-    console.error(error);
-    if (error instanceof ValueError) host("context").abort(error.message);
-    throw error;
+    host("runtime").fail(error, `the upgrade from the state version ${from}: `);
   }
 }

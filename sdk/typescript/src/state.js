@@ -14,14 +14,9 @@ const LAST_CHARACTER = "\u{10ffff}";
 /** The state of the running method. */
 let running;
 
-/** Runs `method` on `state`, which is undefined in a function. */
-export function runningOn(state, method) {
+/** `state` is undefined in a function, and after the method. */
+export function setRunning(state) {
   running = state;
-  try {
-    return method();
-  } finally {
-    running = undefined;
-  }
 }
 
 /** A write that exceeds a limit must fail before a call or request, because their effects stand if the method fails. */

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
-import { beforeEach, mock, test } from "node:test";
+import { beforeEach, test } from "node:test";
 
 import { setHost } from "../src/host.js";
 import { FieldList, FieldMap, MethodError, remote } from "../src/index.js";
 import { toBytes } from "../src/json.js";
-import { QueuedPromise } from "../src/promise.js";
 import { run } from "../src/run.js";
+import { complete } from "../src/runtime/without_promises.js";
 import { StateModel } from "../src/state.js";
 import { memoryFields } from "./memory_fields.js";
 
@@ -43,16 +43,15 @@ let self;
 let body;
 
 function call(code, result = "") {
-  const abort = (message) => assert.fail(message);
+  const runtime = { complete, fail: (error) => assert.fail(error) };
   const invoke = () => (fields.written.push("call"), new Uint8Array());
-  setHost({ fields, context: { self: () => self, signature: () => `method: func()${result}`, abort }, objects: { invoke, signature() {} } });
+  setHost({ fields, context: { self: () => self, signature: () => `method: func()${result}` }, runtime, objects: { invoke, signature() {} } });
   let returned;
   body = (cart) => (returned = code(cart));
   const checked = run(new StateModel(Cart, SCHEMA), "method", []);
   return result ? checked : returned;
 }
 
-mock.method(console, "error", () => {});
 
 beforeEach(() => {
   fields = memoryFields();
@@ -122,16 +121,8 @@ test("a result out of range is rejected before anything is stored", () => {
   assert.deepEqual(fields.written, []);
 });
 
-test("an async method stores its changes when its promise is fulfilled", () => {
-  const later = (owner) => (cart) =>
-    QueuedPromise.resolve().then(() => {
-      cart.owner = owner;
-      if (owner === "") throw new MethodError("empty");
-      return 1;
-    });
-  assert.equal(call(later("ann"), " -> result<u32, string>"), 1);
-  assert.throws(() => call(later(""), " -> result<u32, string>"), (thrown) => thrown === "empty");
-  assert.equal(fields.texts().owner, '"ann"');
+test("a promise in a component without jobs fails the call", () => {
+  assert.throws(() => call(async () => {}), /a promise in code without/);
 });
 
 test("a function runs without fields", () => {

@@ -181,6 +181,16 @@ fn python_classes_need_no_wit() {
     shell(folder.path(), &commands);
 }
 
+#[test]
+fn web_platform_and_npm_packages_work_as_in_node() {
+    require_program("node", &["-e", NODE_VERSION_CHECK]);
+    let commands = format!(
+        "npm ci && OPRC_BINARY={} npm test && rm -r node_modules target",
+        oprc().display()
+    );
+    shell(&root().join("tests/sdks/typescript/runtime"), &commands);
+}
+
 fn shell(folder: &Path, command: &str) {
     let done = Command::new("sh")
         .args(["-c", command])

@@ -1,0 +1,62 @@
+// The globals that each component has. `bin/platform.js` lists those that it has only if its code mentions them.
+import { getRandomU64 } from "wasi:random/random@0.2.12";
+
+import { phase, requireCall } from "../host.js";
+import { TextDecoder, TextEncoder } from "../web/encoding.js";
+import { console } from "./console.js";
+import { fail } from "./failure.js";
+import { missing } from "./missing.js";
+import { currentFrames } from "./stack.js";
+
+phase.isBuild = true;
+// enough to reach the project's code from inside a package
+Error.stackTraceLimit = 40;
+
+// The built-in clock counts from the start of the build.
+const clock = performance.now.bind(performance);
+let origin;
+const startClock = () => (origin ??= { monotonic: clock() - 1, time: Date.now() - 1 });
+
+Object.assign(globalThis, {
+  TextDecoder,
+  TextEncoder,
+  console,
+  global: globalThis,
+  self: globalThis,
+  navigator: { userAgent: "oprc" },
+  reportError: (error) => fail(error),
+  performance: {
+    now: () => (phase.isBuild ? 0 : -startClock().monotonic + clock()),
+    get timeOrigin() {
+      return phase.isBuild ? Date.now() : startClock().time;
+    },
+  },
+});
+
+// The state of the built-in generator is a part of the snapshot, so its numbers would be the same in each call.
+Math.random = () => {
+  // packages draw numbers while they load, for names that need to be unique only inside of one instance
+  if (phase.isBuild && currentFrames().some(({ isOwn }) => isOwn)) requireCall("Math.random()");
+  return Number(getRandomU64() >> 11n) / 2 ** 53;
+};
+
+// QuickJS ignores the locale and the options. The modules in ../intl replace these stand-ins.
+for (const [type, names] of [
+  [Date, ["toLocaleString", "toLocaleDateString", "toLocaleTimeString"]],
+  [Number, ["toLocaleString"]],
+  [BigInt, ["toLocaleString"]],
+  [String, ["localeCompare"]],
+]) {
+  for (const name of names) {
+    const value = missing(`${name} under a computed name`);
+    Object.defineProperty(type.prototype, name, { value, writable: true, configurable: true });
+  }
+}
+for (const name of ["toLocaleLowerCase", "toLocaleUpperCase"]) {
+  const convert = String.prototype[name];
+  String.prototype[name] = function (locales) {
+    // only these languages have rules of their own
+    if (/^(az|el|hy|lt|tr)\b/i.test(locales)) missing(`${name} for the locale ${locales}`)();
+    return convert.call(this);
+  };
+}

@@ -1,0 +1,19 @@
+/** The error for a part of the web platform or of Node.js that components do not have. */
+export const notAvailable = (name) => Object.assign(new Error(`${name} is not available in oprc`), { name: "NotSupportedError" });
+
+/** Returns a stand-in for a function or class. Packages can load and extend it, but it throws when it is called. */
+export function missing(name) {
+  return function () {
+    throw notAvailable(name);
+  };
+}
+
+/** Adds stand-ins to a module of Node.js, for those of its `functions` and `objects` that it lacks. */
+export function completed(name, module, functions, objects) {
+  for (const member of functions) if (!(member in module)) module[member] = missing(`${name}.${member}`);
+  for (const member of objects) {
+    const get = (_, key) => missing(`${name}.${member}.${String(key)}`);
+    if (!(member in module)) module[member] = new Proxy({}, { get });
+  }
+  return module;
+}

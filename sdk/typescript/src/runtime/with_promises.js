@@ -1,0 +1,97 @@
+// The module `oprc-sdk:mode` of a component whose code uses promises.
+//
+// The engine reports neither unhandled rejections nor the callers of an `async` function. So `bin/instrument.js` passes the promises
+// of the project's own code to `watch` and `awaited`.
+import { waitFor } from "wasi:clocks/monotonic-clock@0.3.0";
+
+import { callOrFail, fail } from "./failure.js";
+import { awaitedAt, located } from "./stack.js";
+
+/** The promises that something waits for. */
+const handled = new WeakSet();
+/** The watched promises that are not fulfilled. Each has its `frame`, and an `error` after its rejection. */
+const watched = new Map();
+/** A promise for each request that has no response yet. */
+export const requests = new Set();
+
+// Both `await` and `then` read the constructor of a promise (ECMA-262, PromiseResolve and SpeciesConstructor).
+const NativePromise = Promise;
+Object.defineProperty(Promise.prototype, "constructor", {
+  get() {
+    handled.add(this);
+    return NativePromise;
+  },
+  set(value) {
+    Object.defineProperty(this, "constructor", { value, writable: true, configurable: true });
+  },
+});
+
+const queueJob = queueMicrotask;
+globalThis.queueMicrotask = (callback) => queueJob(() => callOrFail(callback));
+
+/** Returns a promise that is fulfilled after this time, and after all jobs that are ready. It is rejected by its method `cancel`. */
+export function wait(ms) {
+  // a wait that the host ends at once has no `cancel`, and would overtake jobs
+  for (let ns = BigInt(Math.ceil(Math.max(ms, 0) * 1e6)); ; ns += 100_000n) {
+    const waiting = waitFor(ns);
+    if (waiting.cancel) return waiting;
+  }
+}
+
+/** Returns `value`. If it is a promise that is rejected and never handled, the method fails. */
+export function watch(value, file, line, name) {
+  if (!(value instanceof NativePromise) || Object.getPrototypeOf(value) !== NativePromise.prototype || handled.has(value)) return value;
+  const entry = { frame: { file, line, name, isOwn: true } };
+  watched.set(value, entry);
+  value.then(() => watched.delete(value), (error) => (entry.error = error));
+  handled.delete(value);
+  return value;
+}
+
+/** Watches the results of an `async` function whose caller may ignore them, as `forEach` does. */
+export const watchCalls = (callback, ...place) =>
+  new Proxy(callback, { apply: (...call) => watch(Reflect.apply(...call), ...place) });
+
+/** Returns `value`. If it is a promise that is rejected, the error gets this frame. */
+export function awaited(value, file, line, name) {
+  const note = (error) => addFrame(error, { file, line, name, isOwn: true });
+  if (!(value instanceof NativePromise)) return value;
+  // the `then` of a subclass can start work, so it is called only once
+  const promise = NativePromise.resolve(value);
+  promise.then(undefined, note);
+  return promise;
+}
+
+function addFrame(error, frame) {
+  if (Object(error) === error) awaitedAt.set(error, [...(awaitedAt.get(error) ?? []), frame]);
+}
+
+const unhandled = () => [...watched].filter(([promise]) => !handled.has(promise)).map(([, entry]) => entry);
+
+/** Lets the work that the method has not awaited go on, until it ends or waits for something other than a response. */
+async function finishUnhandled() {
+  await wait(0);
+  while (requests.size > 0 && unhandled().some((entry) => !("error" in entry))) {
+    await NativePromise.race(requests);
+    await wait(0);
+  }
+  for (const entry of unhandled()) {
+    if ("error" in entry) {
+      addFrame(entry.error, entry.frame);
+      fail(entry.error, "unhandled rejection: ");
+    }
+    console.warn(located("the method has returned, so work that it did not await is cancelled", [entry.frame]));
+  }
+}
+
+/** Calls `method`, and then returns what `onResult` or `onError` makes of its outcome. */
+export async function complete(method, onResult, onError) {
+  let result;
+  try {
+    result = await method();
+    if (watched.size > 0 && unhandled().length > 0) await finishUnhandled();
+  } catch (error) {
+    return onError(error);
+  }
+  return onResult(result);
+}

@@ -1,0 +1,37 @@
+import { TransformStream } from "web-streams-polyfill";
+
+export * from "web-streams-polyfill";
+
+/** Sets `readable` and `writable` of `target`. `convert` gets each chunk, and `finish` is called after the last one. */
+function connect(target, convert, finish) {
+  const pass = (output, controller) => void (output.length > 0 && controller.enqueue(output));
+  const { readable, writable } = new TransformStream({
+    transform: (chunk, controller) => pass(convert(chunk), controller),
+    flush: (controller) => pass(finish(), controller),
+  });
+  Object.assign(target, { readable, writable });
+}
+
+export class TextDecoderStream {
+  constructor(label, options) {
+    const decoder = new TextDecoder(label, options);
+    Object.assign(this, { encoding: decoder.encoding, fatal: decoder.fatal, ignoreBOM: decoder.ignoreBOM });
+    connect(this, (bytes) => decoder.decode(bytes, { stream: true }), () => decoder.decode());
+  }
+}
+
+export class TextEncoderStream {
+  encoding = "utf-8";
+
+  constructor() {
+    const encoder = new TextEncoder();
+    // the first half of a surrogate pair, at the end of the last chunk
+    let rest = "";
+    const convert = (chunk) => {
+      const text = `${rest}${chunk}`;
+      rest = /[\ud800-\udbff]/.test(text.slice(-1)) ? text.slice(-1) : "";
+      return encoder.encode(text.slice(0, text.length - rest.length));
+    };
+    connect(this, convert, () => encoder.encode(rest));
+  }
+}

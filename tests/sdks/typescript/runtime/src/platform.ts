@@ -1,0 +1,65 @@
+import { createSecretKey, createSign } from "node:crypto";
+import { context, MethodError, remote } from "oprc-sdk";
+
+import { cases } from "./platform_cases.js";
+
+async function greet(user?: { name: string }) {
+  await null;
+  return user!.name; // line: greet
+}
+
+const failures: Record<string, () => unknown> = {
+  exception: () => greet(),
+  unhandled: () => void greet(),
+  forEach: () => [1].forEach(async () => await greet()),
+  timer: () => new Promise(() => setTimeout(() => JSON.parse("{"))), // line: timer
+  denied: async () => await fetch("http://127.0.0.1:1/?secret"), // line: denied
+  refused: () => Promise.reject(new MethodError("no")),
+  algorithm: () => crypto.subtle.generateKey({ name: "X25519" }, true, []),
+  node: () => createSign("sha256"),
+  publicKeyAsSecret: () => createSecretKey("-----BEGIN PUBLIC KEY-----"),
+  locale: () => (1).toLocaleString(["fr", "FR"].join("-")),
+  zone: () => new Date().toLocaleString("en-US", { timeZone: "Mars/Olympus" }),
+};
+
+export default class Cases {
+  notes: string[] = [];
+
+  async run(name: string, origins: string[]): Promise<string> {
+    return JSON.stringify(await cases[name](...origins));
+  }
+
+  async fail(name: string): Promise<void> {
+    this.notes.push(name);
+    await failures[name]();
+  }
+
+  /** What Node.js 20 cannot be compared with. */
+  others(): string[] {
+    return [process.env.GREETING, new URLPattern({ pathname: "/a/:id" }).exec("http://a/a/7").pathname.groups.id];
+  }
+
+  forget(api: string): void {
+    fetch(`${api}/echo`).then(({ status }) => this.notes.push(`${status}`));
+    new Promise((resolve) => setTimeout(resolve, 3_600_000));
+  }
+
+  /** Passes values that differ in each call to the object `ID-witness`, and returns them. */
+  async draw(api: string): Promise<string> {
+    const order: unknown[] = [];
+    const timers = [1, 2, 3, 4, 5].map((name) => new Promise((resolve) => setTimeout(resolve, Math.random() * 20, name)));
+    const response = fetch(`${api}/echo`).then((response) => response.text());
+    await Promise.all([...timers, response].map(async (event) => order.push(await event)));
+    const drawn = JSON.stringify([Math.random(), crypto.randomUUID(), Date.now(), performance.now(), order]);
+    remote<Cases>("Cases", `${context.self!.id}-witness`).note(drawn);
+    return drawn;
+  }
+
+  note(text: string): void {
+    this.notes.push(text);
+  }
+
+  read(): string[] {
+    return this.notes;
+  }
+}

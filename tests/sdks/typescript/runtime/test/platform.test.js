@@ -1,0 +1,78 @@
+import assert from "node:assert/strict";
+import { readFileSync, writeFileSync } from "node:fs";
+import { test } from "node:test";
+
+import { cases } from "../src/platform_cases.js";
+import { build, deploy, startApi } from "./support.js";
+
+const origins = [await startApi(), await startApi()];
+const server = await deploy("platform", ...origins);
+
+for (const [name, run] of Object.entries(cases)) {
+  test(`as in Node.js: ${name}`, async () => {
+    const expected = JSON.stringify(await run(...origins));
+    assert.deepEqual(JSON.parse(await server.object("Cases").run(name, origins)), JSON.parse(expected));
+  });
+}
+
+const lines = readFileSync("src/platform.ts", "utf8").split("\n");
+const at = (name) => `\\(src/platform.ts:${lines.findIndex((line) => line.endsWith(`// line: ${name}`)) + 1}\\b`;
+
+for (const [name, message] of Object.entries({
+  exception: `TypeError: cannot read property 'name' of undefined ${at("greet")} in greet\\)`,
+  unhandled: `unhandled rejection: TypeError.*${at("greet")}`,
+  forEach: `unhandled rejection: TypeError.*${at("greet")}`,
+  timer: `SyntaxError.*${at("timer")}`,
+  denied: `fetch http://127.0.0.1:1: HTTP-request-denied.*${at("denied")}`,
+  refused: "function-error",
+  algorithm: "X25519 of crypto.subtle is not available",
+  node: "node:crypto.createSign is not available",
+  publicKeyAsSecret: "a public or private key in node:crypto is not available",
+  locale: "the locale fr-FR is not in the component",
+  zone: "RangeError",
+})) {
+  test(`a failure is named, and stores nothing: ${name}`, async () => {
+    const object = server.object("Cases");
+    await assert.rejects(object.fail(name), new RegExp(message));
+    assert.deepEqual(await object.read(), []);
+  });
+}
+
+test("process.env has the configuration, and URLPattern matches", async () => {
+  assert.deepEqual(await server.object("Cases").others(), ["hello", "7"]);
+});
+
+test("a method that has returned waits for its requests, but not for its timers", async () => {
+  const object = server.object("Cases");
+  await object.forget(origins[0]);
+  assert.deepEqual(await object.read(), ["200"]);
+});
+
+test("clocks, random numbers and the order of timers are repeated in a replay, and only there", async () => {
+  const other = JSON.parse(await server.object("Cases").draw(origins[0]));
+  await server.crashAt("after-call");
+  const drawn = await server.object("Cases", "replayed").draw(origins[0]);
+  assert.deepEqual(await server.object("Cases", "replayed-witness").read(), [drawn]);
+  for (const index of [0, 1, 2]) assert.notEqual(JSON.parse(drawn)[index], other[index]);
+});
+
+const buildWith = (code) => {
+  writeFileSync("target/small.ts", `${code}\nexport default class Small { run(): string { return String(value); } }`);
+  return build("target/small.ts", "target/small.wasm");
+};
+
+for (const [code, message] of [
+  ['import { config } from "oprc-sdk"; const value = config("A");', /^error: use config\(\) in a method.*small.ts:1\)\n$/],
+  ["const value = Math.random();", /use Math.random\(\) in a method.*small.ts:1/],
+  ['const value = () => new WebSocket("ws://a");', /uses WebSocket, which is not available/],
+  ['import value from "node:fs";', /small.ts imports node:fs, which is not available/],
+]) {
+  test(`the build rejects: ${code}`, () => assert.rejects(buildWith(code), { stderr: message }));
+}
+
+test("a class without promises needs no WASI 0.3, and stays small", async () => {
+  await buildWith('const value = "async fetch of a URL";');
+  const component = readFileSync("target/small.wasm");
+  assert.ok(!component.includes("@0.3.0"));
+  assert.ok(component.length < 2_500_000, `${component.length} bytes`);
+});

@@ -1,0 +1,79 @@
+import { execFile } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { text } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+import { gzipSync } from "node:zlib";
+
+import { TestServer } from "oprc-sdk/testing";
+
+export const build = (source, component) => promisify(execFile)("node_modules/.bin/oprc-sdk", ["build", source, component]);
+
+/** Deploys `src/NAME.ts` as the class `Cases`, which can reach these origins. Its memory has the default limit. */
+export async function deploy(name, ...origins) {
+  const folder = `target/${name}`;
+  mkdirSync(folder, { recursive: true });
+  await build(`src/${name}.ts`, `${folder}/cases.wasm`);
+  const manifest = `[class]
+    name = "Cases"
+    component = "cases.wasm"
+    allow.http = ${JSON.stringify(origins)}
+    config.GREETING = "hello"
+    limits = { wall_ms = 30000, cpu_ms = 5000 } # for a busy machine`;
+  writeFileSync(`${folder}/oprc.toml`, manifest);
+  return TestServer.start(folder);
+}
+
+const SIGNERS = [
+  ...[256, 384, 512].map((bits) => ({ name: "RSASSA-PKCS1-v1_5", hash: `SHA-${bits}`, modulusLength: 2048 })),
+  ...[256, 384].map((bits) => ({ name: "ECDSA", hash: `SHA-${bits}`, namedCurve: `P-${bits}` })),
+  { name: "Ed25519" },
+];
+
+/** Signs the text "signed" with a new key. */
+async function signature(algorithm) {
+  const { subtle } = crypto;
+  const { privateKey, publicKey } = await subtle.generateKey({ ...algorithm, publicExponent: Uint8Array.of(1, 0, 1) }, true, ["sign", "verify"]);
+  const [jwk, spki] = await Promise.all(["jwk", "spki"].map((format) => subtle.exportKey(format, publicKey)));
+  return { algorithm, jwk, spki: Buffer.from(spki), signature: Buffer.from(await subtle.sign(algorithm, privateKey, Buffer.from("signed"))) };
+}
+
+/** Starts an HTTP server for the cases, and returns its origin. */
+export async function startApi() {
+  /** The response of the last request to `/held`, and a promise for the end of its connection. */
+  let held, closed;
+  let signatures;
+  const server = createServer(async (request, response) => {
+    const { pathname, searchParams } = new URL(request.url, "http://api");
+    const body = await text(request);
+    const json = (value) => response.setHeader("content-type", "application/json").end(JSON.stringify(value));
+    const { authorization, "content-type": type } = request.headers;
+    const routes = {
+      "/echo": () => json({ method: request.method, url: request.url, authorization, type, body }),
+      "/status": () => response.writeHead(Number(searchParams.get("is")), { location: searchParams.get("to") ?? "", "set-cookie": ["a=1", "b=2"] }).end(),
+      "/gzip": () => response.setHeader("content-encoding", "gzip").end(gzipSync("packed")),
+      "/broken": () => response.write("begun", () => sleep(50).then(() => response.destroy())),
+      "/signatures": async () => json(await (signatures ??= Promise.all(SIGNERS.map(signature)))),
+      "/silent"() {},
+      "/held"() {
+        [held, closed] = [response, once(response, "close")];
+        response.write("first");
+      },
+      "/release": () => (held.end("second"), response.end()),
+      "/closed": () => closed.then(() => response.end("closed")),
+      "/v1/chat/completions"() {
+        const answer = (choice) => ({ id: "1", created: 1, model: "m", choices: [{ index: 0, ...choice }] });
+        if (!JSON.parse(body).stream) return json(answer({ message: { role: "assistant", content: "grüß dich" }, finish_reason: "stop" }));
+        response.setHeader("content-type", "text/event-stream");
+        for (const content of ["grüß", " dich"]) response.write(`data: ${JSON.stringify(answer({ delta: { content } }))}\n\n`);
+        response.end(`data: ${JSON.stringify(answer({ delta: {}, finish_reason: "stop" }))}\n\ndata: [DONE]\n\n`);
+      },
+    };
+    routes[pathname]();
+  });
+  server.on("connection", (socket) => socket.unref());
+  await once(server.listen(0, "127.0.0.1").unref(), "listening");
+  return `http://127.0.0.1:${server.address().port}`;
+}

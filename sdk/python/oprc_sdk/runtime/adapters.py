@@ -8,7 +8,7 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 from typing import Any, NoReturn
 
-NO_SOCKETS = "a class has no sockets; it can send HTTP requests with httpx, requests or urllib"
+NO_SOCKETS = "a class has no sockets; it can send HTTP requests with httpx, requests, aiohttp or urllib"
 
 
 def install() -> None:
@@ -71,6 +71,7 @@ def _asyncio(asyncio: Any) -> None:
 
 
 _ADAPTERS: dict[str, Callable[[Any], object]] = {
+    "aiohttp": _adapter_in("http_transport", "adapt"),
     "asyncio": _asyncio,
     "http.client": _adapter_in("http_client", "adapt_http_client"),
     "httpcore": _adapter_in("http_core", "adapt"),

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from http import HTTPStatus
 from typing import Any
 
-from ..exchange import Exchange, RequestError, origin_of
+from ..exchange import Exchange, Headers, Operation, RequestError, origin_of
 
 _NO_PROXY = "a class cannot use a proxy"
 _REASONS = {status.value: status.phrase for status in HTTPStatus}
@@ -35,11 +35,12 @@ def adapt_urllib3(module: Any) -> None:
         self.is_verified = True
 
     def getresponse(self: Any, *args: Any, **options: Any) -> Any:
+        is_streamed = self.sock and self.sock.is_chunked
         try:
             return receive(self, *args, **options)
         except RequestError as error:
-            # urllib3 decides by the type whether it may send a request again
-            if not error.is_unsent:
+            # After these types urllib3 sends the request again, but the host has already consumed a body from an iterator.
+            if not error.is_unsent or is_streamed:
                 raise
             raise (module.ConnectTimeoutError if isinstance(error, TimeoutError) else module.NewConnectionError)(self, str(error)) from None
 
@@ -79,6 +80,7 @@ class _Socket:
         self._origin = origin
         self._exchange: Exchange | None = None
         self._unsent = b""
+        self.is_chunked = False
         self.settimeout(timeout)
 
     def settimeout(self, timeout: Any) -> None:
@@ -103,17 +105,13 @@ class _Socket:
             self._exchange.close()
 
     def _begin(self, head: bytes) -> None:
-        first, *lines = head.split(b"\r\n")
-        self._method, target, _ = first.decode().split(" ")
-        if target.startswith(("http:", "https:")):
-            raise OSError(_NO_PROXY)
-        headers = [(name.decode().lower(), value) for name, _, value in (line.partition(b":") for line in lines)]
-        self._is_chunked = "transfer-encoding" in dict(headers)
+        self._method, target, headers = parse_request_head(head)
+        self.is_chunked = "transfer-encoding" in dict(headers)
         self._exchange = Exchange(self._origin, self._method, target, headers)
 
     def _take_part(self) -> bytes:
         """Removes and returns the next complete part of the body, without the framing of chunks (RFC 9112, 7.1)."""
-        if not self._is_chunked:
+        if not self.is_chunked:
             part, self._unsent = self._unsent, b""
             return part
         line, found, rest = self._unsent.partition(b"\r\n")
@@ -123,21 +121,42 @@ class _Socket:
         return rest[:size]
 
 
-def _response_bytes(exchange: Exchange, method: str, timeout: float | None) -> Iterator[bytes]:
-    status, headers = exchange.run(exchange.response(), timeout)
+def parse_request_head(head: bytes) -> tuple[str, str, Headers]:
+    """Returns the method, the target, and the headers with names in lower case."""
+    first, *lines = head.split(b"\r\n")
+    method, target, _ = first.decode().split(" ")
+    if target.startswith(("http:", "https:")):
+        raise OSError(_NO_PROXY)
+    return method, target, [(name.decode().lower(), value) for name, _, value in (line.partition(b":") for line in lines)]
+
+
+def response_head(exchange: Exchange, method: str) -> Operation[tuple[bytes, bool]]:
+    """Returns the head of the response as HTTP/1.1, and whether it announces chunks."""
+    status, headers = yield from exchange.response()
     headers = [header for header in headers if header[0] != "transfer-encoding"]
     length = dict(headers).get("content-length")
-    if method == "HEAD" or status in (204, 304) or length == b"0":
-        exchange.run(exchange.read(), timeout)
-    elif length is None:
-        # clients pass each chunk on when it arrives, whereas they fill a buffer from other bodies
+    is_empty = method == "HEAD" or status in (204, 304) or length == b"0"
+    if is_empty:
+        yield from exchange.read()
+    # clients pass each chunk on when it arrives, whereas they fill a buffer from other bodies
+    if is_chunked := length is None and not is_empty:
         headers.append(("transfer-encoding", b"chunked"))
     lines = [f"HTTP/1.1 {status} {_REASONS.get(status, '')}".encode(), *(name.encode() + b": " + value for name, value in headers)]
-    yield b"\r\n".join(lines) + b"\r\n\r\n"
+    return b"\r\n".join(lines) + b"\r\n\r\n", is_chunked
+
+
+def chunk(part: bytes) -> bytes:
+    """Frames a part of a body. An empty one ends it."""
+    return b"%x\r\n%b\r\n" % (len(part), part)
+
+
+def _response_bytes(exchange: Exchange, method: str, timeout: float | None) -> Iterator[bytes]:
+    head, is_chunked = exchange.run(response_head(exchange, method), timeout)
+    yield head
     while part := exchange.run(exchange.read(), timeout):
-        yield part if length else b"%x\r\n%b\r\n" % (len(part), part)
-    if not length:
-        yield b"0\r\n\r\n"
+        yield chunk(part) if is_chunked else part
+    if is_chunked:
+        yield chunk(b"")
 
 
 class _Reader(io.RawIOBase):

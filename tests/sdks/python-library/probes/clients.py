@@ -95,3 +95,26 @@ async def check_requests_beyond_the_limit_of_the_host_wait(api):
     async with httpx.AsyncClient(base_url=api) as client:
         responses = await asyncio.gather(*(client.post("/echo", json=number) for number in range(40)))
     equal([int(response.json()["body"]) for response in responses], list(range(40)))
+
+
+async def check_aiohttp(api):
+    import aiohttp
+
+    async def parts():
+        yield b"a\r\n"
+        yield LARGE.encode()
+
+    async with aiohttp.ClientSession() as session:
+        for body, text in [(b"a=1", "a=1"), (parts(), "a\r\n" + LARGE)]:
+            async with session.post(f"{api}/echo", data=body) as response:
+                equal(json.loads(await response.read())["body"], text)
+        async with session.get(f"{api}/stream") as response:
+            equal(await response.content.readline(), b"first\n")
+            await (await session.get(f"{api}/meet")).read()
+            equal(await response.content.read(), b"second\n")
+        with raises(aiohttp.ClientConnectorError, "HTTP-request-denied"):
+            await session.get(DENIED)
+        with raises(TimeoutError):
+            await session.get(f"{api}/silent", timeout=aiohttp.ClientTimeout(0.05))
+        with raises(aiohttp.ClientPayloadError):
+            await (await session.get(f"{api}/broken")).read()

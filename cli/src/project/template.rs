@@ -202,6 +202,7 @@ pub(crate) const PYTHON: Template = Template {
         "oprc_sdk/runtime/files.py",
         "oprc_sdk/runtime/http_client.py",
         "oprc_sdk/runtime/http_core.py",
+        "oprc_sdk/runtime/http_transport.py",
         "oprc_sdk/runtime/native.py",
         "oprc_sdk/runtime/tls.py",
         "oprc_sdk/socket.py",

@@ -79,6 +79,8 @@ def _has_package(text: str) -> bool:
 
 def failure_message(output: str) -> str:
     """Returns the error that componentize-py has printed, without the traceback of this program itself."""
+    if native := re.search(r"^\s+NativeExtensionError: (.*)", output, re.MULTILINE):
+        return f"error: {native[1]}"
     message = "error: " + output.split("AssertionError: ", 1)[-1].strip()
     if "found keyword" in message:
         message += "\nhint: in WIT, write % before a keyword that is a name, such as %list"
@@ -151,7 +153,7 @@ def _write_wit(folder: Path, interfaces: list[Interface]) -> list[str | Path]:
 
 def _componentize(folder: Path, world: list[str | Path]) -> bytes:
     tool, output = Path(sysconfig.get_path("scripts")) / "componentize-py", folder / "component.wasm"
-    paths = ["--python-path", folder, "--python-path", "."]
+    paths = ["--python-path", folder, "--python-path", ".", "--python-path", sysconfig.get_path("purelib")]
     command = [tool, *world, "componentize", "oprc_entry", *paths, "--output", output]
     environment = {**os.environ, "RUST_BACKTRACE": "0"}
     done = subprocess.run(command, capture_output=True, text=True, env=environment, check=False)

@@ -73,7 +73,7 @@ class Component:
         return {name: type(name, (), functions) for name, functions in exports.items()}
 
     def _load(self) -> None:
-        with host.importing():
+        with host.importing(), runtime.naming_native_extensions():
             app = importlib.import_module("app")
         self._models = {name: StateModel(getattr(app, name)) for name in self.names}
         if self.signatures is None:

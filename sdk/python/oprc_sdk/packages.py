@@ -19,7 +19,7 @@ _CATALOGUE_BYTES = 8 << 20
 def prepare(folder: Path) -> None:
     """Writes into `folder` what `runtime` must know about the project in the current directory and its packages.
 
-    `folder` and the project must be the first two entries of the component's Python path. Most edits do not change the
+    The component's Python path must begin with `folder`, the project and site-packages. Most edits do not change the
     result: it depends on the project's imports, on the parts of catalogues that it names, and on what is installed.
     """
     project = Project(Path())

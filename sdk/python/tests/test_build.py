@@ -14,5 +14,9 @@ class FailureMessageTest(unittest.TestCase):
     def test_other_output_is_kept(self) -> None:
         self.assertEqual(failure_message("killed\n"), "error: killed")
 
+    def test_native_extension_is_one_line(self) -> None:
+        output = TOOL + "Traceback\n\nCaused by:\n    NativeExtensionError: numpy needs more\n"
+        self.assertEqual(failure_message(output), "error: numpy needs more")
+
     def test_keyword_gets_a_hint(self) -> None:
         self.assertIn("%list", failure_message(TOOL + "expected an identifier or string, found keyword `list`"))

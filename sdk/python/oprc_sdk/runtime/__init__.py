@@ -12,9 +12,9 @@ from collections.abc import Coroutine
 from typing import Any
 
 from . import adapters, bundle, files, native
-from .failures import fail
+from .failures import fail, naming_native_extensions
 
-__all__ = ["after_import", "before_import", "begin_call", "fail", "run"]
+__all__ = ["after_import", "before_import", "begin_call", "fail", "naming_native_extensions", "run"]
 
 _plan: dict[str, Any] = {}
 _seed = random.Random.seed

@@ -16,6 +16,7 @@ from . import files
 # componentize-py mounts the entries of the Python path under their numbers.
 PLAN = "/0/oprc_packages.json"
 PROJECT = "/1"
+_PACKAGES = "/2"
 SDK = os.path.dirname(os.path.dirname(__file__))
 _STANDARD_LIBRARY = "/python"
 
@@ -63,13 +64,10 @@ def add_packages(packages: dict[str, Any], wanted: set[str]) -> None:
     names = [name for name, package in packages.items() if any(root.removesuffix(".py") in tops for root in package["roots"])]
     for name in names:
         names += [required for required in set(packages[name]["requires"]) if required in packages and required not in names]
-    sites = [site for site in sys.path if site[1:].isdigit() and site != PROJECT]
-    for name in names:
-        for site in sites:
-            left_out = {f"{site}/{folder}" for folder in packages[name]["left_out"]}
-            for path in (f"{site}/{root}" for root in packages[name]["roots"]):
-                if path not in files.folders and os.path.exists(path):
-                    _add(path, left_out=left_out)
+    left_out = {f"{_PACKAGES}/{folder}" for name in names for folder in packages[name]["left_out"]}
+    for path in sorted({f"{_PACKAGES}/{root}" for name in names for root in packages[name]["roots"]}):
+        if os.path.exists(path):
+            _add(path, left_out=left_out)
 
 
 def _add(path: str, with_sources: bool = False, left_out: Collection[str] = ()) -> None:

@@ -2,10 +2,12 @@
 
 import sys
 import traceback
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from ..host import imports
 from .bundle import PROJECT, SDK
-from .native import native_cause
+from .native import NativeExtensionError, native_cause
 
 # The host cuts the message after 1,000 characters, and the place at its end must remain.
 _TEXT_CHARACTERS = 700
@@ -27,8 +29,7 @@ def describe(error: BaseException) -> tuple[str, str]:
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
         frames = _frames(error) + frames
-    place = next((f" ({text})" for text, is_own in frames if is_own), "")
-    message = _headline(isinstance(error, ImportError) and native_cause(error) or error) + place
+    message = _headline(isinstance(error, ImportError) and native_cause(error) or error) + _place(frames)
     lines = [text for text, _ in frames[:_MAX_FRAMES]]
     for _ in range(_MAX_CAUSES):
         cause = error.__cause__ if error.__suppress_context__ else error.__context__
@@ -37,6 +38,21 @@ def describe(error: BaseException) -> tuple[str, str]:
         lines += [f"caused by {_headline(cause)}", *(text for text, _ in _frames(cause)[:_MAX_FRAMES])]
         error = cause
     return message, "\n".join(lines)
+
+
+@contextmanager
+def naming_native_extensions() -> Iterator[None]:
+    """If an import fails for lack of a native extension, raises that error with the place in the project."""
+    try:
+        yield
+    except ImportError as error:
+        if cause := native_cause(error):
+            raise NativeExtensionError(f"{cause}{_place(_frames(error))}") from None
+        raise
+
+
+def _place(frames: list[tuple[str, bool]]) -> str:
+    return next((f" ({text})" for text, is_own in frames if is_own), "")
 
 
 def _headline(error: BaseException) -> str:

@@ -20,7 +20,9 @@ from typing import Any
 
 from . import development, host, packages
 from .declarations import DeclarationError, Interface, interfaces_of, section_entry
+from .lazy_table import with_lazy_table
 from .names import wit_name
+from .wasm import custom_section
 
 _WORLD = Path("wit/world.wit")
 
@@ -160,7 +162,7 @@ def _componentize(folder: Path, world: list[str | Path]) -> bytes:
     if done.returncode != 0:
         sys.exit(failure_message(done.stderr))
     sys.stderr.write(done.stderr)
-    return output.read_bytes()
+    return with_lazy_table(output.read_bytes())
 
 
 def _development_base(component: Path, folder: Path, world: list[str | Path], key: str) -> bytes:
@@ -172,19 +174,6 @@ def _development_base(component: Path, folder: Path, world: list[str | Path], ke
             earlier.unlink()
         _replace(base, built)
     return base.read_bytes()
-
-
-def custom_section(name: str, content: bytes) -> bytes:
-    """Returns a section that can be appended to a component."""
-
-    def with_length(data: bytes) -> bytes:
-        length, digits = len(data), bytearray()
-        while length > 0x7F:  # LEB128
-            digits.append(length & 0x7F | 0x80)
-            length >>= 7
-        return bytes([*digits, length]) + data
-
-    return b"\0" + with_length(with_length(name.encode()) + content)
 
 
 def _replace(file: Path, content: bytes) -> None:

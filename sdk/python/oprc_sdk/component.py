@@ -3,7 +3,6 @@
 import functools
 import gc
 import importlib
-import traceback
 from collections.abc import Callable
 from dataclasses import dataclass
 from types import SimpleNamespace
@@ -29,7 +28,6 @@ from wit_world.imports import (  # noqa: F401 (members of `imports`)
 
 from . import host, patched_sources, runtime
 from .classes import class_for_call, exported, marks_of, parameters_of, public_methods
-from .errors import ValueMismatch
 from .hints import hints_of
 from .methods import Method, ReturnedError
 from .names import letters
@@ -125,9 +123,6 @@ class Component:
                 return function(*args)
             except ReturnedError as error:
                 raise Err(error.args[0]) from None
-            except ValueMismatch as error:
-                traceback.print_exc()
-                context.abort(str(error))
             except BaseException as error:
                 runtime.fail(error)
 

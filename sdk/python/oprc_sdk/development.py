@@ -18,7 +18,7 @@ from .packages import Project
 from .patched_sources import BUFFER_BYTES, empty_buffer
 
 _SDK = Path(__file__).parent
-_PACKAGES = Path(sysconfig.get_path("purelib"))
+_PACKAGES = {Path(sysconfig.get_path(name)) for name in ("purelib", "platlib")}
 
 
 def project_files() -> list[Path]:
@@ -46,7 +46,7 @@ def packed_sources(files: list[Path], opened: Iterable[str]) -> bytes | None:
     """
     for name in opened:
         path = Path(importlib.util.source_from_cache(name) if "__pycache__" in name else name)
-        is_own = path.is_relative_to(Path.cwd()) and not any(path.is_relative_to(other) for other in (_SDK, _PACKAGES))
+        is_own = path.is_relative_to(Path.cwd()) and not any(path.is_relative_to(other) for other in (_SDK, *_PACKAGES))
         if is_own and path.exists() and path.relative_to(Path.cwd()) not in files:
             return None
     packed = json.dumps({file.as_posix(): file.read_bytes().decode("latin-1") for file in files if file.suffix == ".py"}).encode()
@@ -63,7 +63,7 @@ def base_key(inputs: Path, files: list[Path]) -> str:
     for file in files:
         digest.update(repr((file, file.suffix == ".py" or file.read_bytes())).encode())
     # pip writes the file RECORD whenever it installs a package.
-    for record in sorted(_PACKAGES.glob("*.dist-info/RECORD")):
+    for record in sorted(record for folder in _PACKAGES for record in folder.glob("*.dist-info/RECORD")):
         digest.update(repr((record, record.stat().st_mtime_ns)).encode())
     return digest.hexdigest()[:32]
 

@@ -157,7 +157,9 @@ def _componentize(folder: Path, world: list[str | Path]) -> bytes:
     tool, output = Path(sysconfig.get_path("scripts")) / "componentize-py", folder / "component.wasm"
     paths = ["--python-path", folder, "--python-path", ".", "--python-path", sysconfig.get_path("purelib")]
     command = [tool, *world, "componentize", "oprc_entry", *paths, "--output", output]
-    environment = {**os.environ, "RUST_BACKTRACE": "0"}
+    # An empty environment, because the tool would add the packages of whichever Python is on the PATH.
+    (folder / "empty-venv/lib/site-packages").mkdir(parents=True, exist_ok=True)
+    environment = {**os.environ, "VIRTUAL_ENV": str(folder / "empty-venv"), "RUST_BACKTRACE": "0"}
     done = subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
     if done.returncode != 0:
         sys.exit(failure_message(done.stderr))

@@ -29,6 +29,7 @@ def before_import() -> None:
     os.chdir(bundle.PROJECT)
     bundle.add_standard_library()
     files.serve_bytecode()
+    files.intercept()
     sys.meta_path.insert(0, native.Finder(_plan["packages"]))
     adapters.install()
     setattr(random.Random, "seed", _note_seed)

@@ -20,6 +20,7 @@ contents: dict[str, tuple[int, bytes | None]] = {}
 """The size of each file and its compressed bytes; None if the component has only its name."""
 bytecode: dict[str, bytes] = {}
 """The compressed code of each source file."""
+_is_mounted = False
 
 _READ_ONLY = "a class cannot write files; keep the data in its attributes or in io.BytesIO"
 _NOT_FOUND = "No such file: a class has only the files inside of the packages that it imports"
@@ -45,8 +46,11 @@ def serve_bytecode() -> None:
     setattr(SourceFileLoader, "get_code", get_code)
 
 
-def mount() -> None:
-    """Replaces the functions that access files, also in the modules that have imported them by name."""
+def intercept() -> None:
+    """Replaces the functions that access files, also in the modules that have imported them by name.
+
+    They work as before until `mount`. This must precede the import of packages, which can keep them anywhere.
+    """
     readers: dict[Any, Callable[..., Any]] = {
         io.open: _open,
         io.open_code: lambda path: _open(path, "rb"),
@@ -56,12 +60,17 @@ def mount() -> None:
         os.scandir: _Entries,
         os.stat: _stat,
     }
-    replacements = {id(system): _overlay(system, own) for system, own in readers.items()}
-    replacements |= {id(system): _refuse_write for system in (os.mkdir, os.remove, os.rename, os.replace, os.rmdir, os.unlink)}
+    writers = dict.fromkeys((os.mkdir, os.remove, os.rename, os.replace, os.rmdir, os.unlink), _refuse_write)
+    replacements = {id(system): _overlay(system, own) for system, own in (readers | writers).items()}
     for module in list(sys.modules.values()):
         if type(module) is type(sys):
             vars(module).update({name: replacements[id(value)] for name, value in vars(module).items() if id(value) in replacements})
-    sys.dont_write_bytecode = True
+
+
+def mount() -> None:
+    """Switches from the files of the machine to those here."""
+    global _is_mounted
+    _is_mounted = sys.dont_write_bytecode = True
     # a search fills the finders' lists of files, which each call would have to do otherwise
     PathFinder.find_spec("no such module")
 
@@ -71,9 +80,9 @@ def _overlay(system: Callable[..., Any], own: Callable[..., Any]) -> Callable[..
 
     def function(path: Any = ".", *args: Any, **options: Any) -> Any:
         path = options.pop("file", path)
-        if isinstance(path, int):
+        if not _is_mounted or isinstance(path, int):
             return system(path, *args, **options)
-        if own is _open and set(args[0] if args else options.get("mode", "r")) & set("wax+"):
+        if own is _refuse_write or own is _open and set(args[0] if args else options.get("mode", "r")) & set("wax+"):
             _refuse_write(path)
         if (key := _key(path)) in contents or key in folders:
             return own(path, *args, **options)
@@ -82,7 +91,8 @@ def _overlay(system: Callable[..., Any], own: Callable[..., Any]) -> Callable[..
         except OSError:
             raise FileNotFoundError(errno.ENOENT, _NOT_FOUND, os.fspath(path)) from None
 
-    return function
+    # like a built-in function, it must not become a method if a class has it as an attribute
+    return staticmethod(function)
 
 
 def _key(path: Any) -> str:

@@ -12,6 +12,12 @@ logging.info("the build may log too")
 UNSEEDED, SEEDED = random.Random(), random.Random(1)
 
 
+class Loader:
+    """Keeps a function from the time of the build, as botocore does."""
+
+    opener = open
+
+
 def check_imports_in_functions(_):
     from . import late
 
@@ -30,6 +36,7 @@ def check_package_data(_):
     equal((resources.files("probes") / "data/greeting.txt").read_text(), "Grüße\n")
     equal(pkgutil.get_data("probes", "data/greeting.txt"), "Grüße\n".encode())
     equal([(path.name, path.is_file(), path.stat().st_size) for path in Path(__file__).parent.rglob("*.txt")], [("greeting.txt", True, 8)])
+    equal(Loader().opener("probes/data/greeting.txt").read(), "Grüße\n")
     assert "late" in [module.name for module in pkgutil.iter_modules([Path(__file__).parent])]
     equal(metadata.version("httpx"), importlib.import_module("httpx").__version__)
 

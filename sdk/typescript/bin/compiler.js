@@ -33,12 +33,12 @@ export function createProgram(source) {
   // Without `strict`, the types would not show where a value can be null.
   const options = { ...parsed.options, strict: true, strictNullChecks: true, allowJs: true };
   const host = ts.createCompilerHost(options);
-  // Most of a library's declarations are comments, which the build needs only if they mark methods.
+  // Most of a library's declarations are comments, which the build does not need.
   const { ParseAll, ParseNone } = ts.JSDocParsingMode;
-  const modeOf = (file, text) => (!file.endsWith(".d.ts") || /@(readonly|atomic)\b/.test(text) ? ParseAll : ParseNone);
+  const modeOf = (file) => (file.endsWith(".d.ts") ? ParseNone : ParseAll);
   host.getSourceFile = (file, settings) => {
     const text = host.readFile(file);
-    return text === undefined ? undefined : ts.createSourceFile(file, text, { ...settings, jsDocParsingMode: modeOf(file, text) });
+    return text === undefined ? undefined : ts.createSourceFile(file, text, { ...settings, jsDocParsingMode: modeOf(file) });
   };
   return ts.createProgram([resolve(source), ...parsed.fileNames.filter((file) => file.endsWith(".d.ts"))], options, host);
 }

@@ -40,14 +40,16 @@ function assembleWit(wit, folder, usesPromises) {
 /**
  * Returns the bytes of the component. `entry` is the text of the module with its exports, and `classes` are those of stored values.
  * The folder `wit` has the world `local:guest/guest`, and the packages that it uses in `deps`.
+ *
+ * Most of the time goes into compiling the engine. `isDevelopment` chooses its variant that is a third smaller, and runs more slowly.
  */
-export async function buildComponent({ entry, classes, wit }) {
+export async function buildComponent({ entry, classes, wit, isDevelopment }) {
   const { code, table, usesPromises } = await bundle(entry, classes);
   const witPath = mkdtempSync(join(tmpdir(), "oprc-sdk-"));
   try {
     assembleWit(wit, witPath, usesPromises);
     const world = usesPromises ? "async-component" : "component";
-    return (await componentize({ witPath, world, jsSource: code, sync: !usesPromises })).component;
+    return (await componentize({ witPath, world, jsSource: code, sync: !usesPromises, optSize: isDevelopment })).component;
   } catch (error) {
     // an exception at the top level of a module
     const [, message] = /Failed to (?:finish JavaScript module evaluation|declare JavaScript module): (?:Error: )?([^]*?)(?:\n +at |$)/.exec(error.message) ?? [];

@@ -19,6 +19,7 @@ or: oprc-sdk types
   writes the declarations of a hand-written wit/world.wit to types/`;
 
 const hasWrittenWorld = existsSync("wit/world.wit");
+const isDevelopment = process.env.OPRC_DEV === "1";
 
 /** `wit` is a temporary folder with the WIT of the project. */
 async function build(wit, check, source = "src/index.ts", output) {
@@ -31,7 +32,10 @@ async function build(wit, check, source = "src/index.ts", output) {
   if (checked.reason ?? built.reason) throw checked.reason ?? built.reason;
   const { bytes, classes } = built.value;
   writeFile(join(BUILD_FOLDER, "declaration.json"), JSON.stringify({ classes }));
-  writeFile(component, Buffer.concat([bytes, customSection("oprc:classes", JSON.stringify(describeClasses(classes, world)))]));
+  const sections = [customSection("oprc:classes", JSON.stringify(describeClasses(classes, world)))];
+  // `oprc deploy` rejects a component that ends with this section
+  if (isDevelopment) sections.push(customSection("oprc:development", ""));
+  writeFile(component, Buffer.concat([bytes, ...sections]));
   console.log(`built ${component}`);
 }
 
@@ -45,7 +49,7 @@ async function compile(wit, source, names, world) {
     }
     for (const folder of [wit, BUILD_FOLDER]) writeFile(join(folder, "world.wit"), printWorld(classes));
   }
-  return { classes, bytes: await buildComponent({ entry: entry(source, { classes, callees }), classes: valueClasses, wit }) };
+  return { classes, bytes: await buildComponent({ entry: entry(source, { classes, callees }), classes: valueClasses, wit, isDevelopment }) };
 }
 
 /** Runs the compiler of the project, which prints the errors. */

@@ -24,8 +24,11 @@ export class UnsupportedType extends Error {
   }
 }
 
-/** Whether the doc comment of a member has a tag. One that overrides another member does not inherit its tags. */
-export const hasTag = (member, name) => (member.declarations ?? []).flatMap(ts.getJSDocTags).some((tag) => tag.tagName.text === name);
+/** Whether a doc comment before a member has a tag. It reads the text, because the compiler ignores a comment that follows code in its line. */
+export function hasTag(member, name) {
+  const comments = (node) => node.getSourceFile().text.slice(node.pos, node.getStart()).match(/\/\*\*[^]*?\*\//g) ?? [];
+  return (member.declarations ?? []).flatMap(comments).some((comment) => comment.split(/[\s*,.]+/).includes(`@${name}`));
+}
 
 /** Derives schemas that share their `definitions`. It cannot be used again after it has thrown. */
 export class Deriver {

@@ -30,7 +30,7 @@ test("each class of the manifest must be exported", () => {
 });
 
 test("a #private property that is not stored is reported, unless it is marked", () => {
-  const { classes, notes } = read("#pattern = /a/;\n/** @transient */\n#count = 0; run() {}");
+  const { classes, notes } = read("#pattern = /a/; /** @transient */ #count = 0; run() {}");
   expect([classes.Probe.state.properties, notes]).toEqual([{}, [expect.stringContaining("Probe.#pattern is not stored")]]);
 });
 

@@ -14,7 +14,7 @@ use wasmtime::{
     WasmFeatures,
 };
 
-use crate::limits::{SLOTS_PER_CALL_MAX, TABLE_ELEMENTS_MAX};
+use crate::limits::{SLOTS_PER_CALL_MAX, TABLE_ELEMENTS_MAX, TotalMemory};
 
 /// The features of WebAssembly that a component can use. The list is explicit, so that a new version of the engine adds none.
 ///
@@ -47,9 +47,6 @@ const ASYNC_STACKS_PER_SLOT: u32 = 2;
 const STACK_RESIDENT_BYTES: usize = 32 * KIB;
 /// The same for a table.
 const TABLE_RESIDENT_BYTES: usize = 128 * KIB;
-/// The changed bytes of a linear memory that are restored in place after a turn. An interpreter changes reference counts all over its
-/// heap. If it changes more than this, the rest of its memory is unmapped, and the next turn faults in each page that it touches.
-const MEMORY_RESIDENT_BYTES: usize = 4 * MIB;
 /// With this many free slots, a component takes over the slot of another one instead of an unused slot. This frees no memory.
 const WARM_SLOTS_MAX: u32 = 64;
 
@@ -68,8 +65,8 @@ const CODE_FORMAT: u32 = 11;
 ///
 /// # Errors
 /// If the address space is too small for the pool.
-pub(crate) fn new_engine(slots: u32) -> wasmtime::Result<Engine> {
-    Engine::new(&host_config(pool(slots)))
+pub(crate) fn new_engine(slots: u32, memory: TotalMemory) -> wasmtime::Result<Engine> {
+    Engine::new(&host_config(pool(slots, memory)))
 }
 
 /// Creates an engine that only compiles a component of this size. The engine of [`new_engine`] or [`new_async_engine`] runs its code.
@@ -95,8 +92,8 @@ pub(crate) fn new_compiler_engine(
 ///
 /// # Errors
 /// If the address space is too small for the pool.
-pub(crate) fn new_async_engine(slots: u32) -> wasmtime::Result<Engine> {
-    let mut pool = pool(slots);
+pub(crate) fn new_async_engine(slots: u32, memory: TotalMemory) -> wasmtime::Result<Engine> {
+    let mut pool = pool(slots, memory);
     pool.total_stacks(slots.saturating_mul(ASYNC_STACKS_PER_SLOT));
     Engine::new(host_config(pool).concurrency_support(true))
 }
@@ -139,7 +136,7 @@ fn code_config() -> Config {
     config
 }
 
-fn pool(slots: u32) -> PoolingAllocationConfig {
+fn pool(slots: u32, memory: TotalMemory) -> PoolingAllocationConfig {
     let mut pool = PoolingAllocationConfig::new();
     pool.total_component_instances(slots)
         .total_stacks(slots)
@@ -159,7 +156,7 @@ fn pool(slots: u32) -> PoolingAllocationConfig {
         .table_keep_resident(TABLE_RESIDENT_BYTES);
     // Without the scan, the pool would restore the start of each memory, changed or not. It needs Linux 6.7.
     if PoolingAllocationConfig::is_pagemap_scan_available() {
-        pool.linear_memory_keep_resident(MEMORY_RESIDENT_BYTES)
+        pool.linear_memory_keep_resident(memory.resident_bytes())
             .pagemap_scan(Enabled::Auto);
     }
     pool
@@ -198,7 +195,7 @@ mod tests {
 
     #[tokio::test]
     async fn free_slot_does_not_keep_a_deep_stack() {
-        let engine = new_engine(1).unwrap();
+        let engine = new_engine(1, TotalMemory::new(None)).unwrap();
         let module = Module::new(&engine, wat::parse_str(DEEP_GUEST).unwrap()).unwrap();
         let mut store = Store::new(&engine, 0_usize);
         store.set_epoch_deadline(1);

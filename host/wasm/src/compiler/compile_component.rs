@@ -208,7 +208,8 @@ mod tests {
 
     #[test]
     fn code_of_the_compiler_runs_in_the_engine_of_the_host() {
-        let host = crate::engine_config::new_engine(8).unwrap();
+        let host =
+            crate::engine_config::new_engine(8, crate::limits::TotalMemory::new(None)).unwrap();
         let component = wat::parse_str("(component (core module (func (export \"f\"))))").unwrap();
         let compiler = new_compiler_engine(component.len(), false, None).unwrap();
         assert_eq!(code_version(&host), code_version(&compiler));

@@ -13,10 +13,10 @@ use super::bindings::Generic;
 use super::poll::HasRecordedPoll;
 use super::{config, head_response, keyvalue, logging, wasi_p3};
 use crate::backtrace::truncated;
-use crate::engine_config;
+use crate::engine_config::new_async_engine;
 use crate::error::error_chain;
 use crate::instance::StoreData;
-use crate::limits::EpochTicker;
+use crate::limits::{EpochTicker, TotalMemory};
 
 /// The linkers of a runtime. Each one has its engine.
 pub(crate) struct Linkers {
@@ -26,19 +26,21 @@ pub(crate) struct Linkers {
     /// Held while the async engine starts, which can fail.
     start: Mutex<()>,
     slots: u32,
+    memory: TotalMemory,
 }
 
 impl Linkers {
-    /// `engine` is the main engine, whose pool has these `slots`.
+    /// `engine` is the main engine, whose pool has these `slots`, on a host with this `memory`.
     ///
     /// # Errors
     /// If an interface is defined twice.
-    pub(crate) fn new(engine: &Engine, slots: u32) -> wasmtime::Result<Self> {
+    pub(crate) fn new(engine: &Engine, slots: u32, memory: TotalMemory) -> wasmtime::Result<Self> {
         Ok(Self {
             main: linker(engine)?,
             for_async: OnceLock::new(),
             start: Mutex::default(),
             slots,
+            memory,
         })
     }
 
@@ -58,8 +60,7 @@ impl Linkers {
         if let Some(linker) = self.for_async.get() {
             return Ok(linker);
         }
-        let started =
-            engine_config::new_async_engine(self.slots).and_then(|engine| linker(&engine));
+        let started = new_async_engine(self.slots, self.memory).and_then(|engine| linker(&engine));
         let linker = started.map_err(|error| {
             let reason = error_chain(&error);
             let detail = format!("the async engine does not start: {reason}");

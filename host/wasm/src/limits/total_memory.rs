@@ -10,6 +10,8 @@ use oprc_types::limits::{KIB, MIB};
 const DEFAULT_BYTES: usize = 4_096 * MIB;
 /// The memory in which a Python or JavaScript component compiles.
 const COMPILER_BYTES_MIN: usize = 512 * MIB;
+/// The limit of [`TotalMemory::resident_bytes`], which a host with 4 GiB reaches.
+const RESIDENT_BYTES_MAX: usize = 4 * MIB;
 
 /// The memory of a host, in bytes.
 #[derive(Debug, Clone, Copy)]
@@ -31,6 +33,14 @@ impl TotalMemory {
     /// component. If the memory then runs out, the kernel ends the compiler first, and the deployment fails with `overloaded`.
     pub(crate) fn compiler_mib(self) -> u64 {
         (COMPILER_BYTES_MIN.clamp(self.0 / 3, self.0 / 2) / MIB) as u64
+    }
+
+    /// The changed bytes of a linear memory that are restored in place after a turn. An interpreter changes reference counts all over its
+    /// heap. If it changes more than this, the rest of its memory is unmapped, and the next turn faults in each page that it touches.
+    ///
+    /// These bytes stay resident in each free slot, and no permit counts them. So a small host keeps fewer.
+    pub(crate) fn resident_bytes(self) -> usize {
+        RESIDENT_BYTES_MAX.min(self.0 / 1_024)
     }
 
     /// The bytes for loaded components.
@@ -84,6 +94,12 @@ mod tests {
     fn small_host_gives_its_compiler_more_than_a_third() {
         let compiler_mib = |mib| TotalMemory::new(Some(mib)).compiler_mib();
         assert_eq!([512, 1_024, 3_072].map(compiler_mib), [256, 512, 1_024]);
+    }
+
+    #[test]
+    fn small_host_keeps_less_memory_in_a_free_slot() {
+        let resident = |mib| TotalMemory::new(Some(mib)).resident_bytes();
+        assert_eq!([1_024, 4_096, 8_192].map(resident), [MIB, 4 * MIB, 4 * MIB]);
     }
 
     #[test]

@@ -78,8 +78,8 @@ impl Runtime {
         let engine_error = |error: wasmtime::Error| RuntimeError::Engine(error_chain(&error));
         let permits = CallPermits::new(config.turns_max, config.memory.call_bytes());
         let all_slots = permits.slot_usage().max as u32;
-        let engine = new_engine(all_slots).map_err(engine_error)?;
-        let linkers = Linkers::new(&engine, all_slots).map_err(engine_error)?;
+        let engine = new_engine(all_slots, config.memory).map_err(engine_error)?;
+        let linkers = Linkers::new(&engine, all_slots, config.memory).map_err(engine_error)?;
         let ticker = EpochTicker::start(&engine).map_err(|error| engine_error(error.into()))?;
         let scheduler = Scheduler::start().map_err(|error| engine_error(error.into()))?;
         let limits = RunResources {

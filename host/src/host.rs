@@ -19,7 +19,7 @@ use crate::components::deploy::DeployContext;
 use crate::components::deployments::Deployments;
 use crate::components::fetch::ComponentFetcher;
 use crate::components::{maintenance, preload};
-use crate::events::{EventReader, publish};
+use crate::events::publish;
 use crate::health_endpoint;
 use crate::health_endpoint::HealthServer;
 use crate::messages::delivery_loop;
@@ -123,14 +123,10 @@ impl Host {
             deployer: DeployContext {
                 odgm: odgm.clone(),
                 peers,
-                classes: classes.clone(),
+                classes,
                 deployments: Deployments::new(tasks.clone(), stop.clone()),
             },
-            events: EventReader {
-                classes,
-                drain_token: drain_token.clone(),
-                metrics: turns.metrics.clone(),
-            },
+            drain_token: drain_token.clone(),
             turns,
             invocations: Arc::default(),
             response_streams: ResponseStreams::new(odgm.node_id()),

@@ -85,21 +85,17 @@ impl HostMetrics {
     fn encode_runtime(&self, out: &mut Encoder<'_>) -> fmt::Result {
         let usage = self.turns.classes.runtime.usage();
         let help = "Component instances in use.";
-        out.gauge("oprc_host_instances_running", help, usage.instances)?;
+        out.gauge("oprc_host_instances_running", help, usage.slots.in_use)?;
         let help = "Limit on component instances.";
-        out.gauge("oprc_host_instances_max", help, usage.instances_max)?;
+        out.gauge("oprc_host_instances_max", help, usage.slots.max)?;
         let help = "Memory of all running guests.";
         out.gauge(
             "oprc_host_guest_memory_used_bytes",
             help,
-            usage.memory_bytes,
+            usage.memory.in_use,
         )?;
         let help = "Limit on the memory of all running guests.";
-        out.gauge(
-            "oprc_host_guest_memory_limit_bytes",
-            help,
-            usage.memory_bytes_max,
-        )?;
+        out.gauge("oprc_host_guest_memory_limit_bytes", help, usage.memory.max)?;
         let help = "Memory of the loaded components.";
         out.gauge("oprc_host_code_memory_used_bytes", help, usage.code_bytes)?;
         let help = "Limit on the memory of the loaded components.";

@@ -16,10 +16,11 @@ use oprc_types::wire::{
     TransactionStep,
 };
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::components::deploy;
 use crate::components::deploy::DeployContext;
-use crate::events::EventReader;
+use crate::events::read_events;
 use crate::invocations::RunningInvocations;
 use crate::requests::administration::{change_catalog, read_config, unknown_change};
 use crate::requests::async_calls::{read_invocation, submit};
@@ -43,7 +44,8 @@ pub(crate) struct Server {
     pub(crate) deployer: DeployContext,
     pub(crate) turns: Arc<TurnExecutor>,
     pub(crate) invocations: Arc<RunningInvocations>,
-    pub(crate) events: EventReader,
+    /// Cancelled when the host drains, which ends the waiting requests.
+    pub(crate) drain_token: CancellationToken,
     /// Slow responses of HTTP handlers.
     pub(crate) response_streams: ResponseStreams,
     pub(crate) uploads: Arc<Uploads>,
@@ -92,6 +94,7 @@ impl Server {
             turns,
             invocations: running,
             response_streams: streams,
+            drain_token: ending,
             ..
         } = self;
         let fetcher = &turns.classes.fetcher;
@@ -124,7 +127,9 @@ impl Server {
             Op::ReadConfig(address) => Answer::Config(read_config(odgm, &address.class)?),
             Op::ReadCatalog(read) => Answer::Catalog(self.read_catalog(read)?),
             Op::ReadStatus(_) => Answer::Status(self.status()),
-            Op::ReadEvents(read) => Answer::Events(self.events.read(&read, deadline).await?),
+            Op::ReadEvents(read) => {
+                Answer::Events(read_events(turns, &read, deadline, ending).await?)
+            }
             Op::ListDeadLetters(list) => {
                 Answer::DeadLetters(dead_letters::list(turns, &list, deadline).await?)
             }
@@ -138,7 +143,6 @@ impl Server {
                 Answer::Submitted(submit(turns, running, request, deadline).await?)
             }
             Op::ReadInvocation(read) => {
-                let ending = &self.events.drain_token;
                 Answer::Invocation(read_invocation(turns, running, &read, deadline, ending).await?)
             }
             Op::HandleHttp(request) => {
@@ -202,7 +206,7 @@ impl Server {
             read.class_id = read.class_id.max(class.id);
         }
         let logs = &self.turns.guests.logs;
-        logs.read(&read, deadline, &self.events.drain_token).await
+        logs.read(&read, deadline, &self.drain_token).await
     }
 
     fn read_statistics(&self, address: &ClassAddress) -> ClassStatistics {
@@ -244,7 +248,7 @@ impl Server {
             log_entries: log.entries,
             log_bytes: log.bytes,
             commits: self.turns.metrics.committed.get(),
-            draining: self.events.drain_token.is_cancelled(),
+            draining: self.drain_token.is_cancelled(),
             catalog: Some(self.odgm.catalog_status()),
             clock_wrong_by_ms: self.odgm.clock_wrong_by_ms().unwrap_or_default(),
             verifications: self.odgm.verifications(),

@@ -1,6 +1,5 @@
 //! Reads pages of the event log for gateways. A reader that has read every event waits for the next one.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{EventFilter, Partition};
@@ -12,113 +11,104 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::values::add_values;
-use crate::components::class_registry::{ClassRegistry, find_class};
-use crate::metrics::Metrics;
+use crate::components::class_registry::find_class;
+use crate::turn::TurnExecutor;
 use crate::turn::object_location::no_replica;
 
 /// When a reader retries after the host closed its request because it drains. By then another host leads the partition.
 const RETRY_AFTER_MS: u64 = 100;
 
-/// Reads the event logs of this host's partitions.
-pub(crate) struct EventReader {
-    pub(crate) classes: Arc<ClassRegistry>,
-    /// Cancelled when the host drains, which ends the waiting requests.
-    pub(crate) drain_token: CancellationToken,
-    pub(crate) metrics: Arc<Metrics>,
+/// Returns the events of a class after `read.after`. If there are none, waits up to `read.wait_ms` for the next one.
+/// Without `read.after`, returns the number of the newest event.
+///
+/// # Errors
+/// `not-found` for the class, `not-leader`, `no-quorum`, and `unavailable` once `draining` is cancelled, which ends a wait.
+pub(crate) async fn read_events(
+    turns: &TurnExecutor,
+    read: &ReadEvents,
+    deadline: Instant,
+    draining: &CancellationToken,
+) -> Result<EventPage, Problem> {
+    let _reader = turns.metrics.event_readers.token();
+    let name = ClassName::parse(&read.class)?;
+    turns
+        .classes
+        .wait_for_class(&name, read.revision, deadline)
+        .await?;
+    let class = find_class(&turns.classes.odgm.catalog().view(), &name)?.id;
+    let partition = turns.classes.odgm.partition(read.group);
+    let partition = partition.ok_or_else(|| no_replica(None))?;
+    partition.leader_term()?;
+    let newest = *partition.follow_events().borrow();
+    let Some(after) = read.after else {
+        return Ok(EventPage {
+            read_up_to: newest,
+            ..EventPage::default()
+        });
+    };
+    if after > newest && is_from_lost_history(&partition, after).await? {
+        let end = *partition.follow_events().borrow();
+        return Ok(EventPage {
+            read_up_to: end,
+            gap: Some(end),
+            ..EventPage::default()
+        });
+    }
+    let mut page = next_page(turns, &partition, class, read, after, deadline, draining).await?;
+    if read.values || !read.conditions.is_empty() {
+        add_values(&partition, &mut page, &read.conditions)?;
+    }
+    Ok(page)
 }
 
-impl EventReader {
-    /// Returns the events of a class after `read.after`. If there are none, waits up to `read.wait_ms` for the next one.
-    /// Without `read.after`, returns the number of the newest event.
-    ///
-    /// # Errors
-    /// `not-found` for the class, `not-leader`, `no-quorum`, and `unavailable` while the host drains.
-    pub(crate) async fn read(
-        &self,
-        read: &ReadEvents,
-        deadline: Instant,
-    ) -> Result<EventPage, Problem> {
-        let _reader = self.metrics.event_readers.token();
-        let name = ClassName::parse(&read.class)?;
-        self.classes
-            .wait_for_class(&name, read.revision, deadline)
-            .await?;
-        let class = find_class(&self.classes.odgm.catalog().view(), &name)?.id;
-        let partition = self.classes.odgm.partition(read.group);
-        let partition = partition.ok_or_else(|| no_replica(None))?;
+async fn next_page(
+    turns: &TurnExecutor,
+    partition: &Partition,
+    class: u64,
+    read: &ReadEvents,
+    mut after: u64,
+    deadline: Instant,
+    draining: &CancellationToken,
+) -> Result<EventPage, Problem> {
+    let wait = Duration::from_millis(read.wait_ms.min(EVENT_WAIT_MS_MAX));
+    let wait_end = deadline.min(Instant::now() + wait);
+    let filter = EventFilter {
+        class: Some(class),
+        prefix: &read.prefix,
+        exact: read.exact,
+    };
+    let mut leaderships = turns.classes.odgm.leadership();
+    loop {
+        let mut waiter = partition.event_waiter(class);
+        leaderships.borrow_and_update();
+        // the reader must wait at the leader, which gets new events first
         partition.leader_term()?;
-        let newest = *partition.follow_events().borrow();
-        let Some(after) = read.after else {
-            return Ok(EventPage {
-                read_up_to: newest,
-                ..EventPage::default()
-            });
-        };
-        if after > newest && is_from_lost_history(&partition, after).await? {
-            let end = *partition.follow_events().borrow();
-            return Ok(EventPage {
-                read_up_to: end,
-                gap: Some(end),
-                ..EventPage::default()
-            });
+        let page = partition.read_events(filter, after)?;
+        if !page.items.is_empty() || page.gap.is_some() {
+            return Ok(page);
         }
-        let mut page = self
-            .next_page(&partition, class, read, after, deadline)
-            .await?;
-        if read.values || !read.conditions.is_empty() {
-            add_values(&partition, &mut page, &read.conditions)?;
-        }
-        Ok(page)
-    }
-
-    async fn next_page(
-        &self,
-        partition: &Partition,
-        class: u64,
-        read: &ReadEvents,
-        mut after: u64,
-        deadline: Instant,
-    ) -> Result<EventPage, Problem> {
-        let wait = Duration::from_millis(read.wait_ms.min(EVENT_WAIT_MS_MAX));
-        let wait_end = deadline.min(Instant::now() + wait);
-        let filter = EventFilter {
-            class: Some(class),
-            prefix: &read.prefix,
-            exact: read.exact,
-        };
-        let mut leaderships = self.classes.odgm.leadership();
-        loop {
-            let mut waiter = partition.event_waiter(class);
-            leaderships.borrow_and_update();
-            // the reader must wait at the leader, which gets new events first
-            partition.leader_term()?;
-            let page = partition.read_events(filter, after)?;
-            if !page.items.is_empty() || page.gap.is_some() {
+        after = page.read_up_to;
+        if page.more {
+            if Instant::now() >= wait_end {
                 return Ok(page);
             }
-            after = page.read_up_to;
-            if page.more {
-                if Instant::now() >= wait_end {
-                    return Ok(page);
-                }
-                tokio::task::yield_now().await;
-                continue;
-            }
-            let is_over = tokio::select! {
-                biased;
-                () = self.drain_token.cancelled() => return Err(stopping()),
-                () = sleep_until(wait_end) => true,
-                () = waiter.woken() => false,
-                changed = leaderships.changed() => changed.map(|()| false).map_err(|_| no_replica(None))?,
-            };
-            // the log may have deleted the events of other classes by now, which is no gap for this reader
-            after = after.max(waiter.skip_to());
-            if is_over {
-                return Ok(EventPage {
-                    read_up_to: after,
-                    ..page
-                });
-            }
+            tokio::task::yield_now().await;
+            continue;
+        }
+        let is_over = tokio::select! {
+            biased;
+            () = draining.cancelled() => return Err(stopping()),
+            () = sleep_until(wait_end) => true,
+            () = waiter.woken() => false,
+            changed = leaderships.changed() => changed.map(|()| false).map_err(|_| no_replica(None))?,
+        };
+        // the log may have deleted the events of other classes by now, which is no gap for this reader
+        after = after.max(waiter.skip_to());
+        if is_over {
+            return Ok(EventPage {
+                read_up_to: after,
+                ..page
+            });
         }
     }
 }

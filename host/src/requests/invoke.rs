@@ -28,15 +28,13 @@ pub(crate) async fn invoke(
     let span = Span::current().child(SpanKind::Internal, || {
         run_name(&invoke.class, &invoke.method)
     });
-    if !span.is_none() {
-        describe(
-            &span,
-            &invoke.class,
-            invoke.object.as_deref(),
-            &invoke.method,
-            &invoke.invocation,
-        );
-    }
+    describe(
+        &span,
+        &invoke.class,
+        invoke.object.as_deref(),
+        &invoke.method,
+        &invoke.invocation,
+    );
     // the ids of nested calls are derived from this one
     if invoke.invocation.is_empty() {
         invoke.invocation = uuid::Uuid::new_v4().to_string();

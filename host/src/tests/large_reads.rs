@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::old_values::{fill, write};
 use super::test_host::{TestHost, soon};
-use crate::events::EventReader;
+use crate::events::read_events;
 
 const FIELDS: u64 = 6;
 
@@ -25,11 +25,6 @@ fn group(host: &TestHost) -> u64 {
 }
 
 async fn events(host: &TestHost, after: u64, conditions: &[Condition]) -> EventPage {
-    let reader = EventReader {
-        classes: host.classes.clone(),
-        drain_token: CancellationToken::new(),
-        metrics: host.turns.metrics.clone(),
-    };
     let read = ReadEvents {
         group: group(host),
         class: "C".into(),
@@ -40,7 +35,9 @@ async fn events(host: &TestHost, after: u64, conditions: &[Condition]) -> EventP
         conditions: conditions.to_vec(),
         ..ReadEvents::default()
     };
-    reader.read(&read, soon()).await.unwrap()
+    read_events(&host.turns, &read, soon(), &CancellationToken::new())
+        .await
+        .unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

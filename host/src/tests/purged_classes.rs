@@ -14,7 +14,7 @@ use oprc_types::wire::{
     ReadField, WriteObject,
 };
 use oprc_wasm::journal::Answer;
-use oprc_wasm::{BucketRead, BucketWrite, CallContext, Callee, ObjectAccess as _, ObjectRead};
+use oprc_wasm::{BucketWrite, CallContext, Callee, KeyRange, ObjectAccess as _, ObjectRead};
 
 use super::object_locks::partition_of;
 use super::test_host::{TestHost, deploy, soon};
@@ -90,19 +90,18 @@ async fn running_code_of_a_purged_class_cannot_use_the_next_class() {
     assert!(matches!(answer, Ok(Answer::Field(field)) if field.value.is_some()));
 
     let purged = context(old.id);
-    let list = ObjectRead::List {
+    let list = ObjectRead::List(KeyRange {
         prefix: String::new(),
         after: String::new(),
         limit: 1,
-    };
+    });
     let callee = Callee {
         class: name(),
         object: Some(object()),
         method: MethodName::parse("other").unwrap(),
         payload: Bytes::new(),
     };
-    let read = BucketRead {
-        object: object(),
+    let read = KeyRange {
         prefix: String::new(),
         after: String::new(),
         limit: 1,
@@ -116,7 +115,7 @@ async fn running_code_of_a_purged_class_cannot_use_the_next_class() {
         code(access.read(&purged, &name(), field(), soon()).await),
         code(access.read(&purged, &name(), list, soon()).await),
         code(access.call(&purged, callee, soon()).await),
-        code(access.read_bucket(&purged, read, soon()).await),
+        code(access.read_bucket(&purged, object(), read, soon()).await),
         code(access.write_bucket(&purged, write, soon()).await),
     ];
     assert_eq!(codes, [Some(Code::Conflict); 5]);

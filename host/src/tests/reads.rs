@@ -228,15 +228,17 @@ async fn other_objects_are_read_from_their_leader() {
     };
     assert_eq!(read("o").await.unwrap().as_deref(), Some(&b"v"[..]));
     assert_eq!(read("absent").await.unwrap(), None);
-    let page = client
-        .list_objects(&class, "", "", 10, soon())
-        .await
-        .unwrap();
+    let range = oprc_wasm::KeyRange {
+        prefix: String::new(),
+        after: String::new(),
+        limit: 10,
+    };
+    let page = client.list_objects(&class, &range, soon()).await.unwrap();
     assert_eq!((page.items.len(), page.more), (1, false));
     let unknown = ClassName::parse("Unknown").unwrap();
     assert_eq!(
         client
-            .list_objects(&unknown, "", "", 10, soon())
+            .list_objects(&unknown, &range, soon())
             .await
             .unwrap_err()
             .kind(),

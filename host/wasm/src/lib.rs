@@ -45,8 +45,8 @@ mod tests;
 pub mod value;
 
 pub use call::{
-    BucketRead, BucketWrite, CallContext, CallOutcome, Callee, ClassRevision, EffectPermission,
-    GuestMessage, InstanceLease, InstanceReuse, ObjectAccess, ObjectRead, OutgoingContext,
+    BucketWrite, CallContext, CallOutcome, Callee, ClassRevision, EffectPermission, GuestMessage,
+    InstanceLease, InstanceReuse, KeyRange, ObjectAccess, ObjectRead, OutgoingContext,
     OutputGateCheck, RequestEffect, call_deadline,
 };
 pub use compiler::{

@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{Answer, Consistency, FieldPage, ListFields, Op, WriteMode, WriteObject};
 use oprc_wasm::{
-    BucketRead, BucketWrite, CallContext, CallOutcome, Callee, InstanceReuse, ObjectAccess,
+    BucketWrite, CallContext, CallOutcome, Callee, InstanceReuse, KeyRange, ObjectAccess,
     ObjectRead, OutgoingContext, journal,
 };
 use tokio::time::{Instant, sleep};
@@ -87,7 +87,8 @@ impl ObjectAccess for FunctionAccess {
     fn read_bucket(
         &self,
         call: &CallContext,
-        read: BucketRead,
+        object: ObjectId,
+        range: KeyRange,
         until: Instant,
     ) -> BoxFuture<'static, Result<Option<FieldPage>, Problem>> {
         let client = self.external.client.clone();
@@ -95,15 +96,15 @@ impl ObjectAccess for FunctionAccess {
         Box::pin(async move {
             let list = Op::ListFields(ListFields {
                 class: class.as_str().to_owned(),
-                object: read.object.as_str().to_owned(),
-                prefix: read.prefix,
-                after: read.after,
-                limit: read.limit as u32,
+                object: object.as_str().to_owned(),
+                prefix: range.prefix,
+                after: range.after,
+                limit: range.limit as u32,
                 consistency: Consistency::Lease as i32,
                 revision: revision(&client, &class, class_id)?,
                 class_id,
             });
-            let target = ReadTarget::Object(class, read.object);
+            let target = ReadTarget::Object(class, object);
             match client.remote_read(target, list, until).await {
                 Ok(Answer::Fields(page)) => Ok(Some(page)),
                 Ok(_) => Err(unexpected_answer()),

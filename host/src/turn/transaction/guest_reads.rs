@@ -80,13 +80,10 @@ fn ask(journal: &Journal, class: &ClassName, read: &ObjectRead) -> Result<Asked,
         ObjectRead::Field(object, key) => {
             journal.ask(&["get", class, object.as_str(), key.as_str()].map(str::as_bytes))
         }
-        ObjectRead::List {
-            prefix,
-            after,
-            limit,
-        } => {
-            let parts = [class, prefix, after].map(str::as_bytes);
-            journal.ask(&[b"list", parts[0], parts[1], parts[2], &limit.to_le_bytes()])
+        ObjectRead::List(range) => {
+            let parts = [class, &range.prefix, &range.after].map(str::as_bytes);
+            let limit = range.limit.to_le_bytes();
+            journal.ask(&[b"list", parts[0], parts[1], parts[2], &limit])
         }
         ObjectRead::Find { query, limit } => {
             let counts = [*limit, query.conditions.len()].map(usize::to_le_bytes);
@@ -110,12 +107,8 @@ async fn fetch(
             let value = client.read_field(class, &object, &key, until).await?;
             Ok(Answer::Field(OptionalBytes { value }))
         }
-        ObjectRead::List {
-            prefix,
-            after,
-            limit,
-        } => {
-            let page = client.list_objects(class, &prefix, &after, limit, until);
+        ObjectRead::List(range) => {
+            let page = client.list_objects(class, &range, until);
             page.await.map(Answer::Objects)
         }
         ObjectRead::Find { query, limit } => {

@@ -21,8 +21,8 @@ use oprc_types::wire::{
     Answer, Consistency, FieldRead, ListObjects, ObjectEntry, ObjectPage, Op, QueryObjects,
     QueryPage, ReadField,
 };
-use oprc_wasm::Runtime;
 use oprc_wasm::limits::ClassPool;
+use oprc_wasm::{KeyRange, Runtime};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -92,8 +92,7 @@ impl ObjectClient {
         let class = catalog.class(name.as_str())?;
         let class = class.serving(CallTarget::Object(object));
         let group = catalog.locate(class, name, object)?.group;
-        let partition = self.odgm.partition(group)?;
-        partition.leader_term().is_ok().then_some(class.id)
+        self.leads(&ReadTarget::Group(group)).then_some(class.id)
     }
 
     /// The versions of a class, oldest first, also if the class was removed.
@@ -219,12 +218,10 @@ impl ObjectClient {
     pub(crate) async fn list_objects(
         self: &Arc<Self>,
         class: &ClassName,
-        prefix: &str,
-        after: &str,
-        limit: usize,
+        range: &KeyRange,
         until: Instant,
     ) -> Result<ObjectPage, Problem> {
-        let limit = limit.min(PAGE_ITEMS_MAX);
+        let limit = range.limit.min(PAGE_ITEMS_MAX);
         let catalog = self.catalog();
         let known = find_class(&catalog, class)?;
         let class_id = known.id;
@@ -236,7 +233,7 @@ impl ObjectClient {
             let list = ListObjects {
                 class: class.as_str().to_owned(),
                 group: groups[0],
-                prefix: prefix.to_owned(),
+                prefix: range.prefix.clone(),
                 after,
                 limit,
                 consistency: Consistency::Lease as i32,
@@ -257,7 +254,7 @@ impl ObjectClient {
             .map(|info| vec![info.group])
             .collect();
         drop(catalog);
-        let page = merge_pages(sets, &after.to_owned(), limit, fetch).await?;
+        let page = merge_pages(sets, &range.after, limit, fetch).await?;
         Ok(ObjectPage {
             items: page.items,
             more: page.more,

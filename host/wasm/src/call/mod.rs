@@ -6,6 +6,6 @@ mod object_access;
 pub use context::{CallContext, ClassRevision, call_deadline};
 pub(crate) use object_access::NoAccess;
 pub use object_access::{
-    BucketRead, BucketWrite, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease,
-    InstanceReuse, ObjectAccess, ObjectRead, OutgoingContext, OutputGateCheck, RequestEffect,
+    BucketWrite, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease, InstanceReuse,
+    KeyRange, ObjectAccess, ObjectRead, OutgoingContext, OutputGateCheck, RequestEffect,
 };

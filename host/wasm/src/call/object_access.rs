@@ -90,7 +90,8 @@ pub trait ObjectAccess: Any + Send {
     fn read_bucket(
         &self,
         _call: &CallContext,
-        _read: BucketRead,
+        _object: ObjectId,
+        _range: KeyRange,
         _deadline: Instant,
     ) -> BoxFuture<'static, Result<Option<wire::FieldPage>, Problem>> {
         Box::pin(std::future::ready(Err(no_object())))
@@ -255,9 +256,8 @@ pub struct OutgoingContext {
     pub gate: OutputGateCheck,
 }
 
-/// A read of up to `limit` fields whose keys begin with `prefix` and are greater than `after`.
-pub struct BucketRead {
-    pub object: ObjectId,
+/// Up to `limit` fields or objects, whose keys or ids begin with `prefix` and are greater than `after`.
+pub struct KeyRange {
     pub prefix: String,
     pub after: String,
     pub limit: usize,
@@ -322,12 +322,8 @@ pub enum CallOutcome {
 pub enum ObjectRead {
     /// One field of an object. The answer is [`Answer::Field`].
     Field(ObjectId, FieldKey),
-    /// The objects whose ids begin with `prefix` and are greater than `after`, in id order. The answer is [`Answer::Objects`].
-    List {
-        prefix: String,
-        after: String,
-        limit: usize,
-    },
+    /// The objects whose ids are in a range, in id order. The answer is [`Answer::Objects`].
+    List(KeyRange),
     /// The objects whose fields match a query. The answer is [`Answer::Matches`]. It may have fewer than `limit` objects, but has
     /// at least one if more follow.
     Find { query: ObjectQuery, limit: usize },

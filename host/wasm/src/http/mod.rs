@@ -17,4 +17,4 @@ mod turn_state;
 
 pub(crate) use client::HttpClient;
 pub(crate) use outgoing_handler::{OutgoingRequests, headers_bytes};
-pub(super) use turn_state::HttpState;
+pub(super) use turn_state::{AsyncRequests, HttpState};

@@ -27,18 +27,6 @@ pub(crate) struct HttpState {
     pub(crate) outgoing: AsyncRequests,
 }
 
-impl HttpState {
-    pub(crate) fn new(requests: OutgoingRequests) -> Self {
-        Self {
-            ctx: WasiHttpCtx::new(),
-            outgoing: AsyncRequests {
-                requests,
-                order: None,
-            },
-        }
-    }
-}
-
 /// The HTTP requests of one turn, as WASI 0.3 sends them.
 pub(crate) struct AsyncRequests {
     /// Also has the turn's requests of WASI 0.2, so that both count towards the same limits.

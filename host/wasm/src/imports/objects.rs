@@ -9,7 +9,7 @@ use wasmtime::Result;
 
 use super::arguments::{callee, check_range, field_key, page_limit};
 use super::bindings::oprc::odgm::objects::{self, FoundPage, ObjectRef, Query};
-use crate::call::{CallOutcome, Callee, ObjectRead, call_deadline};
+use crate::call::{CallOutcome, Callee, KeyRange, ObjectRead, call_deadline};
 use crate::error::misuse;
 use crate::instance::StoreData;
 use crate::journal::Answer;
@@ -42,11 +42,11 @@ impl objects::Host for StoreData {
         let class = class(&class_name, operation)?;
         let limit = page_limit(limit, operation)?;
         check_range(&prefix, &after, OBJECT_ID_BYTES_MAX, operation)?;
-        let read = ObjectRead::List {
+        let read = ObjectRead::List(KeyRange {
             prefix,
             after,
             limit,
-        };
+        });
         let Answer::Objects(page) = self.read(&class, read).await? else {
             return Err(Answer::unexpected().into());
         };

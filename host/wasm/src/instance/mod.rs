@@ -12,7 +12,9 @@ pub(crate) use event_loop::EventLoop;
 pub(crate) use idle::{IDLE_INSTANCES_MAX, IDLE_TIME_MAX};
 pub(crate) use idle::{IdleInstance, IdleInstances, InstanceKey};
 pub use run::is_queue_timeout;
-pub(crate) use run::{InstanceRun, RunResources, RunResult, check_request, payload_bytes_max};
+pub(crate) use run::{
+    InstanceRun, RunResources, RunResult, check_request, check_result_size, payload_bytes_max,
+};
 #[cfg(test)]
 pub(crate) use store_data::HANDLES_MAX;
 pub(crate) use store_data::{FreshInstanceNeeded, StoreData, arguments_bytes_max};

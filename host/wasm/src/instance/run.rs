@@ -144,15 +144,24 @@ pub(crate) fn check_request(call: &CallContext, request_bytes: usize) -> Result<
 
 /// Applies the limit on results to the function's own error.
 fn limit_error_size(problem: Problem, call: &CallContext) -> Problem {
-    let bytes = problem.error.len();
+    let checked = check_result_size("the function's error", problem.error.len(), call);
+    checked.err().unwrap_or(problem)
+}
+
+/// Checks the size of what a function has returned. `what` names it in the problem.
+///
+/// # Errors
+/// `payload-too-large` past the class's limit.
+pub(crate) fn check_result_size(
+    what: &str,
+    bytes: usize,
+    call: &CallContext,
+) -> Result<(), Problem> {
     let bytes_max = payload_bytes_max(call);
     if bytes <= bytes_max {
-        return problem;
+        return Ok(());
     }
-    too_large(
-        &format!("the function's error has {bytes} bytes"),
-        bytes_max,
-    )
+    Err(too_large(&format!("{what} has {bytes} bytes"), bytes_max))
 }
 
 /// The problem of a run that reached its deadline. `pending_callee` is the nested call that it waited for.

@@ -15,11 +15,11 @@ use wasmtime::component::{ResourceTable, Val};
 use wasmtime::{CallHook, Engine, Store, UpdateDeadline};
 use wasmtime_wasi::p2::{DynInputStream, DynOutputStream, DynPollable};
 use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
-use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView};
+use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 use super::stdio::{GuestOutput, guest_logger};
 use crate::call::{CallContext, NoAccess, ObjectAccess};
-use crate::http::{HttpClient, HttpState, OutgoingRequests};
+use crate::http::{AsyncRequests, HttpClient, HttpState, OutgoingRequests};
 use crate::journal::{EventOrder, MonotonicClock, WallClock};
 use crate::limits::{CallPermit, ExecutionTime, MemoryLimiter, TICK, mark_preempted};
 
@@ -247,7 +247,13 @@ impl StoreData {
             let client = self.http_client.clone();
             let call = Arc::clone(&self.call);
             let requests = OutgoingRequests::new(client, call, &*self.access, self.deadline);
-            Box::new(HttpState::new(requests))
+            Box::new(HttpState {
+                ctx: WasiHttpCtx::new(),
+                outgoing: AsyncRequests {
+                    requests,
+                    order: None,
+                },
+            })
         });
         (state, &mut self.table)
     }

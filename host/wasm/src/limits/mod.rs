@@ -14,7 +14,7 @@ mod threads;
 mod total_memory;
 
 pub(crate) use call_permits::{CallPermit, CallPermits, SLOTS_PER_CALL_MAX};
-pub use class_pool::{ClassPool, LimitReached, Reservation};
+pub use class_pool::{ClassPool, LimitReached, PoolUsage, Reservation};
 pub(crate) use cpu_time::{ExecutionTime, run_metered};
 pub(crate) use epoch_ticker::{EpochTicker, TICK, TickerGuard};
 pub use keyed_semaphores::{ClassSemaphores, KeyedSemaphores};

@@ -90,6 +90,7 @@ impl GuestLogger {
 }
 
 /// The newest log lines of up to [`LOG_CLASSES_MAX`] classes. Only lines add a class, never readers.
+#[derive(Default)]
 pub struct GuestLogs {
     classes: Mutex<LoggedClasses>,
     /// Wakes the waiting readers of all classes. Each of them looks for lines at most once in [`BATCH_DELAY`].
@@ -106,16 +107,11 @@ struct LoggedClasses {
     first_number: u64,
 }
 
-impl Default for GuestLogs {
+impl Default for LoggedClasses {
     fn default() -> Self {
-        let classes = LoggedClasses {
+        Self {
             by_name: HashMap::new(),
             first_number: now_us().max(1),
-        };
-        Self {
-            classes: Mutex::new(classes),
-            appended: Notify::new(),
-            process_log: ProcessLogQuota::default(),
         }
     }
 }

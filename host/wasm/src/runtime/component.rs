@@ -24,10 +24,10 @@ use crate::exports::{
 use crate::imports::with_spin_imports;
 use crate::instance::{
     InstanceRun, RunResources, RunResult, StoreData, arguments_bytes_max, check_request,
-    payload_bytes_max,
+    check_result_size,
 };
 use crate::limits::run_metered;
-use crate::value::{ArgumentMemory, CallOutput, bytes_output, list_bytes, too_large};
+use crate::value::{ArgumentMemory, CallOutput, bytes_output, list_bytes};
 
 /// The name of the call that asks for the shape of the state. Only a deployment makes it: its context has no state version yet.
 const DESCRIBE_METHOD: &str = "oprc.describe";
@@ -271,7 +271,8 @@ impl LoadedComponent {
             CallPlan::Bytes(export, bytes) => guest.call_bytes(export, bytes).await?,
             CallPlan::Values(export, arguments) => guest.call_values(export, arguments).await?,
         };
-        let output = check_result_size(output, call)?;
+        let bytes = output.payload.as_ref().map_or(0, Bytes::len);
+        check_result_size("the result", bytes, call)?;
         record_version(store.data_mut())?;
         Ok(output)
     }
@@ -291,16 +292,4 @@ pub(crate) fn finish_call<T, A: ObjectAccess>(
     });
     let access: Box<dyn Any> = access;
     (result, *access.downcast().expect("the type is unchanged"))
-}
-
-fn check_result_size(output: CallOutput, call: &CallContext) -> Result<CallOutput, Problem> {
-    let bytes = output.payload.as_ref().map_or(0, Bytes::len);
-    let bytes_max = payload_bytes_max(call);
-    if bytes <= bytes_max {
-        return Ok(output);
-    }
-    Err(too_large(
-        &format!("the result has {bytes} bytes"),
-        bytes_max,
-    ))
 }

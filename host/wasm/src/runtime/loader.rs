@@ -22,7 +22,9 @@ use crate::error::{RuntimeError, blocking, error_chain, invalid};
 use crate::http::HttpClient;
 use crate::imports::Linkers;
 use crate::instance::{IdleInstance, IdleInstances, RunResources};
-use crate::limits::{CallPermits, EpochTicker, KeyedSemaphores, Scheduler, runtime_threads};
+use crate::limits::{
+    CallPermits, EpochTicker, KeyedSemaphores, PoolUsage, Scheduler, runtime_threads,
+};
 
 /// Loads components. Clones share everything.
 #[derive(Clone)]
@@ -53,11 +55,9 @@ struct LoadCounts {
 /// The resources in use, for metrics.
 pub struct RuntimeUsage {
     /// Slots of the running turns and the idle instances.
-    pub instances: usize,
-    pub instances_max: usize,
-    /// Memory of the running turns and the idle instances.
-    pub memory_bytes: usize,
-    pub memory_bytes_max: usize,
+    pub slots: PoolUsage,
+    /// Bytes of memory of the running turns and the idle instances.
+    pub memory: PoolUsage,
     /// Memory of the loaded components.
     pub code_bytes: usize,
     pub code_bytes_max: usize,
@@ -125,13 +125,9 @@ impl Runtime {
 
     /// Returns the resources in use.
     pub fn usage(&self) -> RuntimeUsage {
-        let slots = self.0.limits.permits.slot_usage();
-        let memory = self.0.limits.permits.memory_usage();
         RuntimeUsage {
-            instances: slots.in_use,
-            instances_max: slots.max,
-            memory_bytes: memory.in_use,
-            memory_bytes_max: memory.max,
+            slots: self.0.limits.permits.slot_usage(),
+            memory: self.0.limits.permits.memory_usage(),
             code_bytes: self.0.loaded.bytes(),
             code_bytes_max: self.0.loaded.bytes_max,
             loads: [

@@ -54,7 +54,7 @@ async fn bytes_in_json_need_memory_of_their_class() {
     assert_eq!(problem.execution(), Execution::NotRun);
     drop(full);
     run(&component, unlimited(&body)).await.unwrap();
-    assert_eq!(fixture.runtime.usage().memory_bytes, 0);
+    assert_eq!(fixture.runtime.usage().memory.in_use, 0);
 }
 
 #[tokio::test]

@@ -42,9 +42,9 @@ async fn spinning<'c>(
     component: &'c LoadedComponent,
     call: CallContext,
 ) -> BoxFuture<'c, Result<CallOutput, Problem>> {
-    let before = fixture.runtime.usage().memory_bytes;
+    let before = fixture.runtime.usage().memory.in_use;
     let mut turn = run(component, call).boxed();
-    while fixture.runtime.usage().memory_bytes == before {
+    while fixture.runtime.usage().memory.in_use == before {
         let ended = (&mut turn).now_or_never();
         assert!(ended.is_none(), "{ended:?}");
         tokio::task::yield_now().await;
@@ -91,9 +91,9 @@ async fn tables_use_the_memory_quota_of_their_class() {
     let text = component("(table 131072 funcref) (table 131072 funcref)", 1);
     let component = fixture.load_text(&text).await.unwrap();
     let turn = spinning(&fixture, &component, call("spin", "", 64)).await;
-    assert!(fixture.runtime.usage().memory_bytes > 3 * MIB / 2);
+    assert!(fixture.runtime.usage().memory.in_use > 3 * MIB / 2);
     drop(turn);
-    assert_eq!(fixture.runtime.usage().memory_bytes, 0);
+    assert_eq!(fixture.runtime.usage().memory.in_use, 0);
 }
 
 /// A component whose method `create` creates handles of its own resource.
@@ -128,7 +128,7 @@ async fn turn_takes_slots_for_its_memories_and_tables() {
         let items = "(memory 1)".repeat(memories) + &"(table 1 funcref)".repeat(tables);
         let component = fixture.load_text(&component(&items, 1)).await.unwrap();
         let _turn = spinning(&fixture, &component, call("spin", "", 64)).await;
-        assert_eq!(fixture.runtime.usage().instances, slots, "{items}");
+        assert_eq!(fixture.runtime.usage().slots.in_use, slots, "{items}");
     }
 }
 

@@ -79,7 +79,7 @@ async fn instance_is_shared_only_within_one_revision_of_a_class() {
 #[tokio::test]
 async fn instance_is_dropped_unless_its_turn_ends_cleanly() {
     let (fixture, tally) = tally().await;
-    let is_dropped = || fixture.runtime.usage().instances == 0;
+    let is_dropped = || fixture.runtime.usage().slots.in_use == 0;
     let mut spin = step("spin");
     spin.limits.cpu_ms = 1;
     let mut sleep = step("sleep");
@@ -107,7 +107,7 @@ async fn instance_is_dropped_unless_its_turn_ends_cleanly() {
 
     // the second allocation passes half of the limit
     assert_eq!(runs(&tally, step("allocate")).await, 1);
-    assert!(fixture.runtime.usage().memory_bytes > 20 << 20);
+    assert!(fixture.runtime.usage().memory.in_use > 20 << 20);
     assert_eq!(runs(&tally, step("allocate")).await, 2);
     assert!(is_dropped());
 
@@ -119,7 +119,7 @@ async fn instance_is_dropped_unless_its_turn_ends_cleanly() {
     );
     drop(lease);
     assert_eq!(runs(&tally, step("")).await, 1, "the commit has failed");
-    assert_eq!(fixture.runtime.usage().instances, 1);
+    assert_eq!(fixture.runtime.usage().slots.in_use, 1);
 }
 
 #[tokio::test]
@@ -168,19 +168,19 @@ async fn idle_instances_give_way_and_expire() {
     for number in 0..32 {
         runs(&tally, step_of(&format!("C{number}"), 1, "")).await;
     }
-    assert_eq!(runtime.usage().instances, 8);
+    assert_eq!(runtime.usage().slots.in_use, 8);
     let before = Instant::now();
     assert_eq!(runs(&tally, step_of("C31", 1, "")).await, 2);
     drop(runtime.take_expired_instances(before, |class| class.class.as_str() == "C31"));
-    assert_eq!(runtime.usage().instances, 1);
+    assert_eq!(runtime.usage().slots.in_use, 1);
     drop(runtime.take_expired_instances(Instant::now() + IDLE_TIME_MAX, |_| true));
-    assert_eq!(runtime.usage().instances, 0);
-    assert_eq!(runtime.usage().memory_bytes, 0);
+    assert_eq!(runtime.usage().slots.in_use, 0);
+    assert_eq!(runtime.usage().memory.in_use, 0);
 
     runs(&tally, step("")).await;
     drop(tally);
     runtime.remove(Digest::of(&guest("guest_tally"))).await;
-    assert_eq!(runtime.usage().instances, 0, "the component is unloaded");
+    assert_eq!(runtime.usage().slots.in_use, 0, "the component is unloaded");
 }
 
 #[tokio::test]
@@ -197,7 +197,7 @@ async fn idle_instances_of_a_class_are_bounded() {
     for turns in 1..=IDLE_INSTANCES_MAX + 1 {
         leases.push(uncommitted(&tally, step(""), InstanceReuse::Always).await);
         assert_eq!(
-            fixture.runtime.usage().instances,
+            fixture.runtime.usage().slots.in_use,
             turns.min(IDLE_INSTANCES_MAX)
         );
     }

@@ -171,7 +171,7 @@ impl ObjectAccess for MapObject {
             ObjectRead::Field(id, key) => Answer::Field(OptionalBytes {
                 value: Some(format!("{id}/{key}").into()),
             }),
-            ObjectRead::List { .. } => Answer::Objects(ObjectPage::default()),
+            ObjectRead::List(_) => Answer::Objects(ObjectPage::default()),
             ObjectRead::Find { .. } => Answer::Matches(QueryPage::default()),
         };
         std::future::ready(Ok(answer)).boxed()

@@ -9,7 +9,7 @@ use oprc_types::limits::{FIELD_KEY_BYTES_MAX, PAGE_ITEMS_MAX};
 use oprc_types::wire::{FieldWrite, Precondition};
 use wasmtime::component::Resource;
 
-use crate::call::{BucketRead, BucketWrite};
+use crate::call::{BucketWrite, KeyRange};
 use crate::error::misuse;
 use crate::imports::arguments::{check_range, check_values_bytes, field_key, field_keys};
 use crate::imports::bindings::keyvalue::Bucket;
@@ -118,13 +118,14 @@ impl OpenBucket<'_> {
         check_range("", after, FIELD_KEY_BYTES_MAX, self.operation)?;
         let data = &mut *self.data;
         let (items, more) = if let Some(object) = self.object.clone() {
-            let read = BucketRead {
-                object,
+            let range = KeyRange {
                 prefix: String::new(),
                 after: after.to_owned(),
                 limit: PAGE_ITEMS_MAX,
             };
-            let page = data.access.read_bucket(&data.call, read, data.deadline);
+            let page = data
+                .access
+                .read_bucket(&data.call, object, range, data.deadline);
             let page = page.await?.unwrap_or_default();
             (page.items, page.more)
         } else {
@@ -198,13 +199,14 @@ impl OpenBucket<'_> {
             return Ok((data.access.get(&key)?, None));
         };
         // unlike the read of a field, a page has the object's version also if the field is missing
-        let read = BucketRead {
-            object,
+        let range = KeyRange {
             prefix: key.as_str().to_owned(),
             after: String::new(),
             limit: 1,
         };
-        let page = data.access.read_bucket(&data.call, read, data.deadline);
+        let page = data
+            .access
+            .read_bucket(&data.call, object, range, data.deadline);
         let page = page.await?;
         let unchanged = Precondition {
             absent: page.is_none(),

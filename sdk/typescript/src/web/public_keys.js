@@ -27,8 +27,16 @@ const DIGEST_INFO = {
 // the library would otherwise compute large tables in each instance
 for (const { Point } of [ed25519, p256, p384]) Point.BASE.precompute(1);
 
+/** Rejects a JWK that its issuer has meant for another algorithm, or not for signatures. */
+function checkPurpose(jwk, { kty, crv, algs }) {
+  const isForAlgorithm = jwk.kty === kty && (!crv || jwk.crv === crv) && algs.includes(jwk.alg ?? algs[0]);
+  const isForSignatures = (jwk.use ?? "sig") === "sig" && (jwk.key_ops ?? ["verify"]).includes("verify");
+  if (!isForAlgorithm || !isForSignatures) throw new DOMException(`the JWK is not for verifying with ${algs[0]}`, "DataError");
+}
+
 /** The numbers of a key: the groups of `spki`, or these members of a JWK. */
-function partsOf(format, data, spki, members) {
+function partsOf(format, data, spki, members, purpose) {
+  if (format === "jwk") checkPurpose(data, purpose);
   if (format === "raw") return [bytesOf(data).slice()];
   if (format === "jwk") return members.map((name) => Uint8Array.fromBase64(data[name], BASE64URL));
   const match = format === "spki" && spki.exec(bytesOf(data).toHex());
@@ -38,7 +46,8 @@ function partsOf(format, data, spki, members) {
 
 PUBLIC_KEYS.ECDSA = (format, data, { namedCurve }) => {
   const { curve, spki } = select(CURVES, namedCurve);
-  const point = concat([format === "jwk" ? [4] : [], ...partsOf(format, data, spki, ["x", "y"])]);
+  const purpose = { kty: "EC", crv: namedCurve, algs: [namedCurve.replace("P-", "ES")] };
+  const point = concat([format === "jwk" ? [4] : [], ...partsOf(format, data, spki, ["x", "y"], purpose)]);
   curve.Point.fromBytes(point); // throws if it is not on the curve
   return {
     algorithm: { name: "ECDSA", namedCurve },
@@ -49,7 +58,7 @@ PUBLIC_KEYS.ECDSA = (format, data, { namedCurve }) => {
 };
 
 PUBLIC_KEYS.ED25519 = (format, data) => {
-  const [point] = partsOf(format, data, ED25519_SPKI, ["x"]);
+  const [point] = partsOf(format, data, ED25519_SPKI, ["x"], { kty: "OKP", crv: "Ed25519", algs: ["Ed25519", "EdDSA"] });
   return {
     algorithm: { name: "Ed25519" },
     verify: (signature, message) => signature.length === 64 && ed25519.verify(signature, message, point, { zip215: false }),
@@ -57,7 +66,7 @@ PUBLIC_KEYS.ED25519 = (format, data) => {
 };
 
 PUBLIC_KEYS["RSASSA-PKCS1-V1_5"] = (format, data, { hash }) => {
-  const parts = partsOf(format, data, RSA_SPKI, ["n", "e"]);
+  const parts = partsOf(format, data, RSA_SPKI, ["n", "e"], { kty: "RSA", algs: [nameOf(hash).replace("SHA-", "RS")] });
   const [modulus, exponent] = parts.map((part) => bytesToNumberBE(part));
   const modulusLength = modulus.toString(2).length;
   if (modulusLength < 1024 || !(exponent >= 3n)) throw new DOMException("the RSA key is too weak", "DataError");

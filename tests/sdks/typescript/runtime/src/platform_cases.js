@@ -93,6 +93,9 @@ export const cases = {
         const key = await crypto.subtle.importKey(format, data, algorithm, false, ["verify"]);
         results[key.algorithm.name].push(await crypto.subtle.verify(algorithm, key, Buffer.from(signature), bytes(text)));
       }
+      for (const other of [{ use: "enc" }, { key_ops: ["encrypt"] }, { kty: "oct" }, jwk.crv ? { crv: "X25519" } : { alg: "RS1" }]) {
+        results[algorithm.name].push(await errorOf(() => crypto.subtle.importKey("jwk", { ...jwk, ...other }, algorithm, false, ["verify"])));
+      }
     }
     return results;
   },

@@ -12,6 +12,10 @@ const failures: Record<string, () => unknown> = {
   exception: () => greet(),
   unhandled: () => void greet(),
   forEach: () => [1].forEach(async () => await greet()),
+  returned: () => [1].forEach(() => { return greet(); }),
+  pushed: (all: unknown[] = []) => all.push(greet()),
+  listed: () => [greet()],
+  assigned: (all: unknown[] = []) => void (all[0] = greet()),
   timer: () => new Promise(() => setTimeout(() => JSON.parse("{"))), // line: timer
   denied: async () => await fetch("http://127.0.0.1:1/?secret"), // line: denied
   refused: () => Promise.reject(new MethodError("no")),

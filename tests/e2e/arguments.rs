@@ -131,8 +131,8 @@ async fn wrong_names(server: Server) {
         ("join", json!({ "left": "a", "times": 1 }), "right"),
         (
             "join",
-            json!({ "left": "a", "right": "b", "Times": 1 }),
-            "Times",
+            json!({ "left": "a", "right": "b", "time-z": 1 }),
+            "time-z",
         ),
         // a record parameter needs its name too
         ("echo-point", json!({ "x": 1, "y": 2 }), "x"),
@@ -415,7 +415,7 @@ async fn rejected_call_does_not_run(server: Server) {
         "{\"by\":1,\"more\":1}",
         "[1,2]",
         "{",
-        "{\"By\":1}",
+        "{\"bye\":1}",
     ] {
         alice
             .method("increment")

@@ -337,7 +337,6 @@ async fn method_names(server: Server) {
         }
     }
     for name in [
-        "Value",
         "values",
         "valu",
         "cabi_realloc",

@@ -29,7 +29,7 @@ from wit_world.imports import (  # noqa: F401 (members of `imports`)
 from . import host, patched_sources, runtime
 from .classes import class_for_call, exported, marks_of, parameters_of, public_methods
 from .hints import hints_of
-from .methods import Method, ReturnedError
+from .methods import InvalidArgument, Method, ReturnedError
 from .names import letters
 from .state import StateModel
 from .wit_values import Signature
@@ -123,6 +123,8 @@ class Component:
                 return function(*args)
             except ReturnedError as error:
                 raise Err(error.args[0]) from None
+            except InvalidArgument as error:
+                context.reject(str(error).encode(errors="backslashreplace").decode())
             except BaseException as error:
                 runtime.fail(error)
 

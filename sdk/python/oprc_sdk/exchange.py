@@ -36,7 +36,7 @@ class RequestError(OSError):
     """
 
     def __init__(self, origin: str, code: str) -> None:
-        advice = ": add the origin to `http` of [class.allow] in oprc.toml" if code == "HTTP-request-denied" else ""
+        advice = ": add the origin to `http` of [class.allow] in oprc.toml, below this class" if code == "HTTP-request-denied" else ""
         super().__init__(f"request to {origin}: {code}{advice}")
         self.code = code
 

@@ -40,7 +40,7 @@ class Method:
         self._error = _outcome(f"the error of {name}", signature.err, JsonTree, error_hint)
 
     def run(self, fields: Any, args: tuple[Any, ...]) -> Any:
-        """`fields` is None in a function, which runs without an object. Raises `ReturnedError`."""
+        """`fields` is None in a function, which runs without an object. Raises `InvalidArgument` or `ReturnedError`."""
         state = ObjectState(self._model, fields) if fields else None
         method = getattr(state.instance if state else self._model.cls(), self._name)
         try:
@@ -76,13 +76,24 @@ class ReturnedError(Exception):
     """A method has raised a `MethodError`. The argument is its payload, as componentize-py takes it."""
 
 
+class InvalidArgument(Exception):
+    """An argument does not have its annotated type. That is the mistake of the caller, and the method has not run."""
+
+
 def _argument(what: str, wit: WitType, hint: Any) -> Callable[[Any], Any]:
     inner = wit.parts[0] if wit.kind == "option" else wit
     is_native = _NATIVE.get(inner.kind) in alternatives(hint)
     if is_native or (hint is Any and not _has_json(wit)):
         return lambda value: value
     _prepare(hint)
-    return functools.partial(_converted, what, wit, Any, hint)
+
+    def convert(value: Any) -> Any:
+        try:
+            return _converted(what, wit, Any, hint, value)
+        except ValueMismatch as error:
+            raise InvalidArgument(str(error)) from None
+
+    return convert
 
 
 def _outcome(what: str, wit: WitType | None, hint: Any, generated: Any) -> Callable[[Any], Any]:

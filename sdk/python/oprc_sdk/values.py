@@ -18,7 +18,7 @@ import types
 import typing
 from collections.abc import Callable, Iterable
 from contextvars import ContextVar
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any
 from uuid import UUID
@@ -174,8 +174,9 @@ def _finite(number: Any) -> Any:
 
 
 def _iso_text(value: datetime | time) -> str:
-    if not isinstance(value.tzinfo, timezone | None):
-        raise ValueError(f"its time zone {value.tzinfo} would become a fixed offset; store it in UTC, and the zone beside it")
+    # Only a zone with a fixed offset, such as `ZoneInfo("UTC")`, knows it without a date.
+    if value.tzinfo is not None and value.tzinfo.utcoffset(None) is None:
+        raise ValueError(f"its time zone {value.tzinfo} would become a fixed offset; use `astimezone(UTC)`, and keep the zone beside it")
     return value.isoformat()
 
 

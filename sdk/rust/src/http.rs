@@ -207,7 +207,7 @@ impl fmt::Display for Error {
             }
             ErrorCode::HttpRequestDenied => write!(
                 f,
-                "request to {origin}: add the origin to `http` of [class.allow] in oprc.toml"
+                "request to {origin}: add the origin to `http` of [class.allow] in oprc.toml, below this class"
             ),
             _ => write!(f, "request to {origin}: {code}"),
         }

@@ -79,8 +79,11 @@ export class Deriver {
       if (!isCollection) new Deriver(this.#checker, new Map()).value(type, member.name);
     } catch (error) {
       if (!(error instanceof UnsupportedType)) throw error;
-      onTransient(member.name);
-      return true;
+      // A collection or record with a part that cannot be stored still looks like state.
+      if (error.path === member.name) {
+        onTransient(member.name);
+        return true;
+      }
     }
     throw new UnsupportedType(member.name, `write \`private ${member.name.slice(1)}\` to store it, or mark it with /** @transient */`);
   }

@@ -13,7 +13,7 @@ export function run(model, name, args, signature = parseSignature(host("context"
     state = host("context").self() ? new ObjectState(model, host("fields")) : undefined;
     const instance = state?.instance ?? new model.Class();
     setRunning(state);
-    return instance[name](...argumentsFromEngine(signature, args));
+    return instance[name](...checkedArguments(signature, args));
   };
   const onResult = ending((value) => {
     const result = checked("result", ok, value);
@@ -28,6 +28,16 @@ export function run(model, name, args, signature = parseSignature(host("context"
   return host("runtime").complete(method, onResult, (error) => {
     throw payloadOf(error);
   });
+}
+
+/** A wrong argument is the caller's mistake, and no exception of the method. */
+function checkedArguments(signature, args) {
+  try {
+    return argumentsFromEngine(signature, args);
+  } catch (error) {
+    if (error instanceof ValueError) host("context").reject(error.message.toWellFormed());
+    throw error;
+  }
 }
 
 /** Wraps the last step of a call. QuickJS would take its exception for the `err` of the method, so that ends the turn instead. */

@@ -46,6 +46,10 @@ impl context::Host for StoreData {
         Err(problem.into())
     }
 
+    fn reject(&mut self, message: String) -> wasmtime::Result<()> {
+        Err(Problem::new(Code::Invalid, message).into())
+    }
+
     fn caller(&mut self) -> wasmtime::Result<Option<String>> {
         Ok(Some(self.call.caller.clone()).filter(|caller| !caller.is_empty()))
     }

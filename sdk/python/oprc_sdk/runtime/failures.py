@@ -1,6 +1,5 @@
 """Reports an exception that a method has not caught."""
 
-import sys
 import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -18,7 +17,6 @@ _MAX_CAUSES = 4
 def fail(error: BaseException, during: str = "") -> None:
     """Ends the turn with the problem `trap`. `during` comes before the message, such as `the upgrade: `."""
     message, stack = describe(error)
-    sys.stderr.write(f"{during}{message}\n{stack}\n")
     imports().context.fail(during + message, stack)
 
 

@@ -161,6 +161,6 @@ function bodyOf(incoming, { url, signal }) {
 
 /** The error shows only the origin, because the rest of a URL may contain a secret. */
 function failure(url, code) {
-  const advice = code === "HTTP-request-denied" ? ": add the origin to `http` of [class.allow] in oprc.toml" : "";
+  const advice = code === "HTTP-request-denied" ? ": add the origin to `http` of [class.allow] in oprc.toml, below this class" : "";
   return new TypeError(`fetch ${url.origin}: ${code}${advice}`, { cause: { code } });
 }

@@ -2,6 +2,7 @@ import json
 import os
 import subprocess
 import sys
+import urllib.error
 import urllib.request
 from dataclasses import replace
 from datetime import UTC, date, datetime, timedelta
@@ -54,6 +55,12 @@ def test_class_has_its_own_methods_with_their_marks_and_docs(oprc: TestServer) -
     methods = {method["name"]: method for method in json.loads(rest(oprc, "Shop"))["methods"]}
     assert (methods["list"]["readonly"], methods["list"]["doc"]) == (True, "Returns the items.")
     assert "read" not in methods
+
+
+def test_wrong_argument_is_the_mistake_of_the_caller(oprc: TestServer) -> None:
+    with pytest.raises(urllib.error.HTTPError) as raised:
+        rest(oprc, "Shop/objects/rest/invoke/double", '{"line": {"price": 4}}')
+    assert raised.value.code == 400 and b"Line has no such member" in raised.value.read()
 
 
 def test_error_of_an_atomic_method_undoes_its_calls(oprc: TestServer) -> None:

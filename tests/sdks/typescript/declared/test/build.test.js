@@ -34,6 +34,11 @@ test("a #private property that is not stored is reported, unless it is marked", 
   expect([classes.Probe.state.properties, notes]).toEqual([{}, [expect.stringContaining("Probe.#pattern is not stored")]]);
 });
 
+test("a #private collection is rejected even if its elements cannot be stored", () => {
+  expect(read("#abort?: AbortController; run() {}").notes).toHaveLength(1);
+  expect(() => read("#rules = new Map<string, { pattern: RegExp }>(); run() {}")).toThrow("mark it with /** @transient */");
+});
+
 test("a call of another project has the types of its type argument", () => {
   const declared = read(`run(name: string) {
     call<{ due(): Date }>("Order", "a");

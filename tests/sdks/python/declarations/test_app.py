@@ -9,6 +9,7 @@ from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
 from uuid import UUID
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -42,6 +43,12 @@ def test_values_keep_their_types_in_calls_messages_and_timers(oprc: TestServer) 
     for id in ("called", "sent", "timed"):
         assert repr(oprc.object(Store, id).read()) == repr(VALUE)
     assert [oprc.functions(Shop).json(value) for value in (None, {1}, "a")] == [None, {1}, "a"]
+
+
+def test_time_zone_must_have_a_fixed_offset(oprc: TestServer) -> None:
+    assert oprc.functions(Shop).json(VALUE.at.astimezone(ZoneInfo("UTC"))) == VALUE.at
+    with pytest.raises(Exception, match="Europe/Berlin would become a fixed offset"):
+        oprc.functions(Shop).json(VALUE.at.astimezone(ZoneInfo("Europe/Berlin")))
 
 
 def test_rest_has_the_names_of_the_source(oprc: TestServer) -> None:

@@ -47,7 +47,8 @@ test("REST has the names and literals of the source", async () => {
 });
 
 test("an argument of another type is rejected with its path", async () => {
-  expect((await rest("Shop/objects/a/invoke/schedule", ["soon"])).detail).toContain('schedule(due): expected date-time, found "soon"');
+  const problem = await rest("Shop/objects/a/invoke/schedule", ["soon"]);
+  expect(problem).toMatchObject({ code: "invalid", detail: 'schedule(due): expected date-time, found "soon"' });
 });
 
 test("methods can be inherited, and parameters optional", async () => {

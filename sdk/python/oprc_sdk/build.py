@@ -5,6 +5,7 @@ The module `app` contains the classes, which have the names in oprc.toml. Argume
 With `OPRC_DEV=1`, which `oprc dev` sets, the build takes the shortcut of the module `development`.
 """
 
+import functools
 import importlib
 import json
 import os
@@ -15,6 +16,9 @@ import sysconfig
 import tempfile
 import tomllib
 import traceback
+import zlib
+from contextlib import suppress
+from importlib import metadata
 from pathlib import Path
 from typing import Any
 
@@ -153,6 +157,13 @@ def _write_wit(folder: Path, interfaces: list[Interface]) -> list[str | Path]:
     return options
 
 
+def _library_cache() -> Path:
+    """The file in which all projects of this user keep the compiled standard library. Its name changes with the code that writes it."""
+    sources = b"".join((Path(__file__).parent / "runtime" / name).read_bytes() for name in ("bundle.py", "files.py"))
+    folder = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
+    return Path(folder, "oprc", f"python-library-{metadata.version('componentize-py')}-{zlib.crc32(sources):08x}")
+
+
 def _componentize(folder: Path, world: list[str | Path]) -> bytes:
     tool, output = Path(sysconfig.get_path("scripts")) / "componentize-py", folder / "component.wasm"
     paths = ["--python-path", folder, "--python-path", ".", "--python-path", sysconfig.get_path("purelib")]
@@ -160,7 +171,18 @@ def _componentize(folder: Path, world: list[str | Path]) -> bytes:
     # An empty environment, because the tool would add the packages of whichever Python is on the PATH.
     (folder / "empty-venv/lib/site-packages").mkdir(parents=True, exist_ok=True)
     environment = {**os.environ, "VIRTUAL_ENV": str(folder / "empty-venv"), "RUST_BACKTRACE": "0"}
-    done = subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
+    run = functools.partial(subprocess.run, command, capture_output=True, text=True, env=environment, check=False)
+    # Only the component's own interpreter can compile its library: see `runtime.bundle.add_standard_library`.
+    cache, library, compiled = _library_cache(), folder / "python-library", folder / "python-library.new"
+    with suppress(OSError):
+        library.write_bytes(cache.read_bytes())
+    done = run()
+    if compiled.exists():
+        compiled.replace(library)
+        with suppress(OSError):
+            cache.parent.mkdir(parents=True, exist_ok=True)
+            _replace(cache, library.read_bytes())
+        done = run()
     if done.returncode != 0:
         sys.exit(failure_message(done.stderr))
     sys.stderr.write(done.stderr)

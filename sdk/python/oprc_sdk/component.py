@@ -99,7 +99,7 @@ class Component:
             raise TypeError(f"{' or '.join(self.names)} needs a method for each export of wit/world.wit; missing: {', '.join(missing)}")
         for cls in models:
             exported[cls] = dict.fromkeys(functions)
-            if not self.has_marks and any(map(marks_of, parameters_of, public_methods(cls).values())):
+            if not self.has_marks and any(map(marks_of, public_methods(cls).values())):
                 raise TypeError("@readonly and @atomic need an app.py that your own Python can import; list these methods in oprc.toml")
         for name in functions:
             self._methods["WitWorld", name] = _world_method(models, name)

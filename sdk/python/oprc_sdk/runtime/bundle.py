@@ -15,6 +15,7 @@ from . import files
 
 # componentize-py mounts the entries of the Python path under their numbers.
 PLAN = "/0/oprc_packages.json"
+_COMPILED_LIBRARY = "/0/python-library"
 PROJECT = "/1"
 _PACKAGES = "/2"
 SDK = os.path.dirname(os.path.dirname(__file__))
@@ -28,18 +29,20 @@ _loaded: set[str] = set()
 
 
 def add_standard_library() -> None:
-    """Adds the standard library as bytecode. Compiling it takes seconds, so the project keeps the result in `target`."""
-    cache = f"{PROJECT}/target/python-library-{zlib.crc32(repr((sys.version, _UNUSED)).encode()):08x}"
-    with suppress(OSError, EOFError, ValueError), open(cache, "rb") as file:
+    """Adds the standard library as bytecode. If the build has not provided that, compiles it and ends this run of the interpreter.
+
+    Compiling leaves 12 MB of garbage in the memory, which would become part of the snapshot. So the build starts again.
+    """
+    with suppress(OSError, EOFError, ValueError), open(_COMPILED_LIBRARY, "rb") as file:
         for table, cached in zip((files.folders, files.contents, files.bytecode), marshal.load(file)):
             table.update(cached)
         return
     for name in os.listdir(_STANDARD_LIBRARY):
         if name not in _UNUSED and not name.startswith("config-"):
             _add(f"{_STANDARD_LIBRARY}/{name}")
-    os.makedirs(os.path.dirname(cache), exist_ok=True)
-    with open(cache, "wb") as output:
+    with open(f"{_COMPILED_LIBRARY}.new", "wb") as output:
         marshal.dump((files.folders, files.contents, files.bytecode), output)
+    raise RuntimeError("the standard library was not compiled yet")
 
 
 def drop_loaded_code() -> None:

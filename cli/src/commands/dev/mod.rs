@@ -130,8 +130,8 @@ async fn run_together(
     server.and(session)
 }
 
-/// Runs the three loops. They share the names of the classes, of which there are none until the first deployment. Each attempt to deploy
-/// counts as a change of them.
+/// Runs the file watcher, the printer of guest output and the prompt. After each attempt to deploy, the watcher notifies the other two
+/// through a channel with the names of the deployed classes. That list is empty until a deployment succeeds.
 async fn run_session(dir: &Path, client: &ClientArgs) -> Result<(), Failure> {
     let (deployed, classes) = watch::channel(Vec::new());
     // the invocation id of the last call whose failure the prompt has printed

@@ -4,8 +4,8 @@
 //! its object's mailbox, runs it on a snapshot of the object, and commits its writes. The crate [`oprc_wasm`] runs the
 //! component within the limits of its class. The host replies after the commit is durable and applied.
 //!
-//! Beside this path, [`components`] deploys and loads classes, [`messages`] delivers messages and asynchronous [`invocations`],
-//! and [`events`] serves the event log.
+//! Beside this path, [`components`] deploys and loads classes, [`messages`] delivers messages and asynchronous [`invocations`]
+//! and runs tasks, [`workflows`] decides about their steps, and [`events`] serves the event log.
 
 // The futures of a host are nested more deeply than the compiler lays out by default.
 #![recursion_limit = "256"]
@@ -23,6 +23,7 @@ mod requests;
 #[cfg(test)]
 mod tests;
 mod turn;
+mod workflows;
 
 pub use host::{Host, HostConfig, HostError};
 pub use oprc_wasm::configuration::{SecretKeyError, SecretKeys};

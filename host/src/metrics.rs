@@ -49,7 +49,7 @@ impl AttemptResult {
     /// Returns the result of an attempt that settled its message with `action`.
     pub(crate) fn from_action(action: SettleAction) -> Self {
         match action {
-            SettleAction::Consumed => Self::Done,
+            SettleAction::Consumed | SettleAction::Suspend | SettleAction::Publish => Self::Done,
             SettleAction::Forward => Self::Forwarded,
             SettleAction::Retry => Self::Retried,
             SettleAction::Postpone | SettleAction::SetLostRuns => Self::Postponed,

@@ -54,6 +54,7 @@ pub use error::OdgmError;
 #[doc(hidden)]
 pub use node::Odgm;
 pub use partition::handle::Partition;
+pub use partition::messages::READY_HORIZON;
 pub use partition::object_locks::Cancellation;
 pub use partition::submission::{CommitEnd, OtherCommit, PendingCommit};
 pub use quorum_loss_recovery::SurvivingHost;
@@ -66,9 +67,10 @@ pub use state_machine::locks::{
 };
 pub use state_machine::messaging::{
     AsyncInvocation, ChangeDeadLetters, DeadLetterAction, DeadLetterKey, DeadLetterRecord,
-    EXPIRY_TIMER, EnqueueResult, InvocationFailure, Message, MessageEffects, OutgoingMessage,
-    ReadyKey, ReleasedCall, SettleAction, SettleMessage, TimerTotals, field_timer,
-    shortened_problem,
+    EXPIRY_TIMER, EnqueueResult, InvocationFailure, JobAddress, JobRecord, JournalEntry,
+    JournalEvent, Message, MessageEffects, MessageKind, NEVER_MS, OutgoingMessage, ReadyKey,
+    ReleasedCall, ReplyAddress, SettleAction, SettleMessage, StepEnd, StepStart, Suspension,
+    TimerTotals, field_timer, shortened_problem, step_task_key,
 };
 pub use storage::log_writer::LogStats;
 pub use storage::{

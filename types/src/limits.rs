@@ -323,6 +323,31 @@ pub const CALL_DEPTH: LimitSetting = LimitSetting {
     cap: 64,
 };
 
+/// Duration of one attempt of a task; more is `wall-limit`.
+pub const TASK_WALL_MS: LimitSetting = LimitSetting {
+    key: "task_wall_ms",
+    default: 15 * 60_000,
+    cap: 24 * 3_600_000,
+};
+/// Processor time of one attempt of a task; more is `cpu-limit`.
+pub const TASK_CPU_MS: LimitSetting = LimitSetting {
+    key: "task_cpu_ms",
+    default: 60_000,
+    cap: 3_600_000,
+};
+/// Tasks of a class that run on one host; further ones wait.
+pub const TASKS_MAX: LimitSetting = LimitSetting {
+    key: "tasks_max",
+    default: 1_024,
+    cap: 1_024,
+};
+/// Size of one piece of a task's output, and of a signal; more is `payload-too-large`.
+pub const OUTPUT_PIECE_BYTES_MAX: usize = 64 * KIB;
+/// Steps of a workflow, all of which each of its turns replays; one more is `write-limit`.
+pub const WORKFLOW_STEPS_MAX: usize = 2_000;
+/// Size of the steps, results and signals of a workflow. Beyond it, a further step or signal is `write-limit`.
+pub const WORKFLOW_BYTES_MAX: u64 = 8 * MIB_U64;
+
 /// Objects that an atomic method changes or reads by its calls, besides its own; one more is `write-limit`.
 pub const ATOMIC_OBJECTS_MAX: usize = 256;
 /// Size of the keys, values and messages that an atomic method commits in one partition; more is `write-limit`.
@@ -364,7 +389,7 @@ pub const MESSAGE_ATTEMPTS_DEFAULT: u32 = 8;
 pub const MESSAGE_ATTEMPTS_MAX: u32 = 100;
 
 /// All limits that a manifest can set, for its parser and the reference page.
-pub const LIMIT_SETTINGS: [LimitSetting; 17] = [
+pub const LIMIT_SETTINGS: [LimitSetting; 20] = [
     CPU_MS,
     WALL_MS,
     MEMORY_MIB,
@@ -382,6 +407,9 @@ pub const LIMIT_SETTINGS: [LimitSetting; 17] = [
     IN_FLIGHT_KIB,
     BACKLOG_MAX,
     OUTCOMES_MAX,
+    TASK_WALL_MS,
+    TASK_CPU_MS,
+    TASKS_MAX,
 ];
 
 /// The gateway retries a call under a generated id until its deadline. Its outcome is stored for this much

@@ -108,6 +108,10 @@ struct ClassTable {
     atomic: Vec<String>,
     #[serde(default)]
     deterministic: Vec<String>,
+    #[serde(default)]
+    tasks: Vec<String>,
+    #[serde(default)]
+    workflows: Vec<String>,
     colocate: Option<ColocationSetting>,
     expire_after_hours: Option<u32>,
     #[serde(default, deserialize_with = "instance_policy")]
@@ -295,6 +299,8 @@ impl Manifest {
                 readonly,
                 atomic,
                 deterministic: check_methods("deterministic", class.deterministic)?,
+                tasks: check_methods("tasks", class.tasks)?,
+                workflows: check_methods("workflows", class.workflows)?,
                 public_methods: public_methods.map(|names| MethodNames { names }),
                 public_functions: check_methods("allow.functions", class.allow.functions)?,
                 colocate: class

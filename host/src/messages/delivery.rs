@@ -4,18 +4,21 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use oprc_odgm::{
-    AsyncInvocation, CommitOutcome, Message, Partition, ReadyMessage, SettleMessage, StoredResult,
+    AsyncInvocation, CommitOutcome, Message, MessageKind, Partition, ReadyMessage, SettleMessage,
+    StoredResult,
 };
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{CatalogView, Class, ClassSettings};
+use oprc_types::catalog::{CatalogView, Class, ClassSettings, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
-use oprc_types::wire::{Invoke, Invoked, PayloadForm, TurnEffects};
+use oprc_types::wire::{Invoke, Invoked, Outcome, PayloadForm, TurnEffects};
 use tokio::time::Instant;
 
 use super::object_expiry::{class_is_removed, delete_expired};
 use super::purged_receivers::{check_receiver, is_for_purged_class};
+use super::tasks::run_attempt;
+use crate::components::class_registry::LoadedClass;
 use crate::invocations::{InvocationGuard, InvocationKey, RunningInvocations, cancelled};
 use crate::metrics::CallSource;
 use crate::turn::TurnExecutor;
@@ -23,6 +26,7 @@ use crate::turn::durable::registry::{LockKey, UnfinishedTurn};
 use crate::turn::executor::run_read_only;
 use crate::turn::guest_run::run_function;
 use crate::turn::idempotency::IdempotencyKey;
+use crate::turn::replies;
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource, check_trigger_depth, receiver};
 use crate::turn::retry_policy::{attempt_deadline, decide_retry, is_final};
 use crate::turn::span_attributes::{describe, partition, run_name};
@@ -34,6 +38,8 @@ pub(super) enum DeliveryOutcome {
     Settled,
     /// It ran without a commit, and is to be settled.
     Ran,
+    /// The same, with the reply for its sender.
+    Returned(Outcome),
     /// An asynchronous invocation ran without a commit. This outcome is to be stored, and the message settled.
     Decided(Box<CommitOutcome>),
     /// Its receiver lives in the partition of this group by now.
@@ -78,7 +84,7 @@ pub(super) async fn deliver(
     let outcome = span.run(run).await;
     let failed = match &outcome {
         Ok(DeliveryOutcome::Moved(_)) => return outcome, // nothing ran here
-        Ok(DeliveryOutcome::Settled | DeliveryOutcome::Ran) => None,
+        Ok(DeliveryOutcome::Settled | DeliveryOutcome::Ran | DeliveryOutcome::Returned(_)) => None,
         Ok(DeliveryOutcome::Decided(outcome)) => match &outcome.result {
             Some(StoredResult::Failed(problem)) => Some(problem.kind()),
             _ => None,
@@ -108,10 +114,11 @@ async fn run_message(
     let method = MethodName::parse(&message.method)?;
     let object = receiver(message)?;
     let invocation = invocation(message);
-    let target = CallTarget::new(object.as_ref(), &invocation);
-    let class = turns.classes.resolve(&name, target).await?;
+    let class = resolve_receiver(turns, message).await?;
     check_receiver(turns, message, class.class.id)?;
-    let is_from_outside = is_from_outside(turns, message, &class.class);
+    // The receiver has asked for a reply, and has accepted a workflow at its first turn.
+    let is_accepted = message.outcome.is_some() || message.kind() == MessageKind::ResumedWorkflow;
+    let is_from_outside = !is_accepted && is_from_outside(turns, message, &class.class);
     // Checked again at delivery, because the class may accept fewer senders by now.
     let check_allowed = || {
         class
@@ -123,7 +130,7 @@ async fn run_message(
         }
         check_trigger_depth(message, class.class.settings.limits.call_depth)
     };
-    if let Err(problem) = check_allowed() {
+    if !is_accepted && let Err(problem) = check_allowed() {
         return Ok(DeliveryOutcome::Rejected(problem, None));
     }
     let invoke = Invoke {
@@ -140,6 +147,11 @@ async fn run_message(
         source: TurnSource::of_message(ready),
         deadline,
     };
+    let kind = call.kind(&class.class.settings);
+    if kind == MethodKind::Task {
+        let attempt = run_attempt(turns, group, ready, &class, call);
+        return Box::pin(attempt).await.map(DeliveryOutcome::Returned);
+    }
     let Some(object) = object else {
         run_function(&turns.guests, &class, &call).await?;
         return Ok(DeliveryOutcome::Ran);
@@ -148,23 +160,41 @@ async fn run_message(
     if let Some(other) = owner.filter(|owner| *owner != group) {
         return Ok(DeliveryOutcome::Moved(other));
     }
-    if class.is_readonly(&method) {
-        run_read_only(turns, &class, &object, &call).await?;
-        return Ok(DeliveryOutcome::Ran);
+    if class.is_readonly(&method) && kind == MethodKind::Plain {
+        let result = run_read_only(turns, &class, &object, &call).await?;
+        let value = result
+            .payload
+            .as_ref()
+            .filter(|_| message.reply_to.is_some());
+        return replies::returned(value, result.form()).map(DeliveryOutcome::Returned);
     }
     let request = TurnRequest::method(&name, &object, call);
     turns.execute(&request, Some(class)).await?;
     Ok(DeliveryOutcome::Settled)
 }
 
-/// Loads the code that a message will run, and returns whether there is some.
-pub(super) async fn load_receiver(turns: &TurnExecutor, message: &Message) -> bool {
-    let (Ok(name), Ok(object)) = (ClassName::parse(&message.class), receiver(message)) else {
-        return false;
-    };
-    let invocation = invocation(message);
+/// Loads the code that a message runs.
+///
+/// # Errors
+/// `not-found` for the class, or why its code does not load.
+pub(super) async fn resolve_receiver(
+    turns: &TurnExecutor,
+    message: &Message,
+) -> Result<LoadedClass, Problem> {
+    let (object, invocation) = (deciding_object(message)?, invocation(message));
     let target = CallTarget::new(object.as_ref(), &invocation);
-    turns.classes.resolve(&name, target).await.is_ok()
+    turns
+        .classes
+        .resolve(&ClassName::parse(&message.class)?, target)
+        .await
+}
+
+/// The object that decides whether a message runs in a canary. A task runs in the code of its owner.
+fn deciding_object(message: &Message) -> Result<Option<ObjectId>, Problem> {
+    match message.job() {
+        Some(job) => Ok(Some(ObjectId::parse(job.object)?)),
+        None => receiver(message),
+    }
 }
 
 /// Whether the sender of a message has another owner than its receiver.
@@ -221,11 +251,11 @@ async fn delete_expired_field(
 }
 
 /// The id of the call that a message is run as. It changes when a dead letter is retried: then the nested calls of earlier
-/// attempts do not answer those of the new ones.
+/// attempts do not answer those of the new ones. A job keeps its id.
 fn invocation(message: &Message) -> String {
     match (&message.async_invocation, message.dead_letter_retries) {
         (Some(asked), _) => asked.invocation.clone(),
-        (None, 0) => message.id.clone(),
+        (None, revived) if revived == 0 || message.job().is_some() => message.id.clone(),
         (None, revived) => format!("{}+{revived}", message.id),
     }
 }
@@ -281,8 +311,11 @@ pub(super) fn blocking_turn(turns: &TurnExecutor, message: &Message) -> Option<B
 }
 
 /// The settings of the receiver's class. `None` if it is not deployed.
-fn receiver_settings<'v>(catalog: &'v CatalogView, message: &Message) -> Option<&'v ClassSettings> {
-    let object = receiver(message).ok()?;
+pub(super) fn receiver_settings<'v>(
+    catalog: &'v CatalogView,
+    message: &Message,
+) -> Option<&'v ClassSettings> {
+    let object = deciding_object(message).ok()?;
     let invocation = invocation(message);
     let target = CallTarget::new(object.as_ref(), &invocation);
     Some(&catalog.class(&message.class)?.serving(target).settings)
@@ -335,7 +368,8 @@ async fn run_invocation(
         class_id: invocation.class,
         caller: invocation.caller.clone(),
         headers: invocation.headers.clone(),
-        is_from_outside: invocation.is_from_outside,
+        is_from_outside: invocation.is_from_outside
+            && message.kind() != MessageKind::ResumedWorkflow,
         ..call_of(message, id.clone())
     };
     let deadline = attempt_deadline(&limits);
@@ -356,7 +390,9 @@ async fn run_invocation(
                 result = run_function(&turns.guests, &loaded, &call) => result,
             }
         }
-        Some(object) if loaded.is_readonly(&method) => {
+        Some(object)
+            if loaded.is_readonly(&method) && message.kind() != MessageKind::ResumedWorkflow =>
+        {
             let _running = running.run(key.clone());
             run_read_only(turns, &loaded, object, &call).await
         }
@@ -421,12 +457,19 @@ async fn until_decided(
 
 /// What the calls of messages and of asynchronous invocations have in common.
 fn call_of(message: &Message, invocation: String) -> Invoke {
+    let (payload, form) = match &message.outcome {
+        Some(outcome) => (
+            replies::arguments(&message.key, outcome),
+            PayloadForm::Json as i32,
+        ),
+        None => (message.payload.clone(), message.form),
+    };
     Invoke {
         class: message.class.clone(),
         object: Some(message.object.clone()).filter(|object| !object.is_empty()),
         method: message.method.clone(),
-        payload: message.payload.clone(),
-        form: message.form,
+        payload,
+        form,
         invocation,
         ..Invoke::default()
     }

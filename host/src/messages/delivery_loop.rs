@@ -4,37 +4,39 @@
 //! | --- | --- | --- |
 //! | ready | [`DeliveryWindow`] gives it a slot | running, or blocked if an unfinished turn has locked its object |
 //! | blocked, without a slot | that turn ends | ready |
+//! | a task, without a slot | its class runs fewer than `tasks_max` | running |
 //! | running | its run ends | settled; or ready after a pause, if the failure was not its own |
 //!
 //! A log entry settles a message: it is consumed, forwarded, made a dead letter, or gets a new key for a later attempt.
 
 use std::collections::{BTreeSet, HashMap};
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{
-    CommitReply, Odgm, OdgmError, Partition, ReadyEntry, ReadyKey, ReadyMessage, SettleAction,
-    SettleMessage, Sleeper,
+    CommitReply, MessageKind, Odgm, OdgmError, Partition, READY_HORIZON, ReadyEntry, ReadyKey,
+    ReadyMessage, SettleAction, SettleMessage, Sleeper,
 };
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
-use oprc_wasm::limits::{ClassPool, Reservation};
+use oprc_wasm::limits::{ClassPool, KeyedSemaphores, Reservation};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::delivery::{
-    BlockingTurn, DeliveryOutcome, blocking_turn, deliver, load_receiver, retry_decision,
+    BlockingTurn, DeliveryOutcome, blocking_turn, deliver, receiver_settings, resolve_receiver,
+    retry_decision,
 };
 use super::delivery_tasks::DeliveryTasks;
 use super::delivery_window::{DeliveryEnd, DeliveryWindow};
 use super::lost_runs::{self, ISOLATED_FROM, Isolation, LOST_RUNS_MAX};
+use super::purged_receivers::is_for_purged_class;
 use crate::invocations::{InvocationKey, RunningInvocations};
 use crate::metrics::AttemptResult;
 use crate::turn::TurnExecutor;
@@ -46,13 +48,13 @@ use crate::turn::retry_policy::{backoff, settle};
 const PARTITION_RUNNING_MAX: usize = 128;
 /// Messages of all partitions of this host that run at the same time. Half of them can be of one class.
 const HOST_RUNNING_MAX: usize = 512;
-/// Messages of one partition that wait in memory for unfinished turns. Half of them can be of one class.
-/// Further ones are postponed, and so wait on the disk.
+/// Messages of one partition that wait in memory for unfinished turns or for other tasks. Half of them can be of one
+/// class. Further ones are postponed, and so wait on the disk.
 const PARTITION_BLOCKED_MAX: usize = 1_024;
 /// Ready messages that one step of a search reads.
 const PAGE_MESSAGES: usize = 128;
-/// The partition's clock may be corrected: it is read again after this time, however far off the next message is.
-const WAIT_MAX: Duration = Duration::from_secs(30);
+/// How long a task is postponed that has no room to wait in memory.
+const TASK_POSTPONEMENT_MS: u64 = 30_000;
 /// The longest pause of a message that stays ready. It keeps its delivery slot meanwhile.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 
@@ -67,6 +69,7 @@ pub(crate) async fn run(
     let views = odgm.catalog().watch();
     let tracker = TaskTracker::new();
     let isolation = Arc::new(Isolation::new());
+    let tasks = Arc::new(KeyedSemaphores::new(0));
     let work = |partition: Arc<Partition>, term| {
         let delivery = DeliveryLoop {
             turns: turns.clone(),
@@ -78,6 +81,7 @@ pub(crate) async fn run(
             blocked: ClassPool::new(PARTITION_BLOCKED_MAX),
             views: views.clone(),
             isolation: isolation.clone(),
+            tasks: tasks.clone(),
             failures: Mutex::default(),
         };
         Arc::new(delivery).run(DeliveryTasks::new(tracker.clone()))
@@ -94,24 +98,33 @@ struct DeliveryLoop {
     partition: Arc<Partition>,
     term: u64,
     slots: ClassPool,
-    /// For the messages that wait for an unfinished turn.
+    /// For the messages that wait for an unfinished turn or for other tasks.
     blocked: ClassPool,
     /// Says which classes are read-only.
     views: watch::Receiver<Arc<CatalogView>>,
     /// The partition's time at the start of the term.
     leading_since_ms: u64,
     isolation: Arc<Isolation>,
+    /// Enforces `tasks_max` on this host. The limit is part of the key, so a deployment that changes it starts a new count.
+    tasks: Arc<KeyedSemaphores<(ClassName, usize)>>,
     /// How often each message has stayed ready after its delivery. The delivery window limits their number.
     failures: Mutex<HashMap<ReadyKey, u32>>,
 }
 
-/// How a task of the loop ended.
-enum TaskEnd {
+/// How far a delivery has come when it returns to the loop.
+enum Progress {
     Delivery(DeliveryEnd),
-    Blocked(ReadyEntry, BlockedMessage),
+    Long(ReadyEntry, LongDelivery),
 }
 
-/// A message that can only run after an unfinished turn. That can take long, so the message gives up its delivery slot.
+/// A delivery that can take long, and so gives up its slot.
+enum LongDelivery {
+    Blocked(BlockedMessage),
+    /// A task, with the limit of its class and its room to wait.
+    Task(Arc<Semaphore>, Reservation),
+}
+
+/// A message that can only run after an unfinished turn.
 struct BlockedMessage {
     turn: Arc<UnfinishedTurn>,
     /// `None` for the turn's own message, which cannot be postponed. The backlog of durable turns limits their number.
@@ -119,7 +132,7 @@ struct BlockedMessage {
 }
 
 impl DeliveryLoop {
-    async fn run(self: Arc<Self>, mut deliveries: DeliveryTasks<TaskEnd>) {
+    async fn run(self: Arc<Self>, mut deliveries: DeliveryTasks<Progress>) {
         let mut window = DeliveryWindow::new(PARTITION_RUNNING_MAX);
         let mut sleeper = Sleeper::default();
         let mut views = self.views.clone();
@@ -131,10 +144,10 @@ impl DeliveryLoop {
             });
             tokio::select! {
                 Some(end) = deliveries.join_next() => match end {
-                    TaskEnd::Delivery(end) => window.done(end),
-                    TaskEnd::Blocked(entry, blocked) => {
+                    Progress::Delivery(end) => window.done(end),
+                    Progress::Long(entry, delivery) => {
                         window.free_slot(entry.key);
-                        deliveries.spawn(self.clone().wait_for_turn(entry, blocked));
+                        deliveries.spawn(self.clone().deliver_long(entry, delivery));
                     }
                 },
                 () = self.partition.wait_for_messages() => {}
@@ -148,7 +161,7 @@ impl DeliveryLoop {
     async fn search(
         self: &Arc<Self>,
         window: &mut DeliveryWindow,
-        deliveries: &mut DeliveryTasks<TaskEnd>,
+        deliveries: &mut DeliveryTasks<Progress>,
     ) -> Result<Option<u64>, OdgmError> {
         for entry in window.take_retries() {
             deliveries.spawn(self.clone().deliver_ready(entry));
@@ -170,21 +183,34 @@ impl DeliveryLoop {
         }
     }
 
+    /// Waits until the next message is due, but no longer than a search looks ahead.
     async fn wait_until(&self, next_ms: Option<u64>, sleeper: &mut Sleeper) {
-        let Some(at_ms) = next_ms else {
-            return pending().await;
-        };
+        let at_ms = next_ms.unwrap_or(u64::MAX);
         let left = Duration::from_millis(at_ms.saturating_sub(self.partition.now_ms()));
-        sleeper.sleep(left.min(WAIT_MAX)).await;
+        sleeper.sleep(left.min(READY_HORIZON)).await;
     }
 
-    async fn deliver_ready(self: Arc<Self>, entry: ReadyEntry) -> TaskEnd {
+    async fn deliver_ready(self: Arc<Self>, entry: ReadyEntry) -> Progress {
         match self.deliver(&entry).await {
-            Ok(Some(blocked)) => return TaskEnd::Blocked(entry, blocked),
-            Ok(None) => {}
-            Err(problem) => {
-                tracing::debug!(group = self.partition.group(), %problem, "a message is delivered again later");
-            }
+            Ok(Some(delivery)) => Progress::Long(entry, delivery),
+            result => self.after_delivery(entry, result.map(drop)).await,
+        }
+    }
+
+    async fn deliver_long(self: Arc<Self>, entry: ReadyEntry, delivery: LongDelivery) -> Progress {
+        let (limit, room) = match delivery {
+            LongDelivery::Blocked(blocked) => return self.wait_for_turn(entry, blocked).await,
+            LongDelivery::Task(limit, room) => (limit, room),
+        };
+        let _permit = limit.acquire().await;
+        drop(room);
+        let result = self.run_task(entry.key).await;
+        self.after_delivery(entry, result).await
+    }
+
+    async fn after_delivery(&self, entry: ReadyEntry, result: Result<(), Problem>) -> Progress {
+        if let Err(problem) = result {
+            tracing::debug!(group = self.partition.group(), %problem, "a message is delivered again later");
         }
         // also without an error: the log rejects the settlement of a message whose own turn holds its object
         if !self.is_unsettled(entry.key) {
@@ -194,7 +220,11 @@ impl DeliveryLoop {
         self.end(entry)
     }
 
-    async fn wait_for_turn(self: Arc<Self>, entry: ReadyEntry, blocked: BlockedMessage) -> TaskEnd {
+    async fn wait_for_turn(
+        self: Arc<Self>,
+        entry: ReadyEntry,
+        blocked: BlockedMessage,
+    ) -> Progress {
         blocked.turn.ended().await;
         // A turn settles its own message, unless the recovery has stopped. The next delivery would then end at once too.
         if blocked.slot.is_none() && self.is_unsettled(entry.key) {
@@ -218,23 +248,23 @@ impl DeliveryLoop {
         self.partition.is_message_ready(key).unwrap_or(true)
     }
 
-    fn end(&self, entry: ReadyEntry) -> TaskEnd {
+    fn end(&self, entry: ReadyEntry) -> Progress {
         if self.is_unsettled(entry.key) {
-            return TaskEnd::Delivery(DeliveryEnd::Unsettled(entry));
+            return Progress::Delivery(DeliveryEnd::Unsettled(entry));
         }
         self.settled(entry.key)
     }
 
-    fn settled(&self, key: ReadyKey) -> TaskEnd {
+    fn settled(&self, key: ReadyKey) -> Progress {
         self.failures.lock().remove(&key);
-        TaskEnd::Delivery(DeliveryEnd::Settled(key))
+        Progress::Delivery(DeliveryEnd::Settled(key))
     }
 
-    /// Runs a message and settles it, unless an unfinished turn blocks it.
+    /// Runs a message and settles it, unless it is a task or an unfinished turn blocks it.
     ///
     /// # Errors
     /// A failure that has nothing to do with the message. It stays ready.
-    async fn deliver(&self, entry: &ReadyEntry) -> Result<Option<BlockedMessage>, Problem> {
+    async fn deliver(&self, entry: &ReadyEntry) -> Result<Option<LongDelivery>, Problem> {
         let _slot = self.slots.wait(&entry.class).await;
         // While a log is split, this host still leads it, but must not run the messages of partitions that leave it.
         self.partition.leader_term()?;
@@ -242,12 +272,16 @@ impl DeliveryLoop {
             return Ok(None);
         };
         if let Some(turn) = blocking_turn(&self.turns, &ready.message) {
-            return self.block_or_postpone(&ready, &entry.class, turn).await;
+            let blocked = self.block_or_postpone(&ready, &entry.class, turn).await?;
+            return Ok(blocked.map(LongDelivery::Blocked));
+        }
+        if ready.message.kind() == MessageKind::Task {
+            return self.queue_task(&ready, &entry.class).await;
         }
         failpoint("before-turn");
         // The code is loaded first, so that a crash during a long compilation does not count for the message.
         let settled = if lost_runs::is_suspect(&ready, self.leading_since_ms)
-            && load_receiver(&self.turns, &ready.message).await
+            && resolve_receiver(&self.turns, &ready.message).await.is_ok()
         {
             Box::pin(self.run_suspect(&ready, &entry.class)).await
         } else {
@@ -297,6 +331,51 @@ impl DeliveryLoop {
         settled
     }
 
+    /// Lets a task wait in memory until its class may run another one. Returns `None` if it was postponed.
+    async fn queue_task(
+        &self,
+        ready: &ReadyMessage,
+        class: &ClassName,
+    ) -> Result<Option<LongDelivery>, Problem> {
+        if let Ok(room) = self.blocked.take(class) {
+            let catalog = self.turns.locator.catalog();
+            let settings = receiver_settings(&catalog, &ready.message);
+            let max = settings.map_or(1, |settings| settings.limits.tasks_max as usize);
+            let limit = self.tasks.with_permits(&(class.clone(), max), max);
+            return Ok(Some(LongDelivery::Task(limit, room)));
+        }
+        let postponement = SettleMessage {
+            retry_at_ms: self.partition.now_ms() + TASK_POSTPONEMENT_MS,
+            ..settle(ready.key, SettleAction::Postpone)
+        };
+        self.turns.metrics.record_attempt(AttemptResult::Postponed);
+        self.partition.settle(self.term, postponement).await?;
+        Ok(None)
+    }
+
+    /// Runs a task and settles it. Each run is counted first, which numbers the attempt and ends a crash loop. Unlike other
+    /// suspects, tasks take too long to be run one at a time.
+    async fn run_task(&self, key: ReadyKey) -> Result<(), Problem> {
+        let Some(ready) = self.partition.ready_message(key)? else {
+            return Ok(());
+        };
+        if ready.lost_runs >= LOST_RUNS_MAX {
+            let outcome = DeliveryOutcome::Rejected(lost_runs::too_many(), None);
+            return self.settle(&ready, Ok(outcome)).await;
+        }
+        // Code that cannot be loaded uses no run.
+        if !is_for_purged_class(&self.turns, &ready.message)
+            && let Err(problem) = resolve_receiver(&self.turns, &ready.message).await
+        {
+            return self.settle(&ready, Err(problem)).await;
+        }
+        let count = lost_runs::set_count(key, ready.lost_runs + 1);
+        match self.partition.settle(self.term, count).await? {
+            CommitReply::Committed(_) => self.run_and_settle(&ready).await,
+            _ => Ok(()),
+        }
+    }
+
     /// Lets a message wait for the turn that holds its object. Returns `None` if it was postponed.
     async fn block_or_postpone(
         &self,
@@ -337,6 +416,10 @@ impl DeliveryLoop {
                 return Ok(());
             }
             Ok(DeliveryOutcome::Ran) => settle(key, SettleAction::Consumed),
+            Ok(DeliveryOutcome::Returned(outcome)) => SettleMessage {
+                outcome: Some(outcome),
+                ..settle(key, SettleAction::Consumed)
+            },
             Ok(DeliveryOutcome::Moved(to_group)) => SettleMessage {
                 to_group,
                 ..settle(key, SettleAction::Forward)

@@ -1,4 +1,4 @@
-//! Runs the messages that partitions have accepted, each as a turn, a read-only method or a function.
+//! Runs the messages that partitions have accepted, each as a turn, a read-only method, a function or one of the [`tasks`].
 //!
 //! On each partition's leader, [`delivery_loop`] takes the first message of each queue, within bounds, and [`delivery`] runs
 //! it. Waiting messages stay in the database; memory holds only the keys of those that run.
@@ -10,3 +10,4 @@ mod delivery_window;
 mod lost_runs;
 mod object_expiry;
 pub(crate) mod purged_receivers;
+mod tasks;

@@ -1,10 +1,10 @@
 //! Deletes an object of a class with `expire_after_hours` when its timer has fired.
 
-use oprc_odgm::{EXPIRY_TIMER, Message};
+use oprc_odgm::{EXPIRY_TIMER, Message, PageRange};
 use oprc_types::canary::CallTarget;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
-use oprc_types::wire::{Precondition, WriteMode, WriteObject};
+use oprc_types::wire::{JobKind, Precondition, WriteMode, WriteObject};
 
 use super::purged_receivers::check_receiver;
 use crate::turn::TurnExecutor;
@@ -13,6 +13,8 @@ use crate::turn::retry_policy::attempt_deadline;
 
 /// How long an object waits if other messages are to run on it first.
 const OTHER_MESSAGES_PAUSE_MS: u64 = 60_000;
+/// The same while the object has a task or a workflow.
+const JOB_PAUSE_MS: u64 = 3_600_000;
 /// How long an object of a removed class waits before it is examined again.
 const REMOVED_CLASS_PAUSE_MS: u64 = 24 * 3_600_000;
 
@@ -48,6 +50,22 @@ pub(super) async fn delete_expired(turns: &TurnExecutor, message: &Message) -> R
     let settings = &class.serving(CallTarget::Object(&object)).settings;
     if settings.expire_after_hours == 0 {
         return Ok(());
+    }
+    for kind in [JobKind::Task, JobKind::Workflow] {
+        let first = PageRange {
+            after: &[],
+            items: 1,
+            bytes: 0,
+        };
+        let jobs = location
+            .partition
+            .jobs(location.class, kind, Some(object.as_str()), first)?;
+        if !jobs.items.is_empty() {
+            return Err(postponed(
+                "the object has a task or a workflow",
+                JOB_PAUSE_MS,
+            ));
+        }
     }
     if location.partition.waiting_senders(&name, &object, 2)? > 1 {
         return Err(postponed(

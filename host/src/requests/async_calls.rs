@@ -4,16 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_odgm::{
-    AsyncInvocation, CommitOutcome, EnqueueResult, Message, Partition, PendingInvocation,
-    StoredOutcome, StoredResult,
+    AsyncInvocation, CommitOutcome, EnqueueResult, JobAddress, Message, MessageKind, Partition,
+    PendingInvocation, StoredOutcome, StoredResult,
 };
 use oprc_telemetry::trace::Span;
 use oprc_types::canary::CallTarget;
+use oprc_types::catalog::MethodKind;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::limits::{PENDING_ASYNC_BYTES_MAX, PENDING_ASYNC_CALLS_MAX};
 use oprc_types::wire::{
-    Consistency, FINGERPRINT_BYTES, Invocation, InvocationState, Invoke, ReadInvocation, Submit,
+    Consistency, FINGERPRINT_BYTES, Invocation, InvocationState, Invoke, JobKind, ReadInvocation,
+    Submit,
 };
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -69,7 +71,10 @@ pub(crate) async fn submit(
     // A call of a quarantined method is refused now. It would wait at the head of its queue, and block the calls of other clients and methods.
     turns.locator.catalog().check_method(&class, &method)?;
     let accepted = || in_state(InvocationState::Pending, key.fingerprint());
-    let message = message(&invoke, &key, location.key.class);
+    let mut message = message(&invoke, &key, location.key.class);
+    if object.is_some() && loaded.class.settings.kind_of(method.as_str()) == MethodKind::Workflow {
+        message.set_kind(MessageKind::Workflow);
+    }
     match partition
         .enqueue_invocation(message, PENDING_ASYNC_CALLS_MAX, PENDING_ASYNC_BYTES_MAX)
         .await?
@@ -198,7 +203,7 @@ fn not_found(reason: &str) -> Problem {
 }
 
 /// Gives an invocation that has no outcome the outcome `conflict`. If a method runs at the moment, its commit has no effect.
-/// A function that runs is stopped.
+/// A function that runs is stopped. A workflow is only told, and decides its outcome itself.
 /// An invocation that is decided, or a dead letter, does not change. `fingerprint` is the beginning of its fingerprint.
 ///
 /// # Errors
@@ -219,6 +224,15 @@ async fn cancel(
     else {
         return Ok(());
     };
+    if let Some(name) = &pending.workflow {
+        let workflow = JobAddress {
+            class: key.class,
+            kind: JobKind::Workflow,
+            object: &key.object,
+            name,
+        };
+        return partition.cancel_jobs(&[workflow], false).await;
+    }
     let catalog = turns.locator.catalog();
     let class = find_class(&catalog, &location.class)?;
     let outcome = CommitOutcome {
@@ -317,6 +331,7 @@ fn undecided(pending: PendingInvocation, is_running: bool) -> Invocation {
         _ if pending.is_cancelled => (InvocationState::Failed, 0, Some(cancelled())),
         _ if is_running => (InvocationState::Running, 0, None),
         (None, Some(last)) => (InvocationState::Pending, last.attempts, Some(last.problem)),
+        (None, None) if pending.workflow.is_some() => (InvocationState::Running, 0, None),
         (None, None) => (InvocationState::Pending, 0, None),
     };
     Invocation {

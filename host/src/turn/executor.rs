@@ -13,16 +13,18 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::poll_immediate;
 use oprc_mesh::Mesh;
 use oprc_odgm::{Odgm, Rejection};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_telemetry::trace::Span;
 use oprc_types::canary::CallTarget;
-use oprc_types::catalog::Class;
+use oprc_types::catalog::{Class, MethodKind};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::wire::{AwaitObject, Invoked, Op, WriteObject};
+use oprc_wasm::{CallOutput, Callee};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::TaskTracker;
 
@@ -53,6 +55,7 @@ use super::wait_die::name_busy_object;
 use super::write_set::{WriteSet, WriteSetBuilder};
 use crate::components::class_registry::{ClassRegistry, LoadedClass, find_class};
 use crate::metrics::{CallSource, Metrics};
+use crate::workflows::replay::Replay;
 
 /// After this many attempts the caller has to retry.
 const ATTEMPTS_MAX: u32 = 16;
@@ -388,6 +391,11 @@ impl TurnExecutor {
         let target = CallTarget::Object(request.object);
         let builder = |class| WriteSetBuilder::new(class, &snapshot, TurnSource::Caller);
         let planned = match &body {
+            ResolvedBody::Method(class, call)
+                if call.kind(&class.class.settings) == MethodKind::Workflow =>
+            {
+                return Box::pin(self.run_workflow(class, request, call, snapshot)).await;
+            }
             ResolvedBody::Method(class, call) => {
                 let mode = if class.class.settings.is_atomic(call.method.as_str()) {
                     RunMode::Atomic(self.transactions.begin(&snapshot, request.age))
@@ -427,6 +435,31 @@ impl TurnExecutor {
             failpoint("before-commit");
         }
         outcome
+    }
+
+    /// Runs the next turn of a workflow, once.
+    async fn run_workflow(
+        &self,
+        class: &LoadedClass,
+        request: &TurnRequest<'_>,
+        call: &MethodCall<'_>,
+        snapshot: TurnSnapshot,
+    ) -> RunOutcome {
+        let replay = match read_workflow(class, call, &snapshot) {
+            Ok(replay) => replay,
+            Err(problem) => return RunOutcome::of_write(request, snapshot, Err(problem)),
+        };
+        let mut run =
+            TurnTransaction::new(self.guests.objects.clone(), snapshot, RunMode::Plain, false);
+        let mut result = Ok(CallOutput::NONE);
+        if !run.workflow.insert(Box::new(replay)).is_over() {
+            (result, run) = self
+                .guests
+                .call(class, call_context(class, call), run)
+                .await;
+        }
+        failpoint("before-commit");
+        RunOutcome::of_workflow(class, request, call, run, result)
     }
 
     /// Commits what a run wrote, or confirms that what it read is current. A failed run needs this too, because its failure may
@@ -584,6 +617,32 @@ impl TurnExecutor {
             Rejection::Settled => Err(already_settled()),
         }
     }
+}
+
+/// Reads the journal of the workflow whose message `call` delivers. It is complete, because the commit of the turn before has made
+/// the message ready under this key.
+fn read_workflow(
+    class: &LoadedClass,
+    call: &MethodCall<'_>,
+    snapshot: &TurnSnapshot,
+) -> Result<Replay, Problem> {
+    let partition = &snapshot.location.partition;
+    let ready = partition.ready_message(call.source.delivery().unwrap_or_default().ready)?;
+    let id = ready.ok_or_else(already_settled)?.message.id;
+    let own = Callee {
+        class: class.name.clone(),
+        object: Some(snapshot.object.clone()),
+        method: call.method.clone(),
+        payload: Bytes::new(),
+    };
+    let entries = partition.journal(&id)?;
+    Ok(Replay::new(
+        id,
+        own,
+        snapshot.location.revision,
+        snapshot.now_ms(),
+        entries,
+    ))
 }
 
 /// Awaits `future`, and drops `value` as soon as that has to wait.

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
-use oprc_types::catalog::Class;
+use oprc_types::catalog::{Class, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::{Header, Invoke, Invoked};
 use oprc_wasm::logs::{GuestLogContext, GuestLogs};
-use oprc_wasm::{CallContext, CallOutput, HttpRequest, ObjectAccess, ScheduledCall};
+use oprc_wasm::{CallContext, CallOutput, HttpRequest, ObjectAccess, ScheduledCall, TaskContext};
 use uuid::Uuid;
 
 use super::problems::{checked, final_failure, is_unfinished};
@@ -41,6 +41,9 @@ impl GuestRunner {
         context: CallContext,
         access: A,
     ) -> (Result<CallOutput, Problem>, A) {
+        if let Err(problem) = check_kind(class, &context) {
+            return (Err(problem), access);
+        }
         let component = Arc::clone(&class.component);
         let run = |context| async move { component.call(context, access).await };
         self.schedule(context, run).await
@@ -102,6 +105,25 @@ impl GuestRunner {
     }
 }
 
+/// Checks that tasks and workflows run as such, and that nothing else does.
+fn check_kind(class: &LoadedClass, call: &CallContext) -> Result<(), Problem> {
+    let restore = "deploy code in which it is one, and retry its dead letter if it has one";
+    let (what, hint) = match (
+        call.kind,
+        class.class.settings.kind_of(call.method.as_str()),
+    ) {
+        (asked, declared) if asked == declared => return Ok(()),
+        (MethodKind::Task, _) => ("no longer a task", restore),
+        (MethodKind::Workflow, _) => ("no longer a workflow", restore),
+        (_, MethodKind::Task) => ("a task", "only a method of its class can start it"),
+        _ => (
+            "a workflow",
+            "start it on an object, with an asynchronous call or a message",
+        ),
+    };
+    Err(Problem::not_run(Code::Invalid, format!("`{}` is {what}", call.method)).hint(hint))
+}
+
 /// The guest sees the span of its own run: what it calls elsewhere belongs below that.
 fn replace_trace_headers(headers: &mut Vec<Header>, span: &Span) {
     headers.retain(|header| header.name != TRACEPARENT && header.name != TRACESTATE);
@@ -119,7 +141,9 @@ fn replace_trace_headers(headers: &mut Vec<Header>, span: &Span) {
 pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallContext {
     let invoke = call.invoke;
     let attempt = call.source.attempt_number();
+    let kind = call.kind(&class.class.settings);
     CallContext {
+        kind,
         class: class.name.clone(),
         class_id: class.class.id,
         team: class.team,
@@ -143,7 +167,7 @@ pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallCo
         access: class.access.clone(),
         egress: class.egress.clone(),
         config: class.config.clone(),
-        reuse: class.reuse.clone(),
+        reuse: class.reuse.clone().filter(|_| kind == MethodKind::Plain),
         log: GuestLogContext::default(),
     }
 }
@@ -213,6 +237,35 @@ pub(crate) async fn run_function(
         }
     })?;
     Ok(reply(class, output))
+}
+
+/// Runs one attempt of a task.
+///
+/// # Errors
+/// `suspended`, and what the function fails with.
+pub(crate) async fn run_task(
+    guests: &GuestRunner,
+    class: &LoadedClass,
+    call: &MethodCall<'_>,
+    task: TaskContext,
+) -> Result<CallOutput, Problem> {
+    call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
+    let mut access = FunctionAccess::new(guests.objects.clone(), false);
+    access.task = Some(Box::new(task));
+    let mut context = call_context(class, call);
+    context.limits.wall_ms = context.limits.task_wall_ms;
+    context.limits.cpu_ms = context.limits.task_cpu_ms;
+    let (result, access) = guests.call(class, context, access).await;
+    result.map_err(|problem| {
+        // Each run repeats the requests of the task. So a run that has sent some uses an attempt, whatever has ended it.
+        if access.effects().requests > 0 && is_unfinished(&problem) {
+            return Problem {
+                counts_as_attempt: true,
+                ..Problem::new(Code::CallTimeout, problem.detail)
+            };
+        }
+        problem
+    })
 }
 
 /// Returns whether the class `sender` has the team of `class`, or none. Only then do all runs of its message share their call ids.

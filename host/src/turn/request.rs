@@ -5,8 +5,8 @@
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
-use oprc_odgm::{Message, ReadyKey, ReadyMessage};
-use oprc_types::catalog::CatalogView;
+use oprc_odgm::{Message, MessageKind, ReadyKey, ReadyMessage};
+use oprc_types::catalog::{CatalogView, ClassSettings, MethodKind};
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
@@ -89,9 +89,23 @@ pub(crate) struct Delivery {
     pub(crate) attempts: u32,
     /// See [`ReadyMessage::waiting_since_ms`].
     pub(crate) waiting_since_ms: Option<u64>,
+    pub(crate) kind: MessageKind,
+    /// The sender gets a reply.
+    pub(crate) has_reply: bool,
 }
 
 impl MethodCall<'_> {
+    /// How the call must run. It fails if its class, which has these `settings`, declares the method otherwise.
+    pub(crate) fn kind(&self, settings: &ClassSettings) -> MethodKind {
+        let is_workflow = || settings.kind_of(self.method.as_str()) == MethodKind::Workflow;
+        match self.source.kind() {
+            Some(MessageKind::Task) => MethodKind::Task,
+            Some(MessageKind::ResumedWorkflow) => MethodKind::Workflow,
+            Some(_) if self.invoke.object.is_some() && is_workflow() => MethodKind::Workflow,
+            _ => MethodKind::Plain,
+        }
+    }
+
     /// Checks that the caller knows whether the method only reads. It decides by that whether it may repeat the call.
     ///
     /// # Errors
@@ -241,6 +255,8 @@ impl TurnSource {
             ready: message.key,
             attempts: message.attempts,
             waiting_since_ms: message.waiting_since_ms,
+            kind: message.message.kind(),
+            has_reply: message.message.reply_to.is_some(),
         };
         let message = &message.message;
         match &message.async_invocation {
@@ -265,6 +281,16 @@ impl TurnSource {
                 Some(delivery)
             }
         }
+    }
+
+    /// Whether the call delivers a message whose sender gets a reply.
+    pub(super) fn has_reply(self) -> bool {
+        self.delivery().is_some_and(|delivery| delivery.has_reply)
+    }
+
+    /// The kind of the message that is delivered.
+    pub(super) fn kind(self) -> Option<MessageKind> {
+        self.delivery().map(|delivery| delivery.kind)
     }
 
     /// The number of this attempt to deliver a message. No two attempts have the same one, also if the message was a dead

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use oprc_odgm::{ReadyKey, SettleAction, SettleMessage, shortened_problem};
+use oprc_odgm::{MessageKind, ReadyKey, SettleAction, SettleMessage, shortened_problem};
 use oprc_types::catalog::{ClassLimits, ClassSettings, StuckTurnPolicy};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::{MESSAGE_ATTEMPTS_DEFAULT, NESTED_CALL_RETENTION_MS};
@@ -18,6 +18,7 @@ use oprc_types::wire::TurnEffects;
 use tokio::time::Instant;
 
 use super::problems::is_transient;
+use super::replies;
 use super::request::{Delivery, TurnSource};
 
 /// An attempt to run a message may wait this long, such as in the mailbox. The run itself has the class's `wall_ms`.
@@ -123,18 +124,24 @@ pub(crate) fn decide_retry(
         ready,
         attempts,
         waiting_since_ms,
+        kind,
+        has_reply,
     } = source.delivery()?;
     let policy = RetryPolicy::of_messages(settings);
     if is_final(problem, source) {
-        return Some(settle(ready, SettleAction::Consumed)); // the failure is the invocation's outcome
+        // The failure is the outcome of the invocation, or the reply.
+        return Some(SettleMessage {
+            outcome: has_reply.then(|| replies::failed(problem)),
+            ..settle(ready, SettleAction::Consumed)
+        });
     }
     let dead = || SettleMessage {
         problem: Some(shortened_problem(problem)),
         ..settle(ready, SettleAction::Dead)
     };
-    // the state of an asynchronous invocation shows why it waits
-    let shown =
-        matches!(source, TurnSource::AsyncInvocation { .. }).then(|| shortened_problem(problem));
+    // the state of an asynchronous invocation or of a job shows why it waits
+    let is_invocation = matches!(source, TurnSource::AsyncInvocation { .. });
+    let shown = (is_invocation || kind != MessageKind::Plain).then(|| shortened_problem(problem));
     let retry = |action, pause_ms| SettleMessage {
         retry_at_ms: now_ms + pause_ms,
         problem: shown.clone(),
@@ -171,16 +178,19 @@ pub(crate) fn decide_retry(
     }
 }
 
-/// Whether a failure is the outcome of an asynchronous invocation: the guest's own error, or invalid arguments, would come of
-/// every attempt. A trap or a limit may not, after a pause or a deployment.
+/// Whether a failure is the outcome of an asynchronous invocation, or a reply: the guest's own error, or invalid arguments, would
+/// come of every attempt. A trap or a limit may not, after a pause or a deployment.
 ///
 /// The call of an outside caller gets one attempt, so that it neither blocks the object's queue nor leaves dead letters.
+/// No failed turn ends a workflow that has begun: a deployment can repair it, and it may have something to compensate.
 pub(crate) fn is_final(problem: &Problem, source: TurnSource) -> bool {
-    let TurnSource::AsyncInvocation {
-        is_from_outside, ..
-    } = source
-    else {
-        return false;
+    let is_from_outside = match source {
+        _ if source.kind() == Some(MessageKind::ResumedWorkflow) => return false,
+        TurnSource::AsyncInvocation {
+            is_from_outside, ..
+        } => is_from_outside,
+        _ if source.has_reply() => false,
+        _ => return false,
     };
     match problem.kind() {
         Code::FunctionError

@@ -18,6 +18,7 @@ use super::transaction::external_access::RunMode;
 use super::transaction::turn_transaction::TurnTransaction;
 use super::write_set::{WriteSet, WriteSetBuilder};
 use crate::components::class_registry::LoadedClass;
+use crate::workflows::replay::TurnEnd;
 
 /// How a run of a turn has ended. Nothing of it is committed yet.
 #[allow(clippy::large_enum_variant, reason = "almost every run completes")]
@@ -152,6 +153,48 @@ impl RunOutcome {
             write_set,
             mode,
             lease: run.lease,
+        })
+    }
+
+    /// The outcome of a turn of a workflow. It has had no effects, so it is complete.
+    pub(super) fn of_workflow(
+        class: &LoadedClass,
+        request: &TurnRequest<'_>,
+        call: &MethodCall<'_>,
+        run: TurnTransaction,
+        result: Result<CallOutput, Problem>,
+    ) -> Self {
+        let Some(replay) = run.workflow else {
+            return Self::of_method(class, request, call, run, result);
+        };
+        let (snapshot, mut changes) = (run.snapshot, run.changes);
+        let builder = WriteSetBuilder::new(&class.class, &snapshot, call.source);
+        let planned = replay
+            .finish(class.class.id, result)
+            .and_then(|(end, messages)| {
+                for message in messages {
+                    changes.messages.send(message, &snapshot.location.limits)?;
+                }
+                Ok(match end {
+                    TurnEnd::Suspended(suspension) => (
+                        builder.of_suspended(changes, suspension)?,
+                        Ok(CallOutput::NONE),
+                    ),
+                    TurnEnd::Finished(result) => {
+                        (builder.of_finished(call, changes, &result)?, result)
+                    }
+                })
+            });
+        let (mut write_set, result) =
+            planned.unwrap_or_else(|problem| (builder.of_failure(call, &problem), Err(problem)));
+        let reply = result.map(|output| StoredResult::Invoked(reply(class, output)));
+        write_set.store_outcome(request, &snapshot, reply.as_ref());
+        Self::Completed(CompletedRun {
+            snapshot,
+            reply,
+            write_set: (!write_set.is_empty()).then_some(write_set),
+            mode: RunMode::Plain,
+            lease: None,
         })
     }
 

@@ -17,7 +17,7 @@ use oprc_types::limits::{MIB, PAGE_ITEMS_MAX};
 use oprc_types::text::truncated;
 use oprc_types::triggers::SAME_ID;
 use oprc_types::wire::{Field, FieldWrite};
-use oprc_wasm::{CallOutput, GuestMessage};
+use oprc_wasm::{CallOutput, GuestMessage, Purpose};
 use serde::Serialize;
 
 use super::problems::is_undecided;
@@ -128,6 +128,7 @@ fn message(
         Some(id) => Some(ObjectId::parse(id)?),
     };
     Ok(GuestMessage {
+        purpose: Purpose::Send,
         class: ClassName::parse(&trigger.class)?,
         object: receiver,
         method: MethodName::parse(&trigger.method)?,

@@ -4,10 +4,10 @@
 use bytes::Bytes;
 use oprc_odgm::{
     Change, CommitOutcome, Head, LockChange, Message, MessageEffects, OutgoingMessage,
-    ReleasedCall, SettleAction, SettleMessage, StoredResult, TimerTotals, is_time_record,
-    shortened_problem,
+    ReleasedCall, SettleAction, SettleMessage, StoredResult, Suspension, TimerTotals,
+    is_time_record, shortened_problem,
 };
-use oprc_types::catalog::{CatalogView, Class, ClassAccess, ClassUse};
+use oprc_types::catalog::{Class, ClassAccess, ClassUse};
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{
     OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX, RELEASED_ARGUMENTS_BYTES_MAX,
@@ -16,8 +16,10 @@ use oprc_types::wire::{Emitted, TurnEffects};
 use oprc_wasm::{CallOutput, GuestMessage};
 
 use super::expiry_timer::FieldTimes;
+use super::outgoing::outgoing;
 use super::problems::purged;
-use super::request::{MethodCall, TurnRequest, TurnSource, payload_form};
+use super::replies;
+use super::request::{MethodCall, TurnRequest, TurnSource};
 use super::retry_policy::{decide_retry, settle};
 use super::snapshot::TurnSnapshot;
 use super::transaction::buffered_changes::{BufferedChanges, FieldExpirations};
@@ -64,11 +66,51 @@ impl<'a> WriteSetBuilder<'a> {
         changes: BufferedChanges,
         result: &Result<CallOutput, Problem>,
     ) -> Result<WriteSet, Problem> {
+        let Err(problem) = result else {
+            return self.of_finished(call, changes, result);
+        };
         let events = Vec::from_iter(event_of(self.class, call, result));
-        match result {
-            Ok(_) => self.of_changes(changes, events, &mut ReadBudget::default()),
-            Err(problem) => self.with_triggered(self.settling(problem), &events),
+        self.with_triggered(self.settling(problem), &events)
+    }
+
+    /// The write set of a method that has returned, or of the last turn of a workflow, whose changes stand even after an error.
+    ///
+    /// # Errors
+    /// Those of [`Self::of_changes`]; `payload-too-large` for the reply.
+    pub(super) fn of_finished(
+        self,
+        call: &MethodCall<'_>,
+        changes: BufferedChanges,
+        result: &Result<CallOutput, Problem>,
+    ) -> Result<WriteSet, Problem> {
+        let events = Vec::from_iter(event_of(self.class, call, result));
+        let mut set = self.of_changes(changes, events, &mut ReadBudget::default())?;
+        if let Some(settle) = &mut set.messages.settle
+            && self.source.has_reply()
+        {
+            settle.outcome = Some(match result {
+                Ok(output) => replies::returned(output.payload.as_ref(), output.form)?,
+                Err(problem) => replies::failed(problem),
+            });
         }
+        Ok(set)
+    }
+
+    /// The write set of a turn after which its workflow waits.
+    ///
+    /// # Errors
+    /// Those of [`Self::of_changes`].
+    pub(super) fn of_suspended(
+        self,
+        changes: BufferedChanges,
+        suspension: Suspension,
+    ) -> Result<WriteSet, Problem> {
+        let mut set = self.of_changes(changes, Vec::new(), &mut ReadBudget::default())?;
+        if let Some(settle) = &mut set.messages.settle {
+            settle.set_action(SettleAction::Suspend);
+            settle.suspension = Some(Box::new(suspension));
+        }
+        Ok(set)
     }
 
     /// The write set of a failed method whose turn must end. If its triggers cannot send their messages, it ends without them.
@@ -179,9 +221,7 @@ impl<'a> WriteSetBuilder<'a> {
             message.method = catalog.exported_name(&message.class, object, &message.method);
             catalog.check_use(from, access, &message.class, ClassUse::Call)?;
             catalog.check_public_for(from, access, &message.class, object, &message.method)?;
-            let mut outgoing = address(&catalog, message, partition.group());
-            outgoing.message.from_class = from.to_string();
-            outgoing.message.from_object = self.snapshot.object.to_string();
+            let mut outgoing = outgoing(&catalog, self.class, self.snapshot, message)?;
             outgoing.message.depth = depth;
             outgoing.message.triggered = triggered;
             partition.bind_to_receiver(&mut outgoing.message, location.class);
@@ -363,64 +403,9 @@ fn kept_arguments(arguments: &Bytes) -> Bytes {
     }
 }
 
-/// Addresses a message to the partition of its receiver. A message to a function stays in the sender's partition. So
-/// does one to a class that is not deployed: it fails there until the class is.
-fn address(catalog: &CatalogView, message: GuestMessage, own_group: u64) -> OutgoingMessage {
-    let located = message.object.as_ref().and_then(|object| {
-        let class = catalog.class(message.class.as_str())?;
-        catalog.locate(class, &message.class, object)
-    });
-    let to_group = located.map_or(own_group, |info| info.group);
-
-    let due_ms = message.due_ms;
-    let key = message.key.map(|key| key.as_str().to_owned());
-    let message = Message {
-        class: message.class.as_str().to_owned(),
-        object: message
-            .object
-            .map_or_else(String::new, |object| object.as_str().to_owned()),
-        method: message.method.as_str().to_owned(),
-        form: payload_form(&message.payload) as i32,
-        payload: message.payload,
-        ..Message::default()
-    };
-    OutgoingMessage {
-        message,
-        to_group,
-        due_ms,
-        key,
-    }
-}
-
 #[cfg(test)]
 #[path = "write_set_tests.rs"]
 mod tests;
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod message_address_tests {
-    use super::*;
-    use oprc_types::id::{ClassName, MethodName, ObjectId};
-    use oprc_types::wire::PayloadForm;
-
-    #[test]
-    fn message_to_an_unknown_class_stays_in_the_senders_partition() {
-        let message = |text: &'static str| GuestMessage {
-            class: ClassName::parse("C").unwrap(),
-            object: ObjectId::parse("o").ok(),
-            method: MethodName::parse("m").unwrap(),
-            payload: text.into(),
-            due_ms: 0,
-            key: None,
-        };
-        let catalog = CatalogView::default();
-        let outgoing = address(&catalog, message("{}"), 5);
-        assert_eq!(outgoing.to_group, 5);
-        assert_eq!(outgoing.message.form, PayloadForm::Json as i32);
-        let raw = address(&catalog, message("x"), 5);
-        assert_eq!(raw.message.form, PayloadForm::Raw as i32);
-    }
-}
 
 #[cfg(test)]
 mod dead_letter_tests {

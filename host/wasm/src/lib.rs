@@ -47,7 +47,8 @@ pub mod value;
 pub use call::{
     BucketWrite, CallContext, CallOutcome, Callee, ClassRevision, EffectPermission, GuestMessage,
     InstanceLease, InstanceReuse, KeyRange, ObjectAccess, ObjectRead, OutgoingContext,
-    OutputGateCheck, RequestEffect, call_deadline,
+    OutputGateCheck, Purpose, ReplyTo, RequestEffect, TaskContext, Wait, WorkflowSteps,
+    call_deadline,
 };
 pub use compiler::{
     Compiler, CompilerConfig, CompilerProgram, ComponentStore, LoadPurpose, restore_component,

@@ -10,12 +10,13 @@ use std::time::{Duration, Instant};
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::MIB;
+use oprc_types::wire::JobKind;
 
 use crate::catalog::SharedCatalog;
 use crate::error::OdgmError;
 use crate::partition::handle::Partition;
 use crate::state_machine::messaging::{
-    ChangeDeadLetters, DeadLetterAction, DeadLetterKey, ReadyKey,
+    ChangeDeadLetters, DeadLetterAction, DeadLetterKey, JobAddress, ReadyKey,
 };
 use crate::storage::PageRange;
 use crate::storage::records::{PurgeClass, PurgeState};
@@ -30,6 +31,8 @@ const TIMERS_PER_ENTRY: usize = 1_024;
 const HELD_PER_ENTRY: usize = 4;
 /// Size of these timers or durable turns. A single one may be larger.
 const BYTES_PER_ENTRY: usize = MIB;
+/// Jobs that one entry cancels. It stays small enough for a full disk.
+const JOBS_PER_ENTRY: usize = 64;
 /// Asynchronous calls that are examined at once.
 const INVOCATIONS_PER_STEP: usize = 1_024;
 /// Dead letters that are examined at once, up to [`BYTES_PER_ENTRY`].
@@ -133,6 +136,10 @@ async fn purge_all(partition: &Partition, catalog: &SharedCatalog) -> Result<(),
     let state = partition.state();
     for class in catalog.purged(state.classes_with_invocations()?) {
         delete_dead_invocations(partition, class).await?;
+    }
+    for class in catalog.purged(state.classes_with_jobs()?) {
+        end_jobs(partition, class, JobKind::Workflow).await?;
+        end_jobs(partition, class, JobKind::Task).await?;
     }
     let purges = catalog.purged_count();
     let classes = pending_classes(partition, catalog).await?;
@@ -268,6 +275,31 @@ async fn delete_dead_invocations(partition: &Partition, class: u64) -> Result<()
         if partition.change_dead_letters(change).await? == 0 {
             return Ok(());
         }
+    }
+}
+
+/// Cancels the tasks of a purged class, or makes its workflows due. Their delivery then deletes them.
+async fn end_jobs(partition: &Partition, class: u64, kind: JobKind) -> Result<(), Problem> {
+    let mut after = Vec::new();
+    loop {
+        let range = PageRange {
+            after: &after,
+            items: JOBS_PER_ENTRY,
+            bytes: BYTES_PER_ENTRY,
+        };
+        let page = partition.jobs(class, kind, None, range)?.items;
+        let Some((last, _)) = page.last() else {
+            return Ok(());
+        };
+        after.clone_from(last);
+        let jobs = page.iter().map(|(_, job)| JobAddress {
+            class,
+            kind,
+            object: &job.object,
+            name: &job.name,
+        });
+        let jobs: Vec<_> = jobs.collect();
+        partition.cancel_jobs(&jobs, true).await?;
     }
 }
 

@@ -1,6 +1,7 @@
 //! The messages of a partition, for the tasks that deliver and run them. All changes go through the log.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, ObjectId};
@@ -30,6 +31,8 @@ use crate::storage::{NamedTimer, PageRange, ReadyEntry, ReadyMessage, RecordPage
 const DEAD_LETTER_BYTES_PER_ENTRY: usize = MIB;
 /// Delivery queues that a purge examines for one entry.
 const QUEUES_PER_ENTRY: usize = 1_024;
+/// How far [`Partition::ready_entries`] looks ahead.
+pub const READY_HORIZON: Duration = Duration::from_secs(10);
 
 impl Partition {
     /// Whether the outbox has messages for partitions of other grids.
@@ -78,6 +81,9 @@ impl Partition {
 
     /// Up to `limit` ready messages without their content, ordered by the time from which they may run. Begins at `from`.
     ///
+    /// Those that are due in more than [`READY_HORIZON`] are left out. Each workflow that is woken before its timeout leaves a
+    /// tombstone there, which every search would pass.
+    ///
     /// # Errors
     /// The database cannot be read.
     pub fn ready_entries(
@@ -85,7 +91,8 @@ impl Partition {
         from: ReadyKey,
         limit: usize,
     ) -> Result<Vec<ReadyEntry>, OdgmError> {
-        self.state().ready_entries(from, limit)
+        let end = ReadyKey::first_at(self.now_ms() + READY_HORIZON.as_millis() as u64);
+        self.state().ready_entries_in(from..end, limit)
     }
 
     /// A ready message; `None` if it was settled.

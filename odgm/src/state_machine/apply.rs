@@ -56,7 +56,7 @@ pub(super) fn apply_to<'a>(
         });
     }
     if change == Change::Delete {
-        messaging::cancel_all_timers(messages, commit.class, &commit.object)?;
+        messaging::cancel_all(messages, commit.class, &commit.object)?;
     }
     apply_messages(messages, commit)?;
     apply_lock(state, messages, commit, writes)?;

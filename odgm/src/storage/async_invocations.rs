@@ -20,6 +20,8 @@ pub struct PendingInvocation {
     pub failure: Option<InvocationFailure>,
     /// The call was cancelled, and only waits to leave its queue.
     pub is_cancelled: bool,
+    /// The id of the workflow that the call runs, unless it is a dead letter.
+    pub workflow: Option<String>,
 }
 
 impl GroupState {
@@ -41,6 +43,7 @@ impl GroupState {
                     dead: None,
                     failure: record.failure,
                     is_cancelled: record.is_cancelled,
+                    workflow: record.workflow,
                 }));
             };
             // The letter contains the arguments, whose size is unknown here. So a read with a limit stops before it.
@@ -55,6 +58,7 @@ impl GroupState {
                     dead: Some(letter),
                     failure: None,
                     is_cancelled: false,
+                    workflow: None,
                 }));
             }
             // One write deletes the letter and changes this record: the call was retried or deleted between

@@ -197,6 +197,11 @@ impl GroupState {
         self.classes_with(message_keys::class_invocations_prefix)
     }
 
+    /// The classes with unfinished tasks or workflows.
+    pub(crate) fn classes_with_jobs(&self) -> Result<Vec<u64>, OdgmError> {
+        self.classes_with(message_keys::class_jobs_prefix)
+    }
+
     /// The classes whose schedules have run. A class may have no commit in the partition of its schedule.
     pub(crate) fn classes_with_schedules(&self) -> Result<Vec<u64>, OdgmError> {
         self.classes_with(message_keys::class_schedules_prefix)

@@ -5,7 +5,7 @@
 //!
 //! | exempt commit | what it may add |
 //! | --- | --- |
-//! | deletes fields, timers or an object, or settles a message | a problem of [`SMALL_PROBLEM_BYTES_MAX`] |
+//! | deletes fields, timers or an object, cancels jobs, or settles a message | a problem of [`SMALL_PROBLEM_BYTES_MAX`] |
 //! | deletes an object, or consumes a message | also an outcome with a result of [`SMALL_RESULT_BYTES_MAX`] |
 //! | cancels an asynchronous call | an outcome with a result of [`CANCELLATION_BYTES_MAX`] |
 //! | ends a durable turn | [`LOCK_END_BYTES_MAX`], and a dead letter of [`RELEASE_BYTES_MAX`] |
@@ -194,7 +194,11 @@ impl<'c> Contents<'c> {
             deleted,
             consumes_message: false,
             value_bytes: list_bytes(values) + list_bytes(emitted),
-            message_bytes: list_bytes(sends),
+            message_bytes: list_bytes(
+                sends
+                    .iter()
+                    .filter(|sent| !sent.message.kind().is_cancellation()),
+            ),
             result_bytes: None,
             cancels_call: false,
             problem_bytes: 0,
@@ -237,9 +241,13 @@ impl<'c> Contents<'c> {
             waiting_since_ms: _,
             lost_runs: _,
             to_group: _,
+            task: _,
+            outcome: _, // the reply takes the place of the message
+            suspension,
             problem,
             effects,
         } = settle;
+        self.value_bytes += suspension.as_ref().map_or(0, Message::encoded_len);
         self.consumes_message = settle.action() == SettleAction::Consumed;
         self.problem_bytes += problem.as_ref().map_or(0, Message::encoded_len);
         self.release_bytes = effects.as_ref().map(Message::encoded_len);

@@ -235,21 +235,37 @@ impl GroupState {
         from: ReadyKey,
         limit: usize,
     ) -> Result<Vec<ReadyEntry>, OdgmError> {
+        self.ready_entries_in(from..ReadyKey::END, limit)
+    }
+
+    /// Like [`Self::ready_entries`], and reads no record or tombstone behind the range.
+    pub(crate) fn ready_entries_in(
+        &self,
+        keys: Range<ReadyKey>,
+        limit: usize,
+    ) -> Result<Vec<ReadyEntry>, OdgmError> {
         let corrupt = |part: &str| OdgmError::corrupt("a message that is ready", part);
-        let parse = |(key, value): (Vec<u8>, Vec<u8>)| -> Result<_, OdgmError> {
-            let key = message_keys::parse_ready_message(&key).ok_or_else(|| corrupt("its key"))?;
-            let ReadyRecord { queue, .. } = decode(&value, "a message that is ready")?;
+        let space = self.space();
+        let skip = space.message_record(&[]).len();
+        let stored_key = |key| space.message_record(&message_keys::ready_message(key));
+        let keys = stored_key(keys.start)..stored_key(keys.end.max(keys.start));
+        let mut stored = self.db.newest().scan_between(keys);
+        let mut found = Vec::new();
+        while let Some((key, value)) = stored.item() {
+            let key = message_keys::parse_ready_message(&key[skip..])
+                .ok_or_else(|| corrupt("its key"))?;
+            let ReadyRecord { queue, .. } = decode(value, "a message that is ready")?;
             let class = message_keys::receiver_class(&queue).ok_or_else(|| corrupt("its queue"))?;
-            Ok(ReadyEntry { key, class })
-        };
-        self.scan(
-            &message_keys::ready_message(from),
-            &message_keys::ready_messages_prefix(),
-            limit,
-        )?
-        .into_iter()
-        .map(parse)
-        .collect()
+            found.push(ReadyEntry { key, class });
+            if found.len() >= limit {
+                break;
+            }
+            stored.advance();
+        }
+        stored
+            .status()
+            .map_err(OdgmError::database("read the state"))?;
+        Ok(found)
     }
 
     /// A message that may run. `None` if it was settled.
@@ -261,6 +277,7 @@ impl GroupState {
             attempts,
             waiting_since_ms,
             lost_runs,
+            ..
         }) = record
         else {
             return Ok(None);

@@ -31,6 +31,7 @@ pub(crate) mod garbage_collector;
 mod group_state;
 pub(crate) mod index_keys;
 mod indexes;
+mod jobs;
 pub(crate) mod key_encoding;
 pub(crate) mod key_layout;
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! The custom section `oprc:classes`, in which a component declares what WIT cannot say: which class has which interface, which
-//! methods are read-only or atomic, and their documentation. `docs/reference/declarations.md` has the format.
+//! methods are read-only, atomic, tasks or workflows, and their documentation. `docs/reference/declarations.md` has the format.
 
 use std::collections::BTreeMap;
 
@@ -34,10 +34,13 @@ pub struct ClassDeclaration {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
+#[allow(clippy::struct_excessive_bools, reason = "the members of the JSON")]
 struct MethodDeclaration {
     doc: Option<String>,
     readonly: bool,
     atomic: bool,
+    task: bool,
+    workflow: bool,
 }
 
 impl Declarations {
@@ -105,7 +108,7 @@ impl ClassDeclaration {
     /// `methods`. The deployment checks afterwards that the methods in the settings exist.
     ///
     /// # Errors
-    /// `invalid-component` for a method that is both read-only and atomic.
+    /// `invalid-component` for a method with two marks.
     pub fn apply(
         &self,
         class: &ClassName,
@@ -113,26 +116,45 @@ impl ClassDeclaration {
         methods: &mut [Method],
     ) -> Result<(), Problem> {
         for (name, declared) in &self.methods {
-            settings
-                .readonly
-                .extend(declared.readonly.then(|| name.clone()));
-            settings
-                .atomic
-                .extend(declared.atomic.then(|| name.clone()));
+            let marks = [
+                (&mut settings.readonly, declared.readonly),
+                (&mut settings.atomic, declared.atomic),
+                (&mut settings.tasks, declared.task),
+                (&mut settings.workflows, declared.workflow),
+            ];
+            for (list, is_marked) in marks {
+                list.extend(is_marked.then(|| name.clone()));
+            }
             if let Some(at) = position_like(methods, name) {
                 methods[at].doc = declared.doc.clone().unwrap_or_default();
             }
         }
         settings.use_exported_names(class, methods);
-        if let Some(both) = settings.atomic.iter().find(|it| settings.is_readonly(it)) {
-            return Err(invalid(format!("`{both}` is both read-only and atomic"))
-                .hint("the marks in the source add to the lists in the manifest; remove one"));
-        }
+        check_single_marks(settings)?;
         for method in methods {
             method.readonly = settings.is_readonly(&method.name);
         }
         Ok(())
     }
+}
+
+fn check_single_marks(settings: &ClassSettings) -> Result<(), Problem> {
+    let lists = [
+        ("read-only", &settings.readonly),
+        ("atomic", &settings.atomic),
+        ("a task", &settings.tasks),
+        ("a workflow", &settings.workflows),
+    ];
+    let mut marks = BTreeMap::new();
+    for (mark, names) in lists {
+        for name in names {
+            if let Some(other) = marks.insert(name, mark) {
+                return Err(invalid(format!("`{name}` is both {other} and {mark}"))
+                    .hint("the marks in the source add to the lists in the manifest; remove one"));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn invalid(detail: String) -> Problem {

@@ -62,6 +62,8 @@ impl ClassSettings {
         let lists = [
             &mut self.readonly,
             &mut self.atomic,
+            &mut self.tasks,
+            &mut self.workflows,
             &mut self.deterministic,
             &mut self.public_functions,
         ];

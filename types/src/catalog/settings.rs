@@ -62,6 +62,12 @@ pub struct ClassSettings {
     /// The functions that they may call, sorted.
     #[prost(string, repeated, tag = "38")]
     pub public_functions: Vec<String>,
+    /// The functions that run as tasks, sorted.
+    #[prost(string, repeated, tag = "39")]
+    pub tasks: Vec<String>,
+    /// The methods that run as workflows, sorted.
+    #[prost(string, repeated, tag = "40")]
+    pub workflows: Vec<String>,
     /// Origins that the class may send HTTP requests to, in the form of
     /// [`crate::egress::EgressPolicy::origins`].
     #[prost(string, repeated, tag = "79")]
@@ -69,6 +75,17 @@ pub struct ClassSettings {
     /// Non-public networks that these requests may reach.
     #[prost(string, repeated, tag = "80")]
     pub http_networks: Vec<String>,
+}
+
+/// How a method or function runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MethodKind {
+    /// In one short run.
+    Plain,
+    /// For minutes, beside the object that has started it.
+    Task,
+    /// In several turns, with waits between them.
+    Workflow,
 }
 
 /// A list of methods that can be empty or absent.
@@ -267,6 +284,12 @@ pub struct ClassLimits {
     pub backlog_max: u64,
     #[prost(uint64, tag = "23")]
     pub outcomes_max: u64,
+    #[prost(uint64, tag = "24")]
+    pub task_wall_ms: u64,
+    #[prost(uint64, tag = "25")]
+    pub task_cpu_ms: u64,
+    #[prost(uint64, tag = "26")]
+    pub tasks_max: u64,
 }
 
 impl ClassSettings {
@@ -275,6 +298,8 @@ impl ClassSettings {
         let lists = [
             ("readonly", &self.readonly),
             ("atomic", &self.atomic),
+            ("tasks", &self.tasks),
+            ("workflows", &self.workflows),
             ("deterministic", &self.deterministic),
             ("allow.functions", &self.public_functions),
         ];
@@ -304,6 +329,18 @@ impl ClassSettings {
         self.atomic
             .binary_search_by(|name| name.as_str().cmp(method))
             .is_ok()
+    }
+
+    /// How a method or function runs.
+    pub fn kind_of(&self, method: &str) -> MethodKind {
+        let is_in = |names: &[String]| names.iter().any(|name| name == method);
+        if is_in(&self.tasks) {
+            MethodKind::Task
+        } else if is_in(&self.workflows) {
+            MethodKind::Workflow
+        } else {
+            MethodKind::Plain
+        }
     }
 
     /// Whether the calls and HTTP requests of a function depend only on its arguments.
@@ -360,6 +397,9 @@ impl ClassLimits {
             in_flight_kib,
             backlog_max,
             outcomes_max,
+            task_wall_ms,
+            task_cpu_ms,
+            tasks_max,
         ] = values;
         Self {
             cpu_ms,
@@ -379,6 +419,9 @@ impl ClassLimits {
             in_flight_kib,
             backlog_max,
             outcomes_max,
+            task_wall_ms,
+            task_cpu_ms,
+            tasks_max,
         }
     }
 
@@ -419,6 +462,9 @@ impl ClassLimits {
             self.in_flight_kib,
             self.backlog_max,
             self.outcomes_max,
+            self.task_wall_ms,
+            self.task_cpu_ms,
+            self.tasks_max,
         ]
     }
 }

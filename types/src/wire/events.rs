@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Condition, Field, Tag};
+use super::{Condition, Field, Tag, TaskRun};
 
 /// The event of one commit. Events of a partition are numbered from 1 without gaps, in the order of their
 /// commits.
@@ -36,6 +36,9 @@ pub struct Event {
     /// with [`ReadEvents::values`].
     #[prost(message, optional, tag = "9")]
     pub values: Option<EventValues>,
+    /// Set if `emitted` is the output of a task, and not of a turn.
+    #[prost(message, optional, tag = "10")]
+    pub task: Option<TaskRun>,
 }
 
 /// The values of the fields that a commit changed, read from one state of the object after the commit.

@@ -20,6 +20,7 @@ mod guest_logs;
 mod host_to_host;
 mod http;
 mod invocations;
+mod jobs;
 mod nodes;
 mod object_locks;
 mod objects;
@@ -69,6 +70,7 @@ pub use http::{
     WriteUpload,
 };
 pub use invocations::{FINGERPRINT_BYTES, Invocation, InvocationState, ReadInvocation, Submit};
+pub use jobs::{Failure, JobKind, Outcome, OutcomeKind, StepKind, TaskRun};
 pub use nodes::{
     CatalogRead, HaltedGroup, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog,
     ReplicaStatus, SetHost, SplitLog, StalledReplica,

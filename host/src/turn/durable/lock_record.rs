@@ -89,6 +89,8 @@ pub(super) struct StoredDelivery {
     /// Only for asynchronous invocations.
     #[prost(bool, tag = "7")]
     is_from_outside: bool,
+    #[prost(bool, tag = "8")]
+    has_reply: bool,
 }
 
 impl LockRecord {
@@ -207,7 +209,8 @@ impl LockRecord {
         let delivery = Delivery {
             ready: stored.ready,
             attempts: stored.attempts,
-            waiting_since_ms: None,
+            has_reply: stored.has_reply,
+            ..Delivery::default()
         };
         match stored.revived {
             Some(revived) => TurnSource::AsyncInvocation {
@@ -230,6 +233,7 @@ impl StoredDelivery {
         let mut stored = Self {
             ready: delivery.ready,
             attempts: delivery.attempts,
+            has_reply: delivery.has_reply,
             triggers: source.trigger_depth(),
             ..Self::default()
         };
@@ -264,7 +268,8 @@ mod tests {
                 nth: 3,
             },
             attempts: 4,
-            waiting_since_ms: None,
+            has_reply: true,
+            ..Delivery::default()
         };
         for source in [
             TurnSource::Caller,

@@ -149,7 +149,7 @@ impl SentMessages {
     ///
     /// # Errors
     /// `write-limit` above the class's `messages_max` or `write_kib`.
-    pub(super) fn send(
+    pub(crate) fn send(
         &mut self,
         message: GuestMessage,
         limits: &ClassLimits,
@@ -307,6 +307,7 @@ mod sent_messages_tests {
             method: MethodName::parse("m").unwrap(),
             payload: text.to_owned().into(),
             due_ms: 0,
+            purpose: oprc_wasm::Purpose::Send,
             key: key.map(|key| FieldKey::parse(key).unwrap()),
         }
     }

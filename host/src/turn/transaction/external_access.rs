@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_telemetry::failpoint::failpoint;
+use oprc_types::catalog::MethodKind;
 use oprc_types::error::Problem;
 use oprc_wasm::{
     CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse, OutgoingContext,
@@ -28,7 +29,7 @@ use crate::turn::snapshot::TurnSnapshot;
 
 /// What becomes of the calls and HTTP requests of a run.
 pub(crate) enum RunMode {
-    /// The host does not replay the run: it is one of a function or a read-only method.
+    /// The host does not replay the run: it is one of a function, a read-only method or a workflow.
     Plain,
     /// What the run calls commits before the run does, so its turn is finished whatever happens.
     Durable(LazyTurn),
@@ -166,6 +167,7 @@ impl ExternalAccess {
         own: Option<&TurnSnapshot>,
     ) -> OutgoingContext {
         let permission = match self.mode {
+            _ if call.kind == MethodKind::Workflow => EffectPermission::Workflow,
             _ if self.reads_only => EffectPermission::ReadOnlyMethod,
             RunMode::Atomic(_) => EffectPermission::AtomicMethod,
             RunMode::Plain | RunMode::Durable(_) => EffectPermission::All,

@@ -11,7 +11,7 @@ use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{Answer, Consistency, FieldPage, ListFields, Op, WriteMode, WriteObject};
 use oprc_wasm::{
     BucketWrite, CallContext, CallOutcome, Callee, InstanceReuse, KeyRange, ObjectAccess,
-    ObjectRead, OutgoingContext, journal,
+    ObjectRead, OutgoingContext, TaskContext, journal,
 };
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -27,7 +27,8 @@ use crate::turn::problems::ExternalEffects;
 /// The grid as a function sees it.
 pub(crate) struct FunctionAccess {
     external: ExternalAccess,
-
+    /// Set if the function runs as a task.
+    pub(crate) task: Option<Box<TaskContext>>,
     /// The manifest lists the function in `readonly`.
     is_readonly: bool,
     /// Writes to buckets that the run has sent.
@@ -40,6 +41,7 @@ impl FunctionAccess {
             external: ExternalAccess::new(client, RunMode::Plain, false),
             is_readonly,
             writes: 0,
+            task: None,
         }
     }
 
@@ -84,6 +86,10 @@ impl FunctionAccess {
 }
 
 impl ObjectAccess for FunctionAccess {
+    fn task(&self) -> Option<&TaskContext> {
+        self.task.as_deref()
+    }
+
     fn read_bucket(
         &self,
         call: &CallContext,

@@ -11,7 +11,7 @@ use oprc_types::wire::{Emitted, Field};
 use oprc_wasm::journal::{Answer, Journal};
 use oprc_wasm::{
     CallContext, CallOutcome, Callee, GuestMessage, InstanceLease, InstanceReuse, ObjectAccess,
-    ObjectRead, OutgoingContext,
+    ObjectRead, OutgoingContext, WorkflowSteps,
 };
 use tokio::time::Instant;
 
@@ -21,6 +21,7 @@ use super::object_client::ObjectClient;
 use super::write_buffer::Lookup;
 use crate::turn::durable::state_machine::LazyTurn;
 use crate::turn::snapshot::TurnSnapshot;
+use crate::workflows::replay::Replay;
 
 /// A method's run on its object.
 pub(crate) struct TurnTransaction {
@@ -30,6 +31,8 @@ pub(crate) struct TurnTransaction {
     pub(crate) external: ExternalAccess,
     /// The lease of the instance after the run, if it may run further turns.
     pub(crate) lease: Option<InstanceLease>,
+    /// The steps, if the method is a workflow.
+    pub(crate) workflow: Option<Box<Replay>>,
     /// The run upgrades the state of its object, before its method.
     is_upgrading: bool,
 }
@@ -47,11 +50,16 @@ impl TurnTransaction {
             changes: BufferedChanges::default(),
             external: ExternalAccess::new(client, mode, reads_only),
             lease: None,
+            workflow: None,
             is_upgrading: false,
         }
     }
 
-    fn check_writable(&self, operation: &str) -> Result<(), Problem> {
+    /// Checks that the run may change `subject`, which is a key, a topic or a method.
+    fn check_writable(&mut self, operation: &str, subject: &str) -> Result<(), Problem> {
+        if let Some(workflow) = self.workflow.as_mut().filter(|_| !self.is_upgrading) {
+            workflow.note_change(|| format!("{operation}({subject})"));
+        }
         if self.is_upgrading || !self.external.reads_only {
             return Ok(());
         }
@@ -90,14 +98,14 @@ impl ObjectAccess for TurnTransaction {
     }
 
     fn set(&mut self, key: FieldKey, value: Bytes) -> Result<(), Problem> {
-        self.check_writable("set")?;
+        self.check_writable("set", key.as_str())?;
         self.changes
             .fields
             .set(key, value, &self.snapshot.location.limits)
     }
 
     fn delete(&mut self, key: &FieldKey) -> Result<bool, Problem> {
-        self.check_writable("delete")?;
+        self.check_writable("delete", key.as_str())?;
         let exists = self.get(key)?.is_some();
         if exists {
             self.changes
@@ -147,14 +155,14 @@ impl ObjectAccess for TurnTransaction {
     }
 
     fn clear(&mut self) -> Result<(), Problem> {
-        self.check_writable("clear")?;
+        self.check_writable("clear", "")?;
         self.changes.fields.clear();
         self.changes.expirations = FieldExpirations::default();
         Ok(())
     }
 
     fn expire(&mut self, key: FieldKey, after_ms: Option<u64>) -> Result<(), Problem> {
-        self.check_writable("expire")?;
+        self.check_writable("expire", key.as_str())?;
         let due_ms = after_ms.map(|ms| self.now_ms().saturating_add(ms));
         self.changes
             .expirations
@@ -162,7 +170,7 @@ impl ObjectAccess for TurnTransaction {
     }
 
     fn emit(&mut self, emitted: Emitted) -> Result<(), Problem> {
-        self.check_writable("emit")?;
+        self.check_writable("emit", &emitted.topic)?;
         self.changes.events.add(emitted)
     }
 
@@ -171,14 +179,14 @@ impl ObjectAccess for TurnTransaction {
     }
 
     fn send(&mut self, message: GuestMessage) -> Result<(), Problem> {
-        self.check_writable("send")?;
+        self.check_writable("send", message.method.as_str())?;
         self.changes
             .messages
             .send(message, &self.snapshot.location.limits)
     }
 
     fn cancel(&mut self, key: &FieldKey) -> Result<bool, Problem> {
-        self.check_writable("cancel")?;
+        self.check_writable("cancel", key.as_str())?;
         let mut has_timer = false;
         let limits = &self.snapshot.location.limits;
         let is_cancelled = self.changes.messages.cancel(key, limits, || {
@@ -191,12 +199,24 @@ impl ObjectAccess for TurnTransaction {
         Ok(is_cancelled)
     }
 
+    fn workflow(&mut self) -> Option<&mut dyn WorkflowSteps> {
+        Some(self.workflow.as_deref_mut()?)
+    }
+
     fn call(
         &mut self,
         call: &CallContext,
         callee: Callee,
         until: Instant,
     ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
+        if self.workflow.is_some() {
+            let detail = format!(
+                "the workflow called {callee} directly, which each of its turns would repeat"
+            );
+            let problem =
+                Problem::new(Code::Invalid, detail).hint("make the call a step of the workflow");
+            return Box::pin(std::future::ready(Err(problem)));
+        }
         self.external
             .call(call, Some(&self.snapshot), callee, until)
     }

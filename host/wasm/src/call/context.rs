@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_types::access::Team;
-use oprc_types::catalog::{ClassAccess, ClassLimits};
+use oprc_types::catalog::{ClassAccess, ClassLimits, MethodKind};
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, MethodName};
@@ -34,6 +34,8 @@ pub struct CallContext {
     pub state_version: u32,
     /// The method's or function's name.
     pub method: MethodName,
+    /// How it runs. For a task, `wall_ms` and `cpu_ms` of `limits` are those of tasks.
+    pub kind: MethodKind,
     /// The arguments. Empty for no arguments.
     pub payload: Bytes,
     /// The encoding of `payload`.
@@ -96,6 +98,7 @@ impl CallContext {
             team: None,
             state_version: 0,
             method: MethodName::parse(method)?,
+            kind: MethodKind::Plain,
             payload: Bytes::new(),
             form: PayloadForm::Json,
             accept: PayloadForm::Json,

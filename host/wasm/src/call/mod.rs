@@ -1,11 +1,16 @@
 //! What the host passes to a call: its context, and its access to the grid.
 
 mod context;
+mod jobs;
+mod messages;
 mod object_access;
 
 pub use context::{CallContext, ClassRevision, call_deadline};
+pub(crate) use jobs::TurnOver;
+pub use jobs::{TaskContext, Wait, WorkflowSteps};
+pub use messages::{Callee, GuestMessage, Purpose, ReplyTo};
 pub(crate) use object_access::NoAccess;
 pub use object_access::{
-    BucketWrite, CallOutcome, Callee, EffectPermission, GuestMessage, InstanceLease, InstanceReuse,
-    KeyRange, ObjectAccess, ObjectRead, OutgoingContext, OutputGateCheck, RequestEffect,
+    BucketWrite, CallOutcome, EffectPermission, InstanceLease, InstanceReuse, KeyRange,
+    ObjectAccess, ObjectRead, OutgoingContext, OutputGateCheck, RequestEffect,
 };

@@ -1,7 +1,6 @@
 //! The interface between a run and the grid: [`ObjectAccess`] and the types of its operations.
 
 use std::any::Any;
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -9,12 +8,14 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use oprc_types::clock;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
+use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::wire;
 use tokio::time::Instant;
 
 use super::context::CallContext;
+use super::jobs::{TaskContext, WorkflowSteps};
+use super::messages::{Callee, GuestMessage};
 use crate::journal::{Answer, Journal};
 
 /// The grid as one run of a guest sees it: its own object with the run's buffered writes, other objects, messages and HTTP.
@@ -84,6 +85,15 @@ pub trait ObjectAccess: Any + Send {
     /// Cancels the object's timer of that name. Returns whether there was one that was not due.
     fn cancel(&mut self, _key: &FieldKey) -> Result<bool, Problem> {
         Err(no_object())
+    }
+
+    /// The task that this is a run of.
+    fn task(&self) -> Option<&TaskContext> {
+        None
+    }
+    /// The workflow that this is a turn of.
+    fn workflow(&mut self) -> Option<&mut dyn WorkflowSteps> {
+        None
     }
 
     /// Reads committed fields of an object of the class of `call`, for a function. `None` if the object does not exist.
@@ -240,6 +250,8 @@ pub enum EffectPermission {
     ReadOnlyMethod,
     /// What an atomic method calls is part of its transaction. It may have no other effects.
     AtomicMethod,
+    /// A workflow sends no requests at all, because each of its turns would repeat them.
+    Workflow,
 }
 
 /// How a run's HTTP requests leave the cluster.
@@ -268,45 +280,6 @@ pub struct BucketWrite {
     pub object: ObjectId,
     pub fields: Vec<wire::FieldWrite>,
     pub precondition: Option<wire::Precondition>,
-}
-
-/// A message that a guest sends, with checked names.
-#[derive(Debug, Clone, PartialEq)]
-pub struct GuestMessage {
-    /// The receiver's class.
-    pub class: ClassName,
-    /// The receiver. `None` for a function.
-    pub object: Option<ObjectId>,
-    /// The method or function.
-    pub method: MethodName,
-    /// Its arguments.
-    pub payload: Bytes,
-    /// When it is due, in milliseconds since the Unix epoch; 0 for at once.
-    pub due_ms: u64,
-    /// The name of the timer within the sender.
-    pub key: Option<FieldKey>,
-}
-
-/// The callee and the arguments of a nested call, with checked names.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Callee {
-    /// The class.
-    pub class: ClassName,
-    /// The object. `None` for a function.
-    pub object: Option<ObjectId>,
-    /// The method or function.
-    pub method: MethodName,
-    /// Its arguments.
-    pub payload: Bytes,
-}
-
-impl fmt::Display for Callee {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.object {
-            Some(object) => write!(f, "{}/{object}.{}", self.class, self.method),
-            None => write!(f, "{}.{}", self.class, self.method),
-        }
-    }
 }
 
 /// The result of a nested call for the guest.

@@ -204,6 +204,12 @@ impl OutgoingRequests {
             return Err(Error::HttpRequestMethodInvalid);
         }
         let key = match self.context.permission {
+            EffectPermission::Workflow => {
+                let detail =
+                    "the workflow sent an HTTP request, which each of its turns would repeat";
+                self.misuse = Some(Problem::new(Code::Invalid, detail).hint("send it in a task"));
+                return Err(Error::HttpRequestDenied);
+            }
             _ if method.is_safe() => return Ok(()),
             EffectPermission::All => return Ok(()),
             EffectPermission::ReadOnlyMethod => "readonly",

@@ -20,6 +20,13 @@ impl StoreData {
         &mut self,
         operation: &str,
     ) -> Result<&mut dyn ObjectAccess, Problem> {
+        if self.access.task().is_some() {
+            return Err(
+                misuse(operation, "a task runs without the state of its object").hint(
+                    "use `publish` for output, call a method of the object, or return a result",
+                ),
+            );
+        }
         if self.access.object().is_none() {
             let detail = format!(
                 "the function used {operation}, but no object is bound: it was called as a function"
@@ -35,6 +42,34 @@ impl StoreData {
 /// Parses the key of a field that the guest gave to `operation`.
 pub(crate) fn field_key(text: &str, operation: &str) -> Result<FieldKey, Problem> {
     FieldKey::parse(text).map_err(|error| misuse(operation, error))
+}
+
+/// Like [`field_key`], for a name that the guest may leave out.
+pub(super) fn optional_key(
+    text: Option<String>,
+    operation: &str,
+) -> Result<Option<FieldKey>, Problem> {
+    text.map(|text| field_key(&text, operation)).transpose()
+}
+
+/// Parses the name of a method.
+pub(super) fn method_name(text: &str, operation: &str) -> Result<MethodName, Problem> {
+    MethodName::parse(text).map_err(|error| misuse(operation, error))
+}
+
+/// Checks the size of what a guest sends.
+pub(super) fn check_payload(
+    payload: &[u8],
+    bytes_max: usize,
+    operation: &str,
+) -> Result<(), Problem> {
+    let bytes = payload.len();
+    if bytes <= bytes_max {
+        return Ok(());
+    }
+    let detail =
+        format!("the function gave {bytes} bytes to {operation}; the limit is {bytes_max}");
+    Err(Problem::new(Code::PayloadTooLarge, detail))
 }
 
 /// Parses the keys of a batch. Nothing interrupts the host during an import, so their number is limited.

@@ -84,6 +84,7 @@ wasmtime::component::bindgen!({
         "oprc:odgm/objects.find": async | trappable,
         "oprc:odgm/objects.invoke": async | trappable,
         "oprc:odgm/objects.call": async | trappable,
+        "oprc:odgm/tasks.publish": async | trappable,
         default: trappable,
     },
 });

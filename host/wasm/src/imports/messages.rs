@@ -1,15 +1,14 @@
 //! Implements `oprc:odgm/messages` and `oprc:odgm/events`. What a guest sends or emits leaves only if its turn commits.
 
-use oprc_types::error::{Code, Problem};
 use oprc_types::id::{FieldKey, IdError};
 use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
 use oprc_types::wire::Emitted;
 use wasmtime::Result;
 
-use super::arguments::{callee, field_key};
+use super::arguments::{callee, check_payload, field_key, method_name, optional_key};
 use super::bindings::oprc::odgm::events;
 use super::bindings::oprc::odgm::messages::{Due, Host, ObjectRef, Options};
-use crate::call::{Callee, GuestMessage};
+use crate::call::{Callee, GuestMessage, Purpose, ReplyTo};
 use crate::error::misuse;
 use crate::instance::StoreData;
 
@@ -42,42 +41,85 @@ impl Host for StoreData {
         let key = field_key(&key, "messages.cancel")?;
         Ok(self.bound_object("messages.cancel")?.cancel(&key)?)
     }
+
+    fn request(
+        &mut self,
+        to: ObjectRef,
+        method: String,
+        payload: Vec<u8>,
+        reply: String,
+        key: String,
+    ) -> Result<()> {
+        let operation = "messages.request";
+        let to = callee(&to.class, Some(&to.id), &method, payload, operation)?;
+        let key = field_key(&key, operation)?;
+        let reply = ReplyTo::Method(method_name(&reply, operation)?, Some(key));
+        send_now(self, to, Purpose::Request(reply), operation)
+    }
 }
 
 fn send(data: &mut StoreData, to: Callee, options: Options, operation: &str) -> Result<()> {
-    let bytes = to.payload.len();
-    if bytes > FIELD_VALUE_BYTES_MAX {
-        let detail = format!(
-            "the function sent a message of {bytes} bytes; the limit is {FIELD_VALUE_BYTES_MAX}"
-        );
-        return Err(Problem::new(Code::PayloadTooLarge, detail).into());
-    }
-    let key = options.key.map(|key| field_key(&key, operation));
+    check_payload(&to.payload, FIELD_VALUE_BYTES_MAX, operation)?;
+    let key = optional_key(options.key, operation)?;
     let sender = data.bound_object(operation)?;
-    let now_ms = sender.now_ms();
     Ok(sender.send(GuestMessage {
-        class: to.class,
-        object: to.object,
-        method: to.method,
-        payload: to.payload,
-        due_ms: match options.due {
-            Due::Now | Due::Delay(0) => 0,
-            Due::Delay(ms) => now_ms.saturating_add(ms),
-            Due::At(ms) => ms,
-        },
-        key: key.transpose()?,
+        due_ms: due_ms(options.due, sender.now_ms()),
+        key,
+        ..GuestMessage::new(to, Purpose::Send)
     })?)
+}
+
+/// Sends a message that is due at once.
+pub(super) fn send_now(
+    data: &mut StoreData,
+    to: Callee,
+    purpose: Purpose,
+    operation: &str,
+) -> Result<()> {
+    check_payload(&to.payload, FIELD_VALUE_BYTES_MAX, operation)?;
+    Ok(data
+        .bound_object(operation)?
+        .send(GuestMessage::new(to, purpose))?)
+}
+
+/// Sends a signal or a cancellation to the jobs of the turn's own object.
+pub(super) fn send_to_jobs(
+    data: &mut StoreData,
+    purpose: Purpose,
+    payload: Vec<u8>,
+    operation: &str,
+) -> Result<()> {
+    let to = Callee {
+        class: data.call.class.clone(),
+        object: data.access.object().map(|(_, id)| id.clone()),
+        method: data.call.method.clone(),
+        payload: payload.into(),
+    };
+    send_now(data, to, purpose, operation)
+}
+
+/// A time in milliseconds since the Unix epoch; 0 for at once.
+pub(super) fn due_ms(due: Due, now_ms: u64) -> u64 {
+    match due {
+        Due::Now | Due::Delay(0) => 0,
+        Due::Delay(ms) => now_ms.saturating_add(ms),
+        Due::At(ms) => ms,
+    }
+}
+
+/// Checks the topic of an event, which has the syntax of a field key.
+pub(super) fn emitted(topic: String, payload: Vec<u8>, operation: &str) -> Result<Emitted> {
+    if let Err(IdError { allowed, given, .. }) = FieldKey::parse(&topic) {
+        let what = format!("a topic may be {allowed}, and {given:?} is not");
+        return Err(misuse(operation, what).into());
+    }
+    let payload = payload.into();
+    Ok(Emitted { topic, payload })
 }
 
 impl events::Host for StoreData {
     fn emit(&mut self, topic: String, payload: Vec<u8>) -> Result<()> {
         let object = self.bound_object("events.emit")?;
-        // topics have the syntax of field keys
-        if let Err(IdError { allowed, given, .. }) = FieldKey::parse(&topic) {
-            let what = format!("a topic may be {allowed}, and {given:?} is not");
-            return Err(misuse("events.emit", what).into());
-        }
-        let payload = payload.into();
-        Ok(object.emit(Emitted { topic, payload })?)
+        Ok(object.emit(emitted(topic, payload, "events.emit")?)?)
     }
 }

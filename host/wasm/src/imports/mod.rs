@@ -16,7 +16,9 @@ mod messages;
 mod objects;
 mod poll;
 mod spin;
+mod tasks;
 mod wasi_p3;
+mod workflows;
 
 pub(crate) use linkers::Linkers;
 pub(crate) use spin::{is_spin_interface, with_spin_imports};

@@ -33,7 +33,7 @@ impl<K: Clone + Eq + Hash> KeyedSemaphores<K> {
     }
 
     /// Like [`Self::of`], for a key that determines its own number of permits.
-    pub(super) fn with_permits(&self, key: &K, permits: usize) -> Arc<Semaphore> {
+    pub fn with_permits(&self, key: &K, permits: usize) -> Arc<Semaphore> {
         let mut by_key = self.by_key.lock();
         // Unused semaphores are removed only if the map would have to grow, so that a lookup is cheap.
         if by_key.len() == by_key.capacity() && !by_key.contains_key(key) {

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use oprc_types::catalog::{ClassSettings, Method, StateShape, UPGRADE_METHOD};
+use oprc_types::catalog::{ClassSettings, Method, MethodKind, StateShape, UPGRADE_METHOD};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::PayloadForm;
@@ -14,7 +14,7 @@ use prost::Message as _;
 use wasmtime::component::{Component, ComponentExportIndex, Instance, InstancePre, Linker, Val};
 use wasmtime::{Engine, Store};
 
-use crate::call::{CallContext, NoAccess, ObjectAccess};
+use crate::call::{CallContext, NoAccess, ObjectAccess, TurnOver};
 use crate::engine_config::slots_of;
 use crate::error::{error_chain, invalid};
 use crate::exports::{
@@ -263,17 +263,21 @@ impl LoadedComponent {
                 let shape = Box::pin(state.describe(store, instance, call)).await?;
                 return Ok(bytes_output(shape.encode_to_vec(), PayloadForm::Raw));
             }
-            CallPlan::Upgrade => CallOutput {
-                payload: None,
-                form: PayloadForm::Json,
-            },
-            CallPlan::Handler(index) => guest.call_handler(*index).await?,
-            CallPlan::Bytes(export, bytes) => guest.call_bytes(export, bytes).await?,
-            CallPlan::Values(export, arguments) => guest.call_values(export, arguments).await?,
+            CallPlan::Upgrade => Ok(CallOutput::NONE),
+            CallPlan::Handler(index) => guest.call_handler(*index).await,
+            CallPlan::Bytes(export, bytes) => guest.call_bytes(export, bytes).await,
+            CallPlan::Values(export, arguments) => guest.call_values(export, arguments).await,
+        };
+        // A workflow also commits if it waits or returns an error.
+        if output.is_ok() || call.kind == MethodKind::Workflow {
+            record_version(store.data_mut())?;
+        }
+        let output = match output {
+            Err(error) if error.is::<TurnOver>() => CallOutput::NONE,
+            output => output?,
         };
         let bytes = output.payload.as_ref().map_or(0, Bytes::len);
         check_result_size("the result", bytes, call)?;
-        record_version(store.data_mut())?;
         Ok(output)
     }
 }

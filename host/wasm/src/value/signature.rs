@@ -27,6 +27,14 @@ pub struct CallOutput {
     pub form: PayloadForm,
 }
 
+impl CallOutput {
+    /// The output of a run without a result.
+    pub const NONE: Self = Self {
+        payload: None,
+        form: PayloadForm::Json,
+    };
+}
+
 /// The parameter and result types of a method.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Signature {

@@ -73,6 +73,10 @@ pub(crate) fn commit_event(
     let event = Event {
         seq: 0,
         object: commit.object.clone(),
+        task: commit
+            .settle
+            .as_ref()
+            .and_then(|settle| settle.task.clone()),
         tag: event_tag(before, after),
         action: action as i32,
         changes,

@@ -4,7 +4,7 @@ use super::commands::{
     EnqueueInvocation, EnqueueResult, MessageCommand, MessageOperation, MessageReply,
 };
 use super::transaction::MessageTransaction;
-use super::{dead_letters, delivery_queues, invocation_index, outbox, schedules, send, timers};
+use super::{dead_letters, delivery_queues, invocation_index, outbox, replies, schedules, timers};
 use crate::error::OdgmError;
 
 /// Applies a command from an entry of this term.
@@ -37,7 +37,11 @@ pub(crate) fn apply_command(
             Ok(MessageReply::Done(timers::fire(messages, *fire)?))
         }
         MessageOperation::PurgeQueues(purge) => {
-            Ok(MessageReply::Done(delivery_queues::purge(messages, purge)?))
+            let purged = delivery_queues::purge(messages, purge)?;
+            for message in &purged {
+                replies::finish(messages, message, None)?;
+            }
+            Ok(MessageReply::Done(purged.len() as u64))
         }
         MessageOperation::ChangeDeadLetters(change) => {
             Ok(MessageReply::Done(dead_letters::change(messages, change)?))
@@ -74,7 +78,7 @@ fn enqueue_invocation(
         return Ok(EnqueueResult::Full);
     }
     let mut message = enqueue.message.clone();
-    send::assign_id(messages, &mut message)?;
+    messages.assign_id(&mut message)?;
     delivery_queues::push(messages, &message)?;
     Ok(EnqueueResult::Accepted)
 }

@@ -4,7 +4,7 @@ use super::commands::{ChangeDeadLetters, DeadLetterAction};
 use super::message::{Message, ReleasedCall, SettleMessage, shortened_problem};
 use super::records::{DeadLetterKey, DeadLetterRecord, ReadyRecord};
 use super::transaction::MessageTransaction;
-use super::{delivery_queues, invocation_index, message_keys};
+use super::{delivery_queues, invocation_index, message_keys, replies};
 use crate::error::OdgmError;
 
 /// Stores a dead letter for a ready message.
@@ -86,6 +86,8 @@ pub(super) fn change(
         if change.action() == DeadLetterAction::Retry {
             message.dead_letter_retries += 1;
             delivery_queues::push(messages, &message)?;
+        } else {
+            replies::finish(messages, &message, None)?;
         }
         changed += 1;
     }

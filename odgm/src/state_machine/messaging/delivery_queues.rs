@@ -4,10 +4,10 @@
 //! failing delays only its own queue.
 
 use super::commands::PurgeQueues;
-use super::message::{Message, ReadyKey};
+use super::message::{Message, MessageKind, ReadyKey};
 use super::records::{QueueRecord, ReadyRecord};
 use super::transaction::MessageTransaction;
-use super::{invocation_index, message_keys};
+use super::{invocation_index, job_index, message_keys};
 use crate::error::OdgmError;
 
 /// One entry purges no further message after this size.
@@ -25,8 +25,10 @@ pub(super) fn push(
     messages.put(message_keys::queued_message(&queue, bounds.next), message);
     messages.count_waiting(message, 1);
     invocation_index::add_queued(messages, message, &queue, bounds.next)?;
+    job_index::add(messages, message)?;
     if bounds.head == bounds.next {
-        make_ready(messages, queue.clone(), bounds.next)?;
+        let job = job_index::key_of(message).filter(|_| message.has_own_queue());
+        make_ready(messages, queue.clone(), bounds.next, job)?;
     }
     bounds.next += 1;
     messages.put(message_keys::queue(&queue), &bounds);
@@ -47,6 +49,7 @@ fn make_ready(
     messages: &mut MessageTransaction<'_>,
     queue: Vec<u8>,
     number: u64,
+    job: Option<Vec<u8>>,
 ) -> Result<(), OdgmError> {
     let now_ms = messages.now_ms()?;
     put_ready(
@@ -55,9 +58,10 @@ fn make_ready(
         &ReadyRecord {
             queue,
             number,
+            job,
             ..ReadyRecord::default()
         },
-    );
+    )?;
     Ok(())
 }
 
@@ -66,11 +70,23 @@ pub(super) fn put_ready(
     messages: &mut MessageTransaction<'_>,
     at_ms: u64,
     ready: &ReadyRecord,
-) -> ReadyKey {
+) -> Result<ReadyKey, OdgmError> {
     let key = messages.new_key(at_ms);
     messages.put(message_keys::ready_message(key), ready);
     messages.wakeups.ready = true;
-    key
+    job_index::update(messages, ready.job.clone(), |job| job.ready = Some(key))?;
+    Ok(key)
+}
+
+/// Removes the record of a ready message, and returns it. A running turn of the message can then no longer commit.
+pub(super) fn take_ready(
+    messages: &mut MessageTransaction<'_>,
+    key: ReadyKey,
+) -> Result<ReadyRecord, OdgmError> {
+    let key = message_keys::ready_message(key);
+    let ready = messages.get(&key)?;
+    messages.delete(key);
+    ready.ok_or_else(|| OdgmError::corrupt("a job", "its message is not ready"))
 }
 
 /// Whether a message is still ready. Otherwise it was settled.
@@ -93,16 +109,16 @@ pub(super) fn first(
         .ok_or_else(|| OdgmError::corrupt("a message that is ready", "it is missing in its queue"))
 }
 
-/// Removes the first message of a queue and makes the next one ready.
+/// Removes and returns the first message of a queue, and makes the next one ready.
 pub(super) fn pop(
     messages: &mut MessageTransaction<'_>,
     ready: &ReadyRecord,
-) -> Result<(), OdgmError> {
+) -> Result<Message, OdgmError> {
     let message = first(messages, ready)?;
     if remove_first(messages, ready, &message)? {
-        make_ready(messages, ready.queue.clone(), ready.number + 1)?;
+        make_ready(messages, ready.queue.clone(), ready.number + 1, None)?;
     }
-    Ok(())
+    Ok(message)
 }
 
 /// Removes `message`, which is the first one of its queue. Returns whether another one follows.
@@ -125,14 +141,15 @@ fn remove_first(
     Ok(true)
 }
 
-/// Deletes the messages of queues without running them, up to [`PURGED_BYTES_MAX`]. Returns their number.
+/// Deletes the messages of queues without running them, up to [`PURGED_BYTES_MAX`]. Returns them.
 ///
-/// The queues of a locked object remain, because its turn may have had effects and must settle its message. So do expiries.
+/// The queues of a locked object remain, because its turn may have had effects and must settle its message. So do expiries, and
+/// workflows that have begun.
 pub(super) fn purge(
     messages: &mut MessageTransaction<'_>,
     purge: &PurgeQueues,
-) -> Result<u64, OdgmError> {
-    let mut purged = 0;
+) -> Result<Vec<Message>, OdgmError> {
+    let mut purged = Vec::new();
     let mut bytes = 0;
     for key in &purge.queues {
         let key = message_keys::ready_message(*key);
@@ -143,18 +160,19 @@ pub(super) fn purge(
         let mut has_more = true;
         while has_more && bytes < PURGED_BYTES_MAX {
             let message = first(messages, &ready)?;
-            if !message.is_call() || messages.is_object_locked(purge.class, &message.object)? {
+            let remains = !message.is_call() || message.kind() == MessageKind::ResumedWorkflow;
+            if remains || messages.is_object_locked(purge.class, &message.object)? {
                 break;
             }
             has_more = remove_first(messages, &ready, &message)?;
             ready.number += 1;
             bytes += message.bytes();
-            purged += 1;
+            purged.push(message);
         }
         if ready.number > head {
             messages.delete(key);
             if has_more {
-                make_ready(messages, ready.queue, ready.number)?;
+                make_ready(messages, ready.queue, ready.number, None)?;
             }
         }
     }

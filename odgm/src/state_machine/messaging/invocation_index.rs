@@ -55,6 +55,7 @@ pub(super) fn add_queued(
         fingerprint: call.fingerprint.clone(),
         queue: queue.to_vec(),
         number,
+        workflow: message.job().map(|job| job.name.to_owned()),
         ..InvocationRecord::default()
     };
     messages.put(

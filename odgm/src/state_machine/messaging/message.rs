@@ -6,7 +6,9 @@
 use bytes::Bytes;
 use oprc_types::error::Problem;
 use oprc_types::text::truncated;
-use oprc_types::wire::{Header, TurnEffects};
+use oprc_types::wire::{Header, JobKind, Outcome, TaskRun, TurnEffects};
+
+use super::job_records::{JobAddress, Suspension};
 
 /// Approximate size of a message without its content.
 const OVERHEAD_BYTES: usize = 64;
@@ -69,9 +71,100 @@ pub struct Message {
     /// The number of the sender's class; assigned with the id. Absent for an asynchronous call and for the run of a schedule.
     #[prost(uint64, optional, tag = "18")]
     pub sender_number: Option<u64>,
+    /// What it asks for.
+    #[prost(enumeration = "MessageKind", tag = "19")]
+    pub kind: i32,
+    /// The key of a task or of a reply, or the name of a signal. A task without a key has its id as one.
+    #[prost(string, tag = "20")]
+    pub key: String,
+    /// The id of the workflow that a reply, a signal or a cancellation is for. Without one, a reply calls `method`, and the
+    /// others are for all workflows of the object.
+    #[prost(string, optional, tag = "21")]
+    pub workflow: Option<String>,
+    /// Set if the sender gets a reply.
+    #[prost(message, optional, boxed, tag = "22")]
+    pub reply_to: Option<Box<ReplyAddress>>,
+    /// Set if the message is a reply.
+    #[prost(message, optional, tag = "23")]
+    pub outcome: Option<Outcome>,
+}
+
+/// What a message asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum MessageKind {
+    /// One run of a method or function.
+    Plain = 0,
+    /// A task of the sender.
+    Task = 1,
+    /// A workflow that has not waited yet.
+    Workflow = 2,
+    /// A workflow that has committed a turn.
+    ResumedWorkflow = 3,
+    /// A signal for workflows. This kind and the next ones are not queued: they take effect in the sender's commit.
+    Signal = 4,
+    /// The cancellation of a task.
+    CancelTask = 5,
+    /// The cancellation of workflows, which they can handle.
+    CancelWorkflow = 6,
+    /// The end of workflows, without another run of their code.
+    TerminateWorkflow = 7,
+}
+
+impl MessageKind {
+    /// Whether it ends a job. No limit refuses that.
+    pub fn is_cancellation(self) -> bool {
+        matches!(
+            self,
+            Self::CancelTask | Self::CancelWorkflow | Self::TerminateWorkflow
+        )
+    }
+}
+
+/// Where in its sender the reply to a message goes.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ReplyAddress {
+    /// The group of the sender's partition.
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// The method to call, unless `workflow` is set.
+    #[prost(string, tag = "2")]
+    pub method: String,
+    /// The workflow that waits.
+    #[prost(string, optional, tag = "3")]
+    pub workflow: Option<String>,
+    /// The key of the request, or the name of the step. Empty for the key of the task.
+    #[prost(string, tag = "4")]
+    pub key: String,
 }
 
 impl Message {
+    /// The task or workflow that the message runs, if any.
+    pub fn job(&self) -> Option<JobAddress<'_>> {
+        let (kind, object) = match self.kind() {
+            MessageKind::Task => (JobKind::Task, &self.from_object),
+            MessageKind::Workflow | MessageKind::ResumedWorkflow => {
+                (JobKind::Workflow, &self.object)
+            }
+            _ => return None,
+        };
+        let has_key = kind == JobKind::Task && !self.key.is_empty();
+        Some(JobAddress {
+            class: self.bound_class().unwrap_or(0),
+            kind,
+            object,
+            name: if has_key { &self.key } else { &self.id },
+        })
+    }
+
+    /// Whether it has a delivery queue to itself, because it takes long.
+    pub(super) fn has_own_queue(&self) -> bool {
+        matches!(
+            self.kind(),
+            MessageKind::Task | MessageKind::ResumedWorkflow
+        )
+    }
+
     /// The number of the only class that may run or read this message. `None` if any class with the name may.
     pub fn bound_class(&self) -> Option<u64> {
         let of_call = self.async_invocation.as_ref().map(|call| call.class);
@@ -84,9 +177,9 @@ impl Message {
         self.sender_number.or(self.bound_class()).unwrap_or(0)
     }
 
-    /// Whether it calls a method or function. The other messages delete an object or a field that has expired.
+    /// Whether it calls a method or function. The other messages cancel a job, or delete an object or a field that has expired.
     pub(crate) fn is_call(&self) -> bool {
-        !self.is_expiry() && self.expired_field().is_none()
+        !self.is_expiry() && self.expired_field().is_none() && !self.kind().is_cancellation()
     }
 
     /// The approximate size, for limits on batches.
@@ -98,13 +191,16 @@ impl Message {
             &self.class,
             &self.object,
             &self.method,
+            &self.key,
         ];
         let names = names.iter().map(|name| name.len()).sum::<usize>();
         let async_invocation = self
             .async_invocation
             .as_ref()
             .map_or(0, AsyncInvocation::bytes);
-        self.payload.len() + names + async_invocation + self.traceparent.len() + OVERHEAD_BYTES
+        let outcome = self.outcome.as_ref().map_or(0, prost::Message::encoded_len);
+        let content = self.payload.len() + outcome;
+        content + names + async_invocation + self.traceparent.len() + OVERHEAD_BYTES
     }
 }
 
@@ -271,6 +367,15 @@ pub struct SettleMessage {
     /// The new [`crate::ReadyMessage::lost_runs`], for [`SettleAction::SetLostRuns`].
     #[prost(uint32, tag = "8")]
     pub lost_runs: u32,
+    /// The reply, for [`SettleAction::Consumed`] of a message that has run and whose sender gets one.
+    #[prost(message, optional, tag = "9")]
+    pub outcome: Option<Outcome>,
+    /// For [`SettleAction::Suspend`].
+    #[prost(message, optional, boxed, tag = "10")]
+    pub suspension: Option<Box<Suspension>>,
+    /// For [`SettleAction::Publish`].
+    #[prost(message, optional, tag = "11")]
+    pub task: Option<TaskRun>,
 }
 
 impl SettleMessage {
@@ -320,8 +425,12 @@ pub enum SettleAction {
     Forward = 3,
     /// The turn could not begin. The message runs again later, and no attempt is counted.
     Postpone = 4,
-    /// The message stays ready under its key. Only its number of lost runs changes.
+    /// The message stays ready under its key. Only its number of lost runs changes. Each run of a task begins with this.
     SetLostRuns = 5,
+    /// The turn of a workflow took effect. The message runs again when one of its steps can end.
+    Suspend = 6,
+    /// Nothing. The commit has output of the message's task, and is rejected if that has ended.
+    Publish = 7,
 }
 
 #[cfg(test)]

@@ -16,6 +16,8 @@
 //! | `09 02, queue` | bounds of a delivery queue that is not empty |
 //! | `09 03, class number, object, invocation` | where an asynchronous call is stored |
 //! | `09 04, class number, object` | number and size of the asynchronous calls that wait for the object |
+//! | `09 05, class number, kind, object, name` | a task or a workflow |
+//! | `09 06, workflow, position` | an entry in the journal of a workflow |
 //! | `0a 00, to group` | bounds of the outbox for this group |
 //! | `0a 01, from group` | high-water mark: number of the last message accepted from this group |
 //! | `0b, class, index, nth` | a dead letter |
@@ -23,10 +25,13 @@
 //! Single bytes are hexadecimal. Other numbers are big-endian `u64`, `nth` is `u32`. A *queue* is named by
 //! receiver class, receiver, sender class and sender, each as escaped text. The receiver is empty for a
 //! function. The sender class is empty for an asynchronous call. For an asynchronous call of a function, the
-//! sender is the invocation id, so that such calls run in parallel.
+//! sender is the invocation id, so that such calls run in parallel. The queue of a task or of a waiting workflow also has the id of
+//! its message.
 
 use oprc_types::id::ClassName;
+use oprc_types::wire::JobKind;
 
+use super::job_records::JobAddress;
 use super::message::{Message, ReadyKey};
 use super::records::DeadLetterKey;
 use crate::storage::key_encoding::{push_text, take_text};
@@ -46,6 +51,8 @@ const READY_MESSAGE: [u8; 2] = [0x09, 0x01];
 const QUEUE: [u8; 2] = [0x09, 0x02];
 const INVOCATION: [u8; 2] = [0x09, 0x03];
 const QUEUED_INVOCATIONS: [u8; 2] = [0x09, 0x04];
+const JOB: [u8; 2] = [0x09, 0x05];
+const JOURNAL: [u8; 2] = [0x09, 0x06];
 const OUTBOX: [u8; 2] = [0x0a, 0x00];
 const HIGH_WATER_MARK: [u8; 2] = [0x0a, 0x01];
 
@@ -176,6 +183,9 @@ pub(super) fn queue_of(message: &Message) -> Vec<u8> {
     ] {
         push_text(&mut queue, part);
     }
+    if message.has_own_queue() {
+        push_text(&mut queue, &message.id);
+    }
     queue
 }
 
@@ -251,6 +261,40 @@ pub(super) fn queued_invocations(class: u64, object: &str) -> Vec<u8> {
     let mut key = with_numbers(&QUEUED_INVOCATIONS, &[class]);
     key.extend_from_slice(object.as_bytes());
     key
+}
+
+/// The beginning of the keys of a class's jobs.
+pub(crate) fn class_jobs_prefix(class: u64) -> Vec<u8> {
+    with_numbers(&JOB, &[class])
+}
+
+/// The beginning of the keys of the tasks or workflows of a class, or of one of its objects.
+pub(crate) fn jobs_prefix(class: u64, kind: JobKind, object: Option<&str>) -> Vec<u8> {
+    let mut key = class_jobs_prefix(class);
+    key.push(kind as u8);
+    if let Some(object) = object {
+        push_text(&mut key, object);
+    }
+    key
+}
+
+/// A task or a workflow.
+pub(crate) fn job(job: JobAddress<'_>) -> Vec<u8> {
+    let mut key = jobs_prefix(job.class, job.kind, Some(job.object));
+    key.extend_from_slice(job.name.as_bytes());
+    key
+}
+
+/// The beginning of the keys of a workflow's journal.
+pub(crate) fn journal_prefix(workflow: &str) -> Vec<u8> {
+    let mut key = JOURNAL.to_vec();
+    push_text(&mut key, workflow);
+    key
+}
+
+/// An entry of a workflow's journal.
+pub(super) fn journal_entry(workflow: &str, position: u64) -> Vec<u8> {
+    with_numbers(&journal_prefix(workflow), &[position])
 }
 
 /// A dead letter.

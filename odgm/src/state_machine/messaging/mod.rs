@@ -9,7 +9,8 @@
 //!    message of each queue is ready, and runs as a turn.
 //! 4. The turn's commit [settles](settlement) the message in the same log entry.
 //!
-//! A client's asynchronous call begins at step 3, and so does the run of a schedule.
+//! A client's asynchronous call begins at step 3, and so does the run of a schedule. Tasks and [`workflows`] are *jobs*: messages
+//! that take long, and that the [`job_index`] finds by name. A sender can ask for [`replies`].
 
 mod apply_command;
 #[cfg(test)]
@@ -21,6 +22,10 @@ mod field_expiry;
 #[cfg(test)]
 mod fuzz_tests;
 mod invocation_index;
+mod job_index;
+mod job_records;
+#[cfg(test)]
+mod job_tests;
 mod message;
 pub(crate) mod message_keys;
 mod object_expiry;
@@ -28,6 +33,7 @@ mod outbox;
 mod records;
 #[cfg(test)]
 mod recovery_tests;
+mod replies;
 mod schedules;
 mod send;
 mod settlement;
@@ -41,6 +47,7 @@ mod tests;
 mod timer_tests;
 mod timers;
 mod transaction;
+mod workflows;
 
 pub(crate) use self::apply_command::apply_command;
 pub(crate) use self::commands::{
@@ -52,20 +59,25 @@ pub(crate) use self::dead_letters::add_released;
 pub(crate) use self::delivery_queues::is_ready;
 pub use self::field_expiry::field_timer;
 pub(crate) use self::invocation_index::mark_cancelled;
+pub use self::job_records::{
+    JobAddress, JournalEntry, JournalEvent, StepEnd, StepStart, Suspension, step_task_key,
+};
 pub use self::message::{
-    AsyncInvocation, Message, MessageEffects, OutgoingMessage, ReadyKey, ReleasedCall,
-    SettleAction, SettleMessage, shortened_problem,
+    AsyncInvocation, Message, MessageEffects, MessageKind, OutgoingMessage, ReadyKey, ReleasedCall,
+    ReplyAddress, SettleAction, SettleMessage, shortened_problem,
 };
 pub use self::object_expiry::EXPIRY_TIMER;
-pub use self::records::{DeadLetterKey, DeadLetterRecord, InvocationFailure, TimerTotals};
+pub use self::records::{
+    DeadLetterKey, DeadLetterRecord, InvocationFailure, JobRecord, TimerTotals,
+};
 pub(crate) use self::records::{
     InvocationRecord, OutboxRecord, ReadyRecord, TimerNameRecord, TimerRecord,
 };
 pub(crate) use self::schedules::purge as purge_schedules;
-pub(crate) use self::send::send;
+pub(crate) use self::send::{cancel_all, send};
 pub(crate) use self::settlement::{reads_message, settle, settle_purged};
 pub(crate) use self::timers::{
-    cancel as cancel_timer, cancel_all as cancel_all_timers, has_timer, purge as purge_timers,
-    send_parked as send_parked_timers,
+    cancel as cancel_timer, has_timer, purge as purge_timers, send_parked as send_parked_timers,
 };
 pub(crate) use self::transaction::{MessageStore, MessageTransaction, Record, Records, Wakeups};
+pub use self::workflows::NEVER_MS;

@@ -8,10 +8,11 @@
 //! in them. A receiver passes over the messages that it has lost and the sender has deleted.
 
 use super::commands::{AcceptMessages, TrimOutbox};
+use super::job_records::JournalEvent;
 use super::message::Message;
 use super::records::OutboxRecord;
 use super::transaction::MessageTransaction;
-use super::{delivery_queues, message_keys};
+use super::{delivery_queues, message_keys, workflows};
 use crate::error::OdgmError;
 
 /// Sends a message that is due: to the outbox, or directly to a delivery queue if the receiver is in this
@@ -22,7 +23,7 @@ pub(super) fn route(
     to_group: u64,
 ) -> Result<(), OdgmError> {
     if to_group == messages.group {
-        return delivery_queues::push(messages, message);
+        return receive(messages, message);
     }
     let mut outbox = outbox(messages, to_group)?;
     let number = outbox.take_number(messages.sequences_after);
@@ -31,6 +32,16 @@ pub(super) fn route(
     messages.count_waiting(message, 1);
     messages.wakeups.outbox = true;
     Ok(())
+}
+
+/// Queues a message for this partition. The reply to a step needs no turn: it goes into the journal of its workflow.
+fn receive(messages: &mut MessageTransaction<'_>, message: &Message) -> Result<(), OdgmError> {
+    match (&message.outcome, &message.workflow) {
+        (Some(outcome), Some(_)) => {
+            workflows::add_input(messages, message, &JournalEvent::Reply(outcome.clone()))
+        }
+        _ => delivery_queues::push(messages, message),
+    }
 }
 
 fn outbox(messages: &MessageTransaction<'_>, to_group: u64) -> Result<OutboxRecord, OdgmError> {
@@ -54,7 +65,7 @@ pub(super) fn accept(
     let numbers = (0_u64..).map_while(|position| batch.first.checked_add(position));
     for (number, message) in numbers.zip(&batch.messages) {
         if Some(number) == mark.checked_add(1) {
-            delivery_queues::push(messages, message)?;
+            receive(messages, message)?;
             mark = number;
         }
     }
@@ -93,7 +104,7 @@ pub(super) fn take_back(
     let outbox = outbox(messages, trim.to_group)?;
     for number in outbox.numbers(trim.through) {
         if let Some(message) = messages.get(&message_keys::outbox_message(trim.to_group, number))? {
-            delivery_queues::push(messages, &message)?;
+            receive(messages, &message)?;
         }
     }
     self::trim(messages, trim)

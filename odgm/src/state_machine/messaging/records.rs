@@ -160,6 +160,53 @@ pub(crate) struct ReadyRecord {
     /// See [`crate::ReadyMessage::lost_runs`].
     #[prost(uint32, tag = "5")]
     pub(crate) lost_runs: u32,
+    /// The key of the message's [`JobRecord`], if the message has the queue to itself.
+    #[prost(bytes = "vec", optional, tag = "6")]
+    pub(crate) job: Option<Vec<u8>>,
+}
+
+/// An unfinished task or workflow. Its message is in a delivery queue or, for a workflow, can be a dead letter.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct JobRecord {
+    /// The id of its object.
+    #[prost(string, tag = "1")]
+    pub object: String,
+    /// The key of a task, or the id of a workflow.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// The function or method.
+    #[prost(string, tag = "3")]
+    pub method: String,
+    /// When its message was sent.
+    #[prost(uint64, tag = "4")]
+    pub sent_ms: u64,
+    /// The key under which its message is ready. `None` for a dead letter, and before the first wait of a workflow.
+    #[prost(message, optional, tag = "5")]
+    pub ready: Option<ReadyKey>,
+    /// The runs of a task that have begun.
+    #[prost(uint32, tag = "6")]
+    pub runs: u32,
+    /// Why its last run has failed.
+    #[prost(message, optional, tag = "7")]
+    pub problem: Option<Problem>,
+    /// Set if the workflow is a dead letter. A retry of the letter continues it.
+    #[prost(message, optional, tag = "8")]
+    pub dead: Option<DeadLetterKey>,
+    /// The length of a workflow's journal.
+    #[prost(uint64, tag = "9")]
+    pub entries: u64,
+    /// The size of that journal.
+    #[prost(uint64, tag = "10")]
+    pub bytes: u64,
+    /// The names of the signals that the workflow waits for.
+    #[prost(string, repeated, tag = "11")]
+    pub signals: Vec<String>,
+    /// The name of the first step that it waits for.
+    #[prost(string, tag = "12")]
+    pub step: String,
+    /// Its journal has a cancellation.
+    #[prost(bool, tag = "13")]
+    pub is_cancelled: bool,
 }
 
 /// Where an asynchronous call is stored, by its invocation id: in a delivery queue or among the dead letters.
@@ -185,6 +232,9 @@ pub(crate) struct InvocationRecord {
     /// The call must not run, even if its stored outcome has expired.
     #[prost(bool, tag = "7")]
     pub(crate) is_cancelled: bool,
+    /// The id of the workflow that the call runs.
+    #[prost(string, optional, tag = "8")]
+    pub(crate) workflow: Option<String>,
 }
 
 /// Why an asynchronous call waits for another attempt.

@@ -1,9 +1,9 @@
 //! Runs of schedules. Each of their times is decided once, also if the leader of the partition changes.
 
 use super::commands::RunSchedule;
+use super::delivery_queues;
 use super::message_keys;
 use super::transaction::MessageTransaction;
-use super::{delivery_queues, send};
 use crate::error::OdgmError;
 
 /// Decides about the times of a schedule up to `run.through_ms`, and sends the message of the run if there is
@@ -21,7 +21,7 @@ pub(super) fn run(
             return Ok(0);
         }
         let mut message = message.clone();
-        send::assign_id(messages, &mut message)?;
+        messages.assign_id(&mut message)?;
         delivery_queues::push(messages, &message)?;
     }
     messages.put_number(key, run.through_ms);

@@ -1,42 +1,83 @@
-//! Sends messages, and gives them their ids.
+//! Sends the messages of a commit.
 
-use super::message::{Message, OutgoingMessage, ReadyKey};
+use super::job_records::JournalEvent;
+use super::message::{Message, MessageKind, OutgoingMessage, ReadyKey};
 use super::transaction::MessageTransaction;
-use super::{outbox, timers};
+use super::{job_index, outbox, replies, timers, workflows};
 use crate::error::OdgmError;
 
 /// Sends a message of a commit, or stores it as a timer. `class` is the number of the sender's class.
+///
+/// # Errors
+/// The kind of the message is unknown to this build, or a stored record cannot be read.
 pub(crate) fn send(
     messages: &mut MessageTransaction<'_>,
     class: u64,
     outgoing: &OutgoingMessage,
 ) -> Result<(), OdgmError> {
-    let mut outgoing = outgoing.clone();
+    let message = &outgoing.message;
+    let kind = MessageKind::try_from(message.kind)
+        .map_err(|unknown| OdgmError::corrupt("a message in the log", unknown))?;
+    let mut add_input = |event| workflows::add_input(messages, message, &event);
+    match kind {
+        MessageKind::Signal => add_input(JournalEvent::Signal(message.payload.clone())),
+        MessageKind::CancelWorkflow => add_input(JournalEvent::Cancel(false)),
+        MessageKind::TerminateWorkflow => add_input(JournalEvent::Cancel(true)),
+        MessageKind::CancelTask => {
+            let class = message.class_number.unwrap_or(class);
+            replies::cancel_task(messages, class, &message.object, &message.key)
+        }
+        MessageKind::Task => {
+            replies::cancel_task(messages, class, &message.from_object, &message.key)?;
+            send_call(messages, class, outgoing.clone())
+        }
+        MessageKind::Plain | MessageKind::Workflow | MessageKind::ResumedWorkflow => {
+            send_call(messages, class, outgoing.clone())
+        }
+    }
+}
+
+fn send_call(
+    messages: &mut MessageTransaction<'_>,
+    class: u64,
+    mut outgoing: OutgoingMessage,
+) -> Result<(), OdgmError> {
     outgoing.message.sender_number = Some(class);
-    let key = assign_id(messages, &mut outgoing.message)?;
+    let key = messages.assign_id(&mut outgoing.message)?;
     let now_ms = key.at_ms;
     if let Some(name) = &outgoing.key {
         timers::cancel(messages, class, &outgoing.message.from_object, name)?;
     }
+    let is_due = outgoing.due_ms <= now_ms;
     // A due timer of the same pair may still wait to be fired. This message must not overtake it.
-    if outgoing.due_ms > now_ms || timers::has_earlier_timers(messages, &outgoing.message)? {
-        let at = ReadyKey {
-            at_ms: outgoing.due_ms.max(now_ms),
-            ..key
-        };
-        return timers::set(messages, class, at, outgoing);
+    if is_due && !timers::has_earlier_timers(messages, &outgoing.message)? {
+        return outbox::route(messages, &outgoing.message, outgoing.to_group);
     }
-    outbox::route(messages, &outgoing.message, outgoing.to_group)
+    // A workflow that an object starts on itself gets the signals that follow, also while it waits behind timers.
+    let message = &outgoing.message;
+    let is_own = message.class_number == Some(class) && message.object == message.from_object;
+    if is_due && is_own && outgoing.key.is_none() {
+        job_index::add(messages, message)?;
+    }
+    let at = ReadyKey {
+        at_ms: outgoing.due_ms.max(now_ms),
+        ..key
+    };
+    timers::set(messages, class, at, outgoing)
 }
 
-/// Sets a message's id and the time at which it was sent. Returns the key that the id is derived from.
-pub(super) fn assign_id(
+/// Cancels all timers, tasks and workflows of an object, because it is deleted.
+pub(crate) fn cancel_all(
     messages: &mut MessageTransaction<'_>,
-    message: &mut Message,
-) -> Result<ReadyKey, OdgmError> {
-    let now_ms = messages.now_ms()?;
-    let key = messages.new_key(now_ms);
-    message.id = format!("m{:x}.{:x}.{:x}", messages.group, key.index, key.nth);
-    message.sent_ms = now_ms;
-    Ok(key)
+    class: u64,
+    object: &str,
+) -> Result<(), OdgmError> {
+    timers::cancel_all(messages, class, object)?;
+    let to_all = Message {
+        class_number: Some(class),
+        object: object.to_owned(),
+        ..Message::default()
+    };
+    workflows::add_input(messages, &to_all, &JournalEvent::Cancel(false))?;
+    replies::cancel_tasks(messages, class, object, "")
 }

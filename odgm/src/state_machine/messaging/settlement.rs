@@ -1,12 +1,15 @@
 //! Settles ready messages: decides what happens to a message after its turn.
 
 use oprc_types::error::{Code, Problem};
-use oprc_types::wire::TurnEffects;
+use oprc_types::wire::{Outcome, TurnEffects};
 
-use super::message::{ReadyKey, SettleAction, SettleMessage};
+use super::message::{Message, MessageKind, ReadyKey, SettleAction, SettleMessage};
 use super::records::{InvocationFailure, ReadyRecord};
 use super::transaction::MessageTransaction;
-use super::{dead_letters, delivery_queues, invocation_index, message_keys, outbox};
+use super::{
+    dead_letters, delivery_queues, invocation_index, job_index, message_keys, outbox, replies,
+    workflows,
+};
 use crate::error::OdgmError;
 
 /// Settles a ready message. A message that was settled before does not change.
@@ -28,15 +31,24 @@ pub(crate) fn settle(
         lost_runs: settle.lost_runs,
         ..ready
     };
-    if action != SettleAction::SetLostRuns {
+    if !matches!(action, SettleAction::SetLostRuns | SettleAction::Publish) {
         messages.delete(key.clone());
     }
     match action {
+        SettleAction::Publish => Ok(()),
         SettleAction::SetLostRuns => {
             messages.put(key, &ready);
-            Ok(())
+            job_index::update(messages, ready.job, |job| job.runs += 1)
         }
-        SettleAction::Consumed => delivery_queues::pop(messages, &ready),
+        SettleAction::Suspend => {
+            let missing = || OdgmError::corrupt("a commit in the log", "it has no suspension");
+            let suspension = settle.suspension.as_ref().ok_or_else(missing)?;
+            workflows::suspend(messages, ready, suspension)
+        }
+        SettleAction::Consumed => {
+            let message = delivery_queues::pop(messages, &ready)?;
+            replies::finish(messages, &message, settle.outcome.clone())
+        }
         SettleAction::Retry => run_again(
             messages,
             settle,
@@ -47,34 +59,64 @@ pub(crate) fn settle(
             },
         ),
         SettleAction::Postpone => run_again(messages, settle, &ready),
-        SettleAction::Forward => {
+        SettleAction::Forward | SettleAction::Dead => {
             let message = delivery_queues::first(messages, &ready)?;
-            if invocation_index::is_cancelled(messages, &message)? {
-                return delivery_queues::pop(messages, &ready); // the mark would not move with it
-            }
+            let is_cancelled = invocation_index::is_cancelled(messages, &message)?;
             delivery_queues::pop(messages, &ready)?;
-            outbox::route(messages, &message, settle.to_group)
-        }
-        SettleAction::Dead => {
-            let message = delivery_queues::first(messages, &ready)?;
-            if invocation_index::is_cancelled(messages, &message)? {
-                return delivery_queues::pop(messages, &ready); // a retry of the letter would run it
+            if is_cancelled {
+                // The mark would not stay with the call, so it could still run.
+                replies::finish(messages, &message, None)
+            } else if action == SettleAction::Forward {
+                job_index::remove(messages, &message)?;
+                outbox::route(messages, &message, settle.to_group)
+            } else {
+                give_up(messages, message, &ready, settle)
             }
-            let letter = dead_letters::add(messages, message.clone(), &ready, settle)?;
-            delivery_queues::pop(messages, &ready)?;
-            // After `pop`, which removes the call from the index.
-            invocation_index::add_dead(messages, &message, letter);
-            Ok(())
         }
     }
+}
+
+/// Ends the attempts of a message that has left its queue.
+///
+/// A sender that gets a reply handles the failure, so only effects that stand need a dead letter. A workflow that has begun is not
+/// over: it keeps its journal, and replies when its dead letter is finished or deleted.
+fn give_up(
+    messages: &mut MessageTransaction<'_>,
+    mut message: Message,
+    ready: &ReadyRecord,
+    settle: &SettleMessage,
+) -> Result<(), OdgmError> {
+    if message.kind() != MessageKind::ResumedWorkflow {
+        replies::finish(
+            messages,
+            &message,
+            settle.problem.clone().map(Outcome::failed),
+        )?;
+        if message.reply_to.take().is_some() && settle.effects.is_none() {
+            return Ok(());
+        }
+    }
+    if message.kind() == MessageKind::Task {
+        message.key.clear(); // another task may have it when the letter is retried
+    }
+    let letter = dead_letters::add(messages, message.clone(), ready, settle)?;
+    invocation_index::add_dead(messages, &message, letter);
+    job_index::update(messages, ready.job.clone(), |job| {
+        job.ready = None;
+        job.dead = Some(letter);
+        job.problem.clone_from(&settle.problem);
+    })
 }
 
 /// Whether [`settle`] reads the message itself.
 pub(crate) fn reads_message(settle: &SettleMessage) -> bool {
     match settle.action() {
         SettleAction::Retry | SettleAction::Postpone => settle.problem.is_some(),
-        SettleAction::Consumed | SettleAction::Forward | SettleAction::Dead => true,
-        SettleAction::SetLostRuns => false,
+        SettleAction::Consumed
+        | SettleAction::Forward
+        | SettleAction::Dead
+        | SettleAction::Suspend => true,
+        SettleAction::SetLostRuns | SettleAction::Publish => false,
     }
 }
 
@@ -119,11 +161,14 @@ fn run_again(
         ..ready.clone()
     };
     let at_ms = settle.retry_at_ms.max(messages.now_ms()?);
-    let key = delivery_queues::put_ready(messages, at_ms, ready);
+    let key = delivery_queues::put_ready(messages, at_ms, ready)?;
     let Some(problem) = settle.problem.clone() else {
         return Ok(());
     };
     let message = delivery_queues::first(messages, ready)?;
+    job_index::update(messages, job_index::key_of(&message), |job| {
+        job.problem = Some(problem.clone())
+    })?;
     let failure = InvocationFailure {
         ready: key,
         attempts: ready.attempts,

@@ -64,7 +64,7 @@ fn deleted_object_loses_its_timers() {
     partition.entry(2, |messages| {
         // an earlier commit of the same entry has set it
         send(messages, 1, &named("c", at(10, outgoing("s", "r", 1, "s")))).unwrap();
-        cancel_all_timers(messages, 1, "s").unwrap();
+        cancel_all(messages, 1, "s").unwrap();
     });
     assert_eq!(partition.fire_timers(99, 99), MessageReply::Done(3));
     assert_eq!(partition.run_all(99), ["st", "without a name", "st"]);

@@ -7,7 +7,7 @@ use super::commands::FireTimers;
 use super::message::{Message, OutgoingMessage, ReadyKey};
 use super::records::{TimerNameRecord, TimerRecord, TimerTotals};
 use super::transaction::MessageTransaction;
-use super::{message_keys, outbox};
+use super::{job_index, message_keys, outbox};
 use crate::error::OdgmError;
 
 /// Size of the timers that one entry fires. A single timer may be larger.
@@ -129,10 +129,10 @@ pub(crate) fn purge(
 ) -> Result<(), OdgmError> {
     for at in timers {
         let key = message_keys::timer(*at);
-        if messages
-            .get(&key)?
-            .is_some_and(|timer: TimerRecord| timer.class == class)
+        if let Some(timer) = messages.get::<TimerRecord>(&key)?
+            && timer.class == class
         {
+            job_index::remove(messages, &timer.outgoing.message)?;
             remove(messages, key)?;
         }
     }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::message::{Message, ReadyKey};
+use super::message::{Message, MessageKind, ReadyKey};
 use super::message_keys;
 use crate::error::OdgmError;
 use crate::state_machine::class_usage::ClassUsage;
@@ -117,6 +117,15 @@ impl<'s> MessageTransaction<'s> {
         }
     }
 
+    /// Sets a message's id and the time at which it was sent. Returns the key that the id is derived from.
+    pub(super) fn assign_id(&mut self, message: &mut Message) -> Result<ReadyKey, OdgmError> {
+        let now_ms = self.now_ms()?;
+        let key = self.new_key(now_ms);
+        message.id = format!("m{:x}.{:x}.{:x}", self.group, key.index, key.nth);
+        message.sent_ms = now_ms;
+        Ok(key)
+    }
+
     /// Reads a record with the entry's changes.
     pub(super) fn get<R: prost::Message + Default>(
         &self,
@@ -139,18 +148,23 @@ impl<'s> MessageTransaction<'s> {
         self.changes.insert(key, None);
     }
 
-    /// Counts a message that enters (1) or leaves (-1) an outbox or a delivery queue.
+    /// Counts a message that enters (1) or leaves (-1) an outbox or a delivery queue. A workflow that waits is no backlog.
     pub(super) fn count_waiting(&mut self, message: &Message, change: i64) {
         self.count_stored(message, change);
-        if message.is_call() {
+        if message.is_call() && message.kind() != MessageKind::ResumedWorkflow {
             self.usage.entry(message.owner()).or_default().backlog += change;
         }
     }
 
     /// Counts a timer or a dead letter that is stored (1) or deleted (-1).
     pub(super) fn count_stored(&mut self, message: &Message, change: i64) {
-        let usage = self.usage.entry(message.owner()).or_default();
-        usage.message_bytes += change * (message.bytes() as u64).cast_signed();
+        let bytes = (message.bytes() as u64).cast_signed();
+        self.count_bytes(message.owner(), change * bytes);
+    }
+
+    /// Adds to the stored bytes of a class.
+    pub(super) fn count_bytes(&mut self, class: u64, bytes: i64) {
+        self.usage.entry(class).or_default().message_bytes += bytes;
     }
 
     /// Reads a number; 0 if it is not stored.

@@ -1,0 +1,129 @@
+//! Runs one attempt of a task: its guest, the commits of its output, and the watch for its cancellation.
+//!
+//! A task runs on the leader of its owner's partition, and stops with that leader's term. All that it commits is fenced by the
+//! term and by the key of its message. So an attempt that was cancelled or replaced adds neither output nor a reply.
+
+use std::time::Duration;
+
+use oprc_odgm::{Partition, ReadyKey, ReadyMessage};
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::ObjectId;
+use oprc_types::limits::{EMITTED_BYTES_MAX, EMITTED_EVENTS_MAX};
+use oprc_types::wire::{Emitted, Outcome, TaskRun};
+use oprc_wasm::TaskContext;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::components::class_registry::LoadedClass;
+use crate::invocations::cancelled;
+use crate::turn::guest_run::run_task;
+use crate::turn::request::MethodCall;
+use crate::turn::{TurnExecutor, replies};
+
+/// The time between two commits of a task's output, unless the second one is full or the last.
+const BATCH_INTERVAL: Duration = Duration::from_millis(40);
+/// Pieces of output that wait for the next batch. With more, the guest waits.
+const WAITING_PIECES_MAX: usize = 64;
+/// How often a running task looks whether it is cancelled.
+const CANCEL_INTERVAL: Duration = Duration::from_millis(250);
+/// The pause before output is committed again that the partition has had no room for.
+const REFUSED_PAUSE: Duration = Duration::from_millis(500);
+
+/// Runs the attempt of a task that the partition of `group` has just counted. Returns the reply, after all output is committed.
+///
+/// # Errors
+/// What the task fails with; `conflict` if it is cancelled; why its output cannot be committed.
+pub(super) async fn run_attempt(
+    turns: &TurnExecutor,
+    group: u64,
+    ready: &ReadyMessage,
+    class: &LoadedClass,
+    mut call: MethodCall<'_>,
+) -> Result<Outcome, Problem> {
+    let partition = turns.locator.partition(group)?;
+    let job = ready.message.job().map(|job| partition.job(job));
+    let job = job.transpose()?.flatten();
+    let job = job
+        .filter(|job| job.ready == Some(ready.key))
+        .ok_or_else(cancelled)?;
+    let attempt = Attempt {
+        partition: &partition,
+        term: partition.leader_term()?,
+        ready: ready.key,
+        class: class.class.id,
+        owner: ObjectId::parse(&job.object)?,
+        run: TaskRun {
+            key: job.name,
+            attempt: job.runs,
+        },
+    };
+    let (output, pieces) = mpsc::channel(WAITING_PIECES_MAX);
+    let task = TaskContext {
+        owner: attempt.owner.clone(),
+        run: attempt.run.clone(),
+        output,
+    };
+    call.deadline += Duration::from_millis(class.class.settings.limits.task_wall_ms);
+    // The output of a guest that fails is committed too.
+    let guest = async { Ok(run_task(&turns.guests, class, &call, task).await) };
+    let output = tokio::select! {
+        ended = async { tokio::try_join!(guest, attempt.commit_output(pieces)) } => ended?.0?,
+        () = attempt.until_cancelled() => return Err(cancelled()),
+    };
+    let value = output.payload.filter(|_| ready.message.reply_to.is_some());
+    replies::returned(value.as_ref(), output.form)
+}
+
+struct Attempt<'a> {
+    partition: &'a Partition,
+    term: u64,
+    ready: ReadyKey,
+    class: u64,
+    owner: ObjectId,
+    run: TaskRun,
+}
+
+impl Attempt<'_> {
+    /// Commits the output in batches, until the guest has ended. A piece after a pause leaves at once.
+    async fn commit_output(&self, mut pieces: mpsc::Receiver<Emitted>) -> Result<(), Problem> {
+        let mut due = Instant::now();
+        while let Some(first) = pieces.recv().await {
+            let mut bytes = first.payload.len();
+            let mut batch = vec![first];
+            // The other half of an event's size is for the last piece and the topics.
+            while batch.len() < EMITTED_EVENTS_MAX
+                && bytes < EMITTED_BYTES_MAX / 2
+                && let Ok(Some(piece)) = timeout_at(due, pieces.recv()).await
+            {
+                bytes += piece.payload.len();
+                batch.push(piece);
+            }
+            due = Instant::now() + BATCH_INTERVAL;
+            self.commit(&batch).await?;
+        }
+        Ok(())
+    }
+
+    /// Commits a batch. If it is unknown whether that took effect, the attempt ends, because its output could have a gap.
+    async fn commit(&self, batch: &[Emitted]) -> Result<(), Problem> {
+        let owner = (self.class, &self.owner);
+        loop {
+            match self
+                .partition
+                .publish(self.term, self.ready, owner, &self.run, batch)
+                .await
+            {
+                Err(refusal) if matches!(refusal.kind(), Code::Overloaded | Code::DiskFull) => {
+                    sleep(REFUSED_PAUSE).await
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn until_cancelled(&self) {
+        while self.partition.is_message_ready(self.ready).unwrap_or(true) {
+            sleep(CANCEL_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! What the runs of tasks and workflows get from the host, besides their [`super::ObjectAccess`].
+
+use bytes::Bytes;
+use oprc_types::error::Problem;
+use oprc_types::id::{FieldKey, ObjectId};
+use oprc_types::wire::{Emitted, Outcome, TaskRun};
+use tokio::sync::mpsc;
+
+use super::messages::Callee;
+
+/// One run of a task.
+pub struct TaskContext {
+    /// The object that has started it.
+    pub owner: ObjectId,
+    pub run: TaskRun,
+    /// Takes what it publishes.
+    pub output: mpsc::Sender<Emitted>,
+}
+
+/// What a step of a workflow waits for. Times are in milliseconds since the Unix epoch.
+#[derive(Debug)]
+pub enum Wait {
+    Call(Callee),
+    Task(Callee),
+    Sleep(u64),
+    /// The name of the signal, and its timeout.
+    Signal(FieldKey, Option<u64>),
+}
+
+/// The steps of a workflow during one of its turns. The methods are those of `oprc:odgm/workflows`. An error ends the run.
+pub trait WorkflowSteps {
+    fn id(&self) -> &str;
+    fn begin_step(&mut self, name: &FieldKey) -> Result<Option<Bytes>, Problem>;
+    fn end_step(&mut self, value: Bytes) -> Result<(), Problem>;
+    fn begin_wait(&mut self, name: &FieldKey, wait: Wait) -> Result<(), Problem>;
+    /// The name and the outcome of the next step that ends. After `None`, the guest must not go on.
+    fn next(&mut self) -> Result<Option<(String, Outcome)>, Problem>;
+    fn abandon(&mut self, name: &FieldKey) -> Result<(), Problem>;
+    /// Afterwards the guest must not go on.
+    fn propagate(&mut self, name: &FieldKey) -> Result<(), Problem>;
+}
+
+/// Unwinds the guest of a workflow whose turn is over. Its run has succeeded, without a result.
+#[derive(Debug, thiserror::Error)]
+#[error("the turn of the workflow is over")]
+pub(crate) struct TurnOver;

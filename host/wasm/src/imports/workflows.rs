@@ -1,0 +1,123 @@
+//! Implements `oprc:odgm/workflows`. The host's [`WorkflowSteps`] decides; this file checks the arguments.
+
+use oprc_types::error::Problem;
+use oprc_types::limits::{FIELD_VALUE_BYTES_MAX, OUTPUT_PIECE_BYTES_MAX};
+use wasmtime::Result;
+
+use super::arguments::{callee, check_payload, field_key, optional_key};
+use super::bindings::oprc::odgm::workflows::{Completion, Due, Failure, Host, ObjectRef};
+use super::messages::{due_ms, send_to_jobs};
+use crate::call::{Purpose, TurnOver, Wait, WorkflowSteps};
+use crate::error::misuse;
+use crate::instance::StoreData;
+
+impl Host for StoreData {
+    fn id(&mut self) -> Result<String> {
+        Ok(steps(self, "workflows.id")?.id().to_owned())
+    }
+
+    fn begin_step(&mut self, name: String) -> Result<Option<Vec<u8>>> {
+        let operation = "workflows.begin-step";
+        let value = steps(self, operation)?.begin_step(&field_key(&name, operation)?)?;
+        Ok(value.map(Vec::from))
+    }
+
+    fn end_step(&mut self, value: Vec<u8>) -> Result<()> {
+        let operation = "workflows.end-step";
+        check_payload(&value, FIELD_VALUE_BYTES_MAX, operation)?;
+        Ok(steps(self, operation)?.end_step(value.into())?)
+    }
+
+    fn call(
+        &mut self,
+        name: String,
+        to: ObjectRef,
+        method: String,
+        payload: Vec<u8>,
+    ) -> Result<()> {
+        let operation = "workflows.call";
+        check_payload(&payload, FIELD_VALUE_BYTES_MAX, operation)?;
+        let to = callee(&to.class, Some(&to.id), &method, payload, operation)?;
+        begin_wait(self, &name, Wait::Call(to), operation)
+    }
+
+    fn run_task(&mut self, name: String, function: String, payload: Vec<u8>) -> Result<()> {
+        let operation = "workflows.run-task";
+        check_payload(&payload, FIELD_VALUE_BYTES_MAX, operation)?;
+        let to = callee(
+            self.call.class.as_str(),
+            None,
+            &function,
+            payload,
+            operation,
+        )?;
+        begin_wait(self, &name, Wait::Task(to), operation)
+    }
+
+    fn sleep(&mut self, name: String, until: Due) -> Result<()> {
+        let now_ms = self.access.now_ms();
+        let wait = Wait::Sleep(due_ms(until, now_ms).max(now_ms));
+        begin_wait(self, &name, wait, "workflows.sleep")
+    }
+
+    fn await_signal(&mut self, name: String, signal: String, timeout: Option<u64>) -> Result<()> {
+        let operation = "workflows.await-signal";
+        let due_ms = timeout.map(|ms| self.access.now_ms().saturating_add(ms));
+        let wait = Wait::Signal(field_key(&signal, operation)?, due_ms);
+        begin_wait(self, &name, wait, operation)
+    }
+
+    fn next(&mut self) -> Result<Completion> {
+        let (step, outcome) = steps(self, "workflows.next")?.next()?.ok_or(TurnOver)?;
+        let outcome = match outcome.failure() {
+            None => Ok(outcome.value.to_vec()),
+            Some(failure) => Err(Failure {
+                code: failure.code.to_owned(),
+                detail: failure.detail.to_owned(),
+                error: failure.error.map(str::to_owned),
+            }),
+        };
+        Ok(Completion { step, outcome })
+    }
+
+    fn abandon(&mut self, name: String) -> Result<()> {
+        let operation = "workflows.abandon";
+        Ok(steps(self, operation)?.abandon(&field_key(&name, operation)?)?)
+    }
+
+    fn propagate(&mut self, name: String) -> Result<()> {
+        let operation = "workflows.propagate";
+        steps(self, operation)?.propagate(&field_key(&name, operation)?)?;
+        Err(TurnOver.into())
+    }
+
+    fn signal(&mut self, name: String, payload: Vec<u8>, workflow: Option<String>) -> Result<()> {
+        let operation = "workflows.signal";
+        check_payload(&payload, OUTPUT_PIECE_BYTES_MAX, operation)?;
+        let signal = Purpose::Signal(
+            field_key(&name, operation)?,
+            optional_key(workflow, operation)?,
+        );
+        send_to_jobs(self, signal, payload, operation)
+    }
+
+    fn cancel(&mut self, workflow: Option<String>) -> Result<()> {
+        let operation = "workflows.cancel";
+        let cancel = Purpose::CancelWorkflow(optional_key(workflow, operation)?);
+        send_to_jobs(self, cancel, Vec::new(), operation)
+    }
+}
+
+fn steps<'a>(
+    data: &'a mut StoreData,
+    operation: &str,
+) -> Result<&'a mut dyn WorkflowSteps, Problem> {
+    data.access.workflow().ok_or_else(|| {
+        misuse(operation, "the method is no workflow")
+            .hint("list it in `workflows` in the manifest")
+    })
+}
+
+fn begin_wait(data: &mut StoreData, name: &str, wait: Wait, operation: &str) -> Result<()> {
+    Ok(steps(data, operation)?.begin_wait(&field_key(name, operation)?, wait)?)
+}

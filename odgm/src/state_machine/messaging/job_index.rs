@@ -1,0 +1,66 @@
+//! Finds tasks and workflows by their objects and names. All functions ignore messages that run no job.
+
+use super::message::Message;
+use super::message_keys;
+use super::records::JobRecord;
+use super::transaction::MessageTransaction;
+use crate::error::OdgmError;
+
+/// Adds the job of a message, unless it is known.
+pub(super) fn add(
+    messages: &mut MessageTransaction<'_>,
+    message: &Message,
+) -> Result<(), OdgmError> {
+    let Some(job) = message.job() else {
+        return Ok(());
+    };
+    let key = message_keys::job(job);
+    let record = JobRecord {
+        object: job.object.to_owned(),
+        name: job.name.to_owned(),
+        method: message.method.clone(),
+        sent_ms: message.sent_ms,
+        dead: None,
+        ..messages.get(&key)?.unwrap_or_default()
+    };
+    messages.put(key, &record);
+    Ok(())
+}
+
+/// Changes the record under `key`, if there is one.
+pub(super) fn update(
+    messages: &mut MessageTransaction<'_>,
+    key: Option<Vec<u8>>,
+    change: impl FnOnce(&mut JobRecord),
+) -> Result<(), OdgmError> {
+    if let Some(key) = key
+        && let Some(mut record) = messages.get(&key)?
+    {
+        change(&mut record);
+        messages.put(key, &record);
+    }
+    Ok(())
+}
+
+/// The key of the record of a message's job.
+pub(super) fn key_of(message: &Message) -> Option<Vec<u8>> {
+    message.job().map(message_keys::job)
+}
+
+/// Removes the job of a message, with its journal.
+pub(super) fn remove(
+    messages: &mut MessageTransaction<'_>,
+    message: &Message,
+) -> Result<(), OdgmError> {
+    let Some(job) = message.job() else {
+        return Ok(());
+    };
+    let key = message_keys::job(job);
+    let record: JobRecord = messages.get(&key)?.unwrap_or_default();
+    for position in 0..record.entries {
+        messages.delete(message_keys::journal_entry(job.name, position));
+    }
+    messages.count_bytes(job.class, -record.bytes.cast_signed());
+    messages.delete(key);
+    Ok(())
+}

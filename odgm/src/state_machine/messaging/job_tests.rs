@@ -1,0 +1,225 @@
+//! Replies, tasks and workflows. Records are in a map instead of the database.
+
+#![allow(clippy::unwrap_used)]
+
+use oprc_types::error::{Code, Problem};
+use oprc_types::wire::{Outcome, OutcomeKind};
+use prost::Message as _;
+
+use super::test_partition::{TestPartition, at, outgoing, settlement};
+use super::*;
+
+const GROUP: u64 = 1;
+
+/// A message of the object `S/o` to itself.
+fn own(kind: MessageKind, key: &str) -> OutgoingMessage {
+    let mut outgoing = outgoing("o", "o", GROUP, key);
+    let message = &mut outgoing.message;
+    message.class = "S".into();
+    message.class_number = Some(1);
+    message.key = key.into();
+    message.set_kind(kind);
+    if kind == MessageKind::Task {
+        message.object.clear();
+    }
+    outgoing
+}
+
+fn with_reply(mut outgoing: OutgoingMessage, workflow: Option<String>) -> OutgoingMessage {
+    outgoing.message.reply_to = Some(Box::new(ReplyAddress {
+        group: GROUP,
+        method: "done".into(),
+        workflow,
+        key: String::new(),
+    }));
+    outgoing
+}
+
+fn task(key: &str) -> OutgoingMessage {
+    with_reply(own(MessageKind::Task, key), None)
+}
+
+fn first(partition: &TestPartition) -> ReadyKey {
+    partition.ready(u64::MAX)[0].0
+}
+
+fn returned(key: ReadyKey) -> SettleMessage {
+    SettleMessage {
+        outcome: Some(Outcome::returned("1".into())),
+        ..settlement(key, SettleAction::Consumed)
+    }
+}
+
+fn failed(key: ReadyKey, action: SettleAction) -> SettleMessage {
+    SettleMessage {
+        problem: Some(Problem::new(Code::Trap, "it broke")),
+        retry_at_ms: 500,
+        ..settlement(key, action)
+    }
+}
+
+/// Consumes all replies, and returns their outcomes.
+fn take_replies(partition: &mut TestPartition) -> Vec<OutcomeKind> {
+    let next = || {
+        let mut ready = partition.ready_messages().into_iter();
+        let (key, outcome) = ready.find_map(|(key, _, message)| Some((key, message.outcome?)))?;
+        partition.settle(9, &settlement(key, SettleAction::Consumed));
+        Some(outcome.kind())
+    };
+    std::iter::from_fn(next).collect()
+}
+
+/// Lets the first ready message wait for the signal `go`, with one more entry.
+fn suspend(partition: &mut TestPartition, read_entries: u64) {
+    let suspension = Suspension {
+        class: 1,
+        read_entries,
+        entries: vec![JournalEntry::default()],
+        signals: vec!["go".into()],
+        ..Suspension::default()
+    };
+    let settle = SettleMessage {
+        suspension: Some(Box::new(suspension)),
+        ..settlement(first(partition), SettleAction::Suspend)
+    };
+    partition.settle(1, &settle);
+}
+
+/// A partition with a waiting workflow whose sender gets a reply, and the id of the workflow.
+fn waiting_workflow() -> (TestPartition, String) {
+    let mut partition = TestPartition::new(GROUP);
+    partition.send(1, &with_reply(own(MessageKind::Workflow, ""), None));
+    suspend(&mut partition, 0);
+    let id = partition.ready_messages()[0].2.id.clone();
+    (partition, id)
+}
+
+fn inputs(partition: &TestPartition, id: &str) -> Vec<JournalEvent> {
+    let prefix = message_keys::journal_prefix(id);
+    let entries = partition.scan(&prefix, &prefix, usize::MAX).unwrap();
+    entries
+        .iter()
+        .filter_map(|(_, entry)| JournalEntry::decode(&**entry).unwrap().event)
+        .collect()
+}
+
+#[test]
+fn first_of_result_and_cancellation_is_the_only_reply() {
+    for expected in [OutcomeKind::Returned, OutcomeKind::Cancelled] {
+        let mut partition = TestPartition::new(GROUP);
+        partition.send(1, &task("a"));
+        partition.settle(1, &failed(first(&partition), SettleAction::Retry));
+        let result = returned(first(&partition));
+        if expected == OutcomeKind::Returned {
+            partition.settle(2, &result);
+        }
+        partition.send(3, &own(MessageKind::CancelTask, "a"));
+        partition.settle(4, &result);
+        assert_eq!(take_replies(&mut partition), [expected]);
+        assert_eq!(partition.record_count(), 0);
+    }
+}
+
+#[test]
+fn tasks_of_an_object_run_side_by_side_and_replace_those_with_their_key() {
+    let mut partition = TestPartition::new(GROUP);
+    for key in ["a", "ab", "", "", "a"] {
+        partition.send(1, &task(key));
+    }
+    assert_eq!(take_replies(&mut partition), [OutcomeKind::Cancelled]);
+    assert_eq!(partition.ready(9).len(), 4);
+    partition.entry(9, |messages| cancel_all(messages, 1, "o").unwrap());
+    assert_eq!(take_replies(&mut partition), [OutcomeKind::Cancelled; 4]);
+    assert_eq!(partition.record_count(), 0);
+}
+
+#[test]
+fn last_failure_and_purge_are_replies_and_leave_no_dead_letter() {
+    let mut partition = TestPartition::new(GROUP);
+    partition.send(1, &task("a"));
+    partition.send(1, &task("b"));
+    partition.settle(2, &failed(first(&partition), SettleAction::Dead));
+    let queues = vec![first(&partition)];
+    partition.command(
+        3,
+        MessageOperation::PurgeQueues(PurgeQueues { class: 1, queues }),
+    );
+    assert_eq!(take_replies(&mut partition), [OutcomeKind::Failed; 2]);
+    assert_eq!(partition.record_count(), 0);
+}
+
+#[test]
+fn waiting_workflow_blocks_no_message_and_wakes_only_for_its_signal() {
+    let (mut partition, id) = waiting_workflow();
+    assert_eq!(partition.usage.backlog, 0);
+    partition.send(2, &own(MessageKind::Plain, "next"));
+    partition.send(2, &own(MessageKind::Signal, "other"));
+    assert_eq!(partition.run_all(2), ["next"]);
+    partition.send(3, &own(MessageKind::Signal, "go"));
+    assert_eq!(first(&partition).at_ms, 3);
+    assert_eq!(inputs(&partition, &id).len(), 2);
+    partition.settle(4, &returned(first(&partition)));
+    partition.send(5, &own(MessageKind::Signal, "go"));
+    assert_eq!(take_replies(&mut partition), [OutcomeKind::Returned]);
+    assert_eq!(partition.record_count(), 0);
+}
+
+#[test]
+fn signal_before_or_during_the_first_turn_makes_the_workflow_run_again() {
+    let mut partition = TestPartition::new(GROUP);
+    partition.send(1, &at(100, own(MessageKind::Plain, "timer")));
+    partition.send(1, &own(MessageKind::Workflow, ""));
+    partition.send(1, &own(MessageKind::Signal, "go"));
+    partition.fire_timers(1, 9);
+    suspend(&mut partition, 0);
+    assert_eq!(first(&partition).at_ms, 1);
+    suspend(&mut partition, 2);
+    assert_eq!(first(&partition).at_ms, NEVER_MS);
+}
+
+#[test]
+fn workflow_is_cancelled_once_and_its_end_cancels_its_tasks() {
+    let (mut partition, id) = waiting_workflow();
+    partition.send(2, &own(MessageKind::CancelWorkflow, ""));
+    partition.send(2, &own(MessageKind::CancelWorkflow, ""));
+    assert_eq!(inputs(&partition, &id), [JournalEvent::Cancel(false)]);
+    let step = own(MessageKind::Task, &step_task_key(&id, "charge"));
+    partition.send(3, &with_reply(step, Some(id)));
+    partition.settle(4, &returned(first(&partition)));
+    assert_eq!(take_replies(&mut partition), [OutcomeKind::Returned]);
+    assert_eq!(partition.record_count(), 0);
+}
+
+#[test]
+fn inputs_do_not_shorten_the_pause_after_a_failure_and_a_good_turn_resets_the_attempts() {
+    let (mut partition, _) = waiting_workflow();
+    partition.settle(1, &failed(first(&partition), SettleAction::Retry));
+    partition.send(1, &own(MessageKind::Signal, "go"));
+    assert_eq!(first(&partition).at_ms, 500);
+    suspend(&mut partition, 2);
+    assert_eq!(partition.ready(u64::MAX)[0].2, 0);
+}
+
+#[test]
+fn dead_workflow_keeps_its_inputs_and_replies_when_its_letter_ends() {
+    for action in [DeadLetterAction::Retry, DeadLetterAction::Purge] {
+        let (mut partition, id) = waiting_workflow();
+        partition.settle(2, &failed(first(&partition), SettleAction::Dead));
+        partition.send(3, &own(MessageKind::Signal, "go"));
+        assert!(partition.ready(u64::MAX).is_empty());
+        let change = ChangeDeadLetters {
+            class: "S".into(),
+            letters: vec![partition.dead_letters("S")[0].0],
+            action: action as i32,
+        };
+        partition.command(4, MessageOperation::ChangeDeadLetters(change));
+        let mut expected = OutcomeKind::Failed;
+        if action == DeadLetterAction::Retry {
+            assert_eq!(inputs(&partition, &id).len(), 1);
+            partition.settle(5, &returned(first(&partition)));
+            expected = OutcomeKind::Returned;
+        }
+        assert_eq!(take_replies(&mut partition), [expected]);
+        assert_eq!(partition.record_count(), 0);
+    }
+}

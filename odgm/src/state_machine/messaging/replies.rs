@@ -1,0 +1,93 @@
+//! The end of a message: its job is removed, and its sender gets the reply.
+//!
+//! A message is removed once, and the same entry sends the reply. So there is exactly one, and the order of the log decides between
+//! the result of a task and its cancellation.
+
+use oprc_types::error::{Code, Problem};
+use oprc_types::wire::{JobKind, Outcome, OutcomeKind};
+
+use super::job_records::{JobAddress, step_task_key};
+use super::message::{Message, MessageKind};
+use super::records::JobRecord;
+use super::transaction::MessageTransaction;
+use super::{delivery_queues, job_index, message_keys, outbox};
+use crate::error::OdgmError;
+
+/// Ends a message that has left its queue or the dead letters for good. `outcome` is `None` if it is deleted without a run.
+pub(super) fn finish(
+    messages: &mut MessageTransaction<'_>,
+    message: &Message,
+    outcome: Option<Outcome>,
+) -> Result<(), OdgmError> {
+    job_index::remove(messages, message)?;
+    if let (MessageKind::ResumedWorkflow, Some(workflow)) = (message.kind(), message.job()) {
+        let prefix = step_task_key(workflow.name, "");
+        cancel_tasks(messages, workflow.class, workflow.object, &prefix)?;
+    }
+    let Some(to) = &message.reply_to else {
+        return Ok(());
+    };
+    // The text becomes part of the state, so all builds must have the same one.
+    let deleted = || Outcome::failed(Problem::new(Code::Conflict, "the message was deleted"));
+    let job = message.job();
+    let mut reply = Message {
+        from_class: message.class.clone(),
+        from_object: job.map_or(&*message.object, |job| job.object).to_owned(),
+        class: message.from_class.clone(),
+        class_number: message.sender_number,
+        object: message.from_object.clone(),
+        method: to.method.clone(),
+        workflow: to.workflow.clone(),
+        key: job
+            .filter(|_| to.key.is_empty())
+            .map_or(&*to.key, |job| job.name)
+            .to_owned(),
+        outcome: Some(outcome.unwrap_or_else(deleted)),
+        depth: message.depth,
+        traceparent: message.traceparent.clone(),
+        ..Message::default()
+    };
+    messages.assign_id(&mut reply)?;
+    outbox::route(messages, &reply, to.group)
+}
+
+/// Cancels a task, if it is unfinished. Its host stops it when it finds that the message is no longer ready.
+pub(super) fn cancel_task(
+    messages: &mut MessageTransaction<'_>,
+    class: u64,
+    object: &str,
+    key: &str,
+) -> Result<(), OdgmError> {
+    cancel_record(messages, &task_key(class, object, key))
+}
+
+/// Cancels the tasks of an object whose keys begin with `prefix`.
+pub(super) fn cancel_tasks(
+    messages: &mut MessageTransaction<'_>,
+    class: u64,
+    object: &str,
+    prefix: &str,
+) -> Result<(), OdgmError> {
+    for key in messages.keys(&task_key(class, object, prefix))? {
+        cancel_record(messages, &key)?;
+    }
+    Ok(())
+}
+
+fn task_key(class: u64, object: &str, name: &str) -> Vec<u8> {
+    message_keys::job(JobAddress {
+        class,
+        kind: JobKind::Task,
+        object,
+        name,
+    })
+}
+
+fn cancel_record(messages: &mut MessageTransaction<'_>, key: &[u8]) -> Result<(), OdgmError> {
+    let Some(key) = messages.get::<JobRecord>(key)?.and_then(|task| task.ready) else {
+        return Ok(());
+    };
+    let ready = delivery_queues::take_ready(messages, key)?;
+    let task = delivery_queues::pop(messages, &ready)?;
+    finish(messages, &task, Some(Outcome::of(OutcomeKind::Cancelled)))
+}

@@ -1,0 +1,130 @@
+//! A workflow is a message that stays until its last turn, and a journal.
+//!
+//! | Its message is | until | and then |
+//! | --- | --- | --- |
+//! | in the queue of its sender | its first turn [suspends](suspend) it | waiting, in a queue of its own |
+//! | waiting: ready at its first timeout | that time, or an [input](add_input) | due |
+//! | due | its turn ends | waiting, retried, a dead letter, or consumed |
+//!
+//! An input does not disturb a turn that runs. The turn says how much of the journal it has read, and the message is due again
+//! at once if there is more. Only the host interprets the journal.
+
+use oprc_types::wire::JobKind;
+
+use super::job_records::{JobAddress, JournalEntry, JournalEvent, Suspension};
+use super::message::{Message, MessageKind};
+use super::records::{JobRecord, ReadyRecord};
+use super::transaction::MessageTransaction;
+use super::{delivery_queues, job_index, message_keys};
+use crate::error::OdgmError;
+
+/// When a workflow without a timeout is ready.
+pub const NEVER_MS: u64 = u64::MAX / 2;
+
+/// Appends what a turn of a workflow has done to its journal, and lets it wait. The record `ready` is removed already.
+pub(super) fn suspend(
+    messages: &mut MessageTransaction<'_>,
+    ready: ReadyRecord,
+    suspension: &Suspension,
+) -> Result<(), OdgmError> {
+    // A failed attempt has left its problem in the record of the asynchronous call, which a new queue clears too.
+    let ready = match &ready.job {
+        Some(key) if job(messages, key)?.problem.is_none() => ready,
+        _ => move_to_own_queue(messages, &ready, suspension.class)?,
+    };
+    let key = ready.job.clone().unwrap_or_default();
+    let mut job = job(messages, &key)?;
+    let has_new_inputs = job.entries > suspension.read_entries;
+    for entry in &suspension.entries {
+        append(messages, suspension.class, &mut job, entry);
+    }
+    job.signals.clone_from(&suspension.signals);
+    job.step.clone_from(&suspension.step);
+    job.problem = None;
+    messages.put(key, &job);
+    let mut at_ms = messages.now_ms()?;
+    if !has_new_inputs {
+        at_ms = at_ms.max(suspension.due_ms.unwrap_or(NEVER_MS).min(NEVER_MS));
+    }
+    delivery_queues::put_ready(messages, at_ms, &ready).map(drop)
+}
+
+/// Lets the next message of the workflow's sender run. Returns the new ready record, which is not stored.
+fn move_to_own_queue(
+    messages: &mut MessageTransaction<'_>,
+    ready: &ReadyRecord,
+    class: u64,
+) -> Result<ReadyRecord, OdgmError> {
+    let mut message = delivery_queues::pop(messages, ready)?;
+    if message.bound_class() != Some(class) {
+        job_index::remove(messages, &message)?;
+        message.class_number = Some(class);
+    }
+    message.set_kind(MessageKind::ResumedWorkflow);
+    delivery_queues::push(messages, &message)?;
+    let job = job(messages, &job_index::key_of(&message).unwrap_or_default())?;
+    delivery_queues::take_ready(messages, job.ready.unwrap_or_default())
+}
+
+fn job(messages: &MessageTransaction<'_>, key: &[u8]) -> Result<JobRecord, OdgmError> {
+    let missing = || OdgmError::corrupt("a workflow", "its record is missing");
+    messages.get(key)?.ok_or_else(missing)
+}
+
+/// Gives an input to the workflows that `message` is for, and wakes those that wait for it. Workflows that have ended get nothing.
+pub(super) fn add_input(
+    messages: &mut MessageTransaction<'_>,
+    message: &Message,
+    event: &JournalEvent,
+) -> Result<(), OdgmError> {
+    let class = message.class_number.unwrap_or(0);
+    let key = message_keys::job(JobAddress {
+        class,
+        kind: JobKind::Workflow,
+        object: &message.object,
+        name: message.workflow.as_deref().unwrap_or_default(),
+    });
+    let keys = match message.workflow {
+        Some(_) => vec![key],
+        None => messages.keys(&key)?,
+    };
+    for key in keys {
+        let Some(mut job) = messages.get::<JobRecord>(&key)? else {
+            continue;
+        };
+        // A workflow whose last run has failed keeps its pause, so that inputs do not use up its attempts.
+        let wakes = match event {
+            JournalEvent::Cancel(true) => true,
+            // A repeated request must not interrupt the compensation.
+            JournalEvent::Cancel(false) if job.is_cancelled => continue,
+            JournalEvent::Signal(_) if !job.signals.contains(&message.key) => false,
+            _ => job.problem.is_none(),
+        };
+        job.is_cancelled |= matches!(event, JournalEvent::Cancel(_));
+        let now_ms = messages.now_ms()?;
+        let entry = JournalEntry {
+            at_ms: now_ms,
+            name: message.key.clone(),
+            event: Some(event.clone()),
+        };
+        append(messages, class, &mut job, &entry);
+        messages.put(key, &job);
+        if let Some(waiting) = job.ready.filter(|ready| wakes && ready.at_ms > now_ms) {
+            let ready = delivery_queues::take_ready(messages, waiting)?;
+            delivery_queues::put_ready(messages, now_ms, &ready)?;
+        }
+    }
+    Ok(())
+}
+
+fn append(
+    messages: &mut MessageTransaction<'_>,
+    class: u64,
+    job: &mut JobRecord,
+    entry: &JournalEntry,
+) {
+    messages.put(message_keys::journal_entry(&job.name, job.entries), entry);
+    messages.count_bytes(class, entry.bytes().cast_signed());
+    job.entries += 1;
+    job.bytes += entry.bytes();
+}

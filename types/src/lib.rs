@@ -30,6 +30,7 @@ pub mod limits;
 pub mod loopback;
 pub mod loose_names;
 pub mod manifest;
+pub mod mcp;
 pub mod path_segment;
 pub mod plain_json;
 pub mod printable;

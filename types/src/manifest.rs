@@ -13,7 +13,7 @@ use toml::de::{DeTable, DeValue};
 use crate::access::{ClassPattern, ClassPatterns};
 use crate::catalog::{
     ClassAccess, ClassLimits, ClassSettings, Colocation, ConfigEntry, ConfigValue, InstancePolicy,
-    MethodNames, OwnGrid, StuckTurnPolicy, check_new_values, check_total,
+    McpTools, MethodNames, OwnGrid, StuckTurnPolicy, check_new_values, check_total,
 };
 use crate::egress::EgressPolicy;
 use crate::error::{Code, Problem};
@@ -23,6 +23,7 @@ use crate::limits::{
     ALLOWED_CLASSES_MAX, EXPIRE_AFTER_HOURS_MAX, GRID_PARTITIONS_MAX, LIMIT_SETTINGS, LimitSetting,
     MANIFEST_BYTES_MAX, MANIFEST_DEPTH_MAX, MESSAGE_ATTEMPTS_MAX, MIB,
 };
+use crate::mcp::McpTable;
 use crate::rate_limits::check_burst;
 use crate::schedules::{ScheduleTable, check_schedule_tables};
 use crate::triggers::{TriggerTable, check_trigger_tables};
@@ -133,6 +134,7 @@ struct ClassTable {
     #[serde(default)]
     schedule: Vec<ScheduleTable>,
     socket: Option<SocketTable>,
+    mcp: Option<McpTable>,
 }
 
 /// The derived error names the allowed values only if the value is a string.
@@ -319,6 +321,7 @@ impl Manifest {
                 expire_after_hours: check_expiry(class.expire_after_hours)?,
                 instances: class.instances.unwrap_or_default() as i32,
                 socket: class.socket.map(SocketTable::check).transpose()?,
+                mcp: class.mcp.map(check_mcp).transpose()?,
                 http_origins: egress.origins(),
                 http_networks: egress.networks(),
             },
@@ -344,6 +347,13 @@ fn check_methods(key: &str, mut names: Vec<String>) -> Result<Vec<String>, Probl
     names.sort();
     names.dedup();
     Ok(names)
+}
+
+fn check_mcp(table: McpTable) -> Result<McpTools, Problem> {
+    Ok(McpTools {
+        object: table.object as i32,
+        tools: check_methods("mcp.tools", table.tools)?,
+    })
 }
 
 /// Checks the patterns of classes under `key`. `None` without the key.

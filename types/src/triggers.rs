@@ -103,10 +103,10 @@ fn check_trigger_table(table: TriggerTable) -> Result<Trigger, String> {
     })
 }
 
-/// Checks the triggers of a class against the methods of its component.
+/// Checks the triggers, the MCP tools and the lists of methods of a class against the methods of its component.
 ///
 /// # Errors
-/// `invalid-component` for a trigger that can never fire, or that calls a missing method of the same class.
+/// `invalid-component` for a missing method, a trigger that can never fire, or a method that cannot be a tool.
 pub fn check_against_methods(
     class: &ClassName,
     settings: &ClassSettings,
@@ -123,6 +123,9 @@ pub fn check_against_methods(
             let hint = format!("the component exports {}", names.join(", "));
             return wrong(detail).map_err(|problem| problem.hint(hint));
         }
+    }
+    if let Some(mcp) = &settings.mcp {
+        mcp.check(settings, methods).or_else(wrong)?;
     }
     for (trigger, number) in settings.triggers.iter().zip(1..) {
         let subject = &trigger.subject;

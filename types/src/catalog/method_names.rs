@@ -68,7 +68,8 @@ impl ClassSettings {
             &mut self.public_functions,
         ];
         let public = self.public_methods.as_mut().map(|list| &mut list.names);
-        for names in lists.into_iter().chain(public) {
+        let tools = self.mcp.as_mut().map(|mcp| &mut mcp.tools);
+        for names in lists.into_iter().chain(public).chain(tools) {
             names.iter_mut().for_each(translate);
             names.sort();
             names.dedup();

@@ -32,8 +32,9 @@ pub use declarations::{ClassDeclaration, Declarations};
 pub use deployment_limits::MissingScope;
 pub use redundancy::Redundancy;
 pub use settings::{
-    ClassLimits, ClassSettings, Colocation, Index, InstancePolicy, MethodKind, MethodNames,
-    MissedRuns, OwnGrid, Schedule, SocketMethods, StuckTurnPolicy, Trigger, TriggerEvent,
+    ClassLimits, ClassSettings, Colocation, Index, InstancePolicy, McpObject, McpTools, MethodKind,
+    MethodNames, MissedRuns, OwnGrid, Schedule, SocketMethods, StuckTurnPolicy, Trigger,
+    TriggerEvent,
 };
 pub use state_shape::{STATE_VERSION_FIELD, StateShape, UPGRADE_METHOD, stored_state_version};
 pub use suspension::HTTP_HANDLER_METHOD;

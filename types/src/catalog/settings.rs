@@ -68,6 +68,9 @@ pub struct ClassSettings {
     /// The methods that run as workflows, sorted.
     #[prost(string, repeated, tag = "40")]
     pub workflows: Vec<String>,
+    /// The methods that are tools of the Model Context Protocol; absent if the class is no MCP server.
+    #[prost(message, optional, tag = "41")]
+    pub mcp: Option<McpTools>,
     /// Origins that the class may send HTTP requests to, in the form of
     /// [`crate::egress::EgressPolicy::origins`].
     #[prost(string, repeated, tag = "79")]
@@ -234,6 +237,28 @@ pub struct SocketMethods {
     pub allows_without_read: bool,
 }
 
+/// What a class serves to clients of the Model Context Protocol.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct McpTools {
+    /// Which object a tool runs on.
+    #[prost(enumeration = "McpObject", tag = "1")]
+    pub object: i32,
+    /// The methods, sorted.
+    #[prost(string, repeated, tag = "2")]
+    pub tools: Vec<String>,
+}
+
+/// Which object a tool runs on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[repr(i32)]
+pub enum McpObject {
+    /// The one whose id is the name of the caller.
+    Caller = 0,
+    /// The one that an argument of the tool names.
+    Argument = 1,
+}
+
 /// The shape of a grid that belongs to one class.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct OwnGrid {
@@ -307,6 +332,7 @@ impl ClassSettings {
         lists
             .into_iter()
             .chain(public.map(|methods| ("allow.methods", &methods.names)))
+            .chain(self.mcp.as_ref().map(|mcp| ("mcp.tools", &mcp.tools)))
     }
 
     /// Whether a method serves the WebSockets of objects.

@@ -95,8 +95,8 @@ codes! {
     Deadline = 20, "deadline", 504, 4, "the deadline passed";
     /// The turn took longer than its class allows.
     WallLimit = 21, "wall-limit", 504, 4, "the function took too long";
-    /// A nested call did not respond in time.
-    CallTimeout = 22, "call-timeout", 504, 4, "a nested call timed out";
+    /// A nested call or an HTTP request did not respond in time.
+    CallTimeout = 22, "call-timeout", 504, 4, "a nested call or request timed out";
     /// Only within the mesh: this host does not lead the partition; `leader` may name the leader. Callers
     /// retry.
     NotLeader = 23, "not-leader", 503, 14, "not the leader";

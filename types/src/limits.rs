@@ -147,10 +147,6 @@ pub const HTTP_NETWORKS_MAX: usize = 64;
 /// Time for connecting, including TLS. A guest can set less. Beyond it, the request fails with
 /// `connection-timeout`.
 pub const HTTP_CONNECT_MS_MAX: u64 = 5_000;
-/// Time until the response headers. A guest can set less. Beyond it: `connection-read-timeout`.
-pub const HTTP_FIRST_BYTE_MS_MAX: u64 = 30_000;
-/// Time between two parts of the response body. Beyond it: `connection-read-timeout`.
-pub const HTTP_BETWEEN_BYTES_MS_MAX: u64 = 10_000;
 /// Size of the request body, and of the response body. Beyond it: `HTTP-request-body-size` or
 /// `HTTP-response-body-size`.
 pub const HTTP_BODY_BYTES_MAX: u64 = 16 * MIB_U64;
@@ -456,7 +452,7 @@ const _: () = {
     assert!(event_bytes_max as u64 * 8 <= EVENT_LOG_BYTES_MAX);
     assert!(EVENT_WAIT_MS_MAX < DEADLINE_MS_MAX && INVOCATION_WAIT_MS_MAX < DEADLINE_MS_MAX);
     assert!(CONFIG_NAME_BYTES_MAX + CONFIG_VALUE_BYTES_MAX <= CONFIG_BYTES_MAX);
-    assert!(HTTP_CONNECT_MS_MAX <= HTTP_FIRST_BYTE_MS_MAX && HTTP_FIRST_BYTE_MS_MAX <= WALL_MS.cap);
+    assert!(HTTP_CONNECT_MS_MAX <= WALL_MS.cap);
     assert!(HTTP_REQUESTS_PER_TURN_MAX <= HTTP_REQUESTS_PER_HOST_MAX);
     assert!(HTTP_BODY_BYTES_MAX < HTTP_RESPONSE_WIRE_BYTES_MAX as u64);
     // a journal has space for the largest response head, and is no larger than what a turn writes

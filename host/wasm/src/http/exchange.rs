@@ -14,10 +14,7 @@ use hyper::client::conn::http1;
 use hyper::header::{CONNECTION, HeaderMap, HeaderValue};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use oprc_types::limits::{
-    HTTP_BETWEEN_BYTES_MS_MAX, HTTP_BODY_BYTES_MAX, HTTP_CONNECT_MS_MAX, HTTP_FIRST_BYTE_MS_MAX,
-    HTTP_RESPONSE_HEAD_BYTES_MAX,
-};
+use oprc_types::limits::{HTTP_BODY_BYTES_MAX, HTTP_CONNECT_MS_MAX, HTTP_RESPONSE_HEAD_BYTES_MAX};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
@@ -52,7 +49,7 @@ pub(super) struct Timeouts {
 }
 
 impl Timeouts {
-    /// Returns the timeouts that the guest set, each reduced to its limit.
+    /// Returns the timeouts that the guest set, each reduced to its limit. A response has all the time of its run.
     pub(super) fn from_options(options: Option<RequestOptions>, turn_end: Instant) -> Self {
         let options = options.unwrap_or_default();
         let limited = |requested: Option<Duration>, ms_max| {
@@ -61,15 +58,16 @@ impl Timeouts {
         };
         Self {
             connect: limited(options.connect_timeout, HTTP_CONNECT_MS_MAX),
-            first_byte: limited(options.first_byte_timeout, HTTP_FIRST_BYTE_MS_MAX),
-            between_bytes: limited(options.between_bytes_timeout, HTTP_BETWEEN_BYTES_MS_MAX),
+            first_byte: limited(options.first_byte_timeout, u64::MAX),
+            between_bytes: limited(options.between_bytes_timeout, u64::MAX),
             turn_end,
         }
     }
 
     /// Returns the deadline of a phase that begins now and may take up to `timeout`.
     pub(super) fn deadline(&self, timeout: Duration) -> Instant {
-        self.turn_end.min(Instant::now() + timeout)
+        let end = Instant::now().checked_add(timeout);
+        end.map_or(self.turn_end, |end| end.min(self.turn_end))
     }
 }
 

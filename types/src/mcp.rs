@@ -40,6 +40,9 @@ impl McpTools {
             if settings.is_for_sockets(name) {
                 return unfit("clients cannot call the methods of [class.socket]; list another");
             }
+            if settings.tasks.contains(name) {
+                return unfit("clients cannot start a task; list a workflow that runs it");
+            }
             let added = [
                 (self.object() == McpObject::Argument).then_some(OBJECT_ARGUMENT),
                 (!method.readonly).then_some(KEY_ARGUMENT),
@@ -82,6 +85,7 @@ mod tests {
         let own = "object = 'caller'\ntools = ['pay']";
         let any = "object = 'argument'\ntools = ['pay']";
         let socket = format!("{own}\n[class.socket]\non_close = 'pay'");
+        let task = format!("{own}\n[class]\ntasks = ['pay']");
         assert_eq!(check(own, "object-id"), Ok(()));
         for (table, param, expected) in [
             ("tools = ['pay']", "to", "missing field `object`"),
@@ -91,6 +95,7 @@ mod tests {
             (any, "object-id", "rename the parameter `object-id`"),
             (own, "idempotency-key", "`idempotency_key`"),
             (socket.as_str(), "to", "[class.socket]"),
+            (task.as_str(), "to", "list a workflow"),
         ] {
             let error = check(table, param).unwrap_err();
             assert!(error.contains(expected), "{error}");

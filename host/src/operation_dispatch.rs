@@ -33,7 +33,7 @@ use crate::requests::read_object::{list_fields, list_objects, read_field, read_o
 use crate::requests::response_streams::ResponseStreams;
 use crate::requests::uploads::Uploads;
 use crate::requests::write_object::write_object;
-use crate::requests::{call_listings, dead_letters, object_locks, timers};
+use crate::requests::{call_listings, dead_letters, jobs, object_locks, timers};
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::participant::run_step;
 use crate::turn::durable::reservation::await_object;
@@ -176,6 +176,11 @@ impl Server {
             Op::ListCalls(list) => {
                 Answer::Calls(call_listings::list(turns, running, &list, deadline).await?)
             }
+            Op::ListJobs(list) => Answer::Jobs(jobs::list(turns, &list, deadline).await?),
+            Op::ReadWorkflow(job) => {
+                Answer::Workflow(Box::new(jobs::timeline(turns, &job, deadline).await?))
+            }
+            Op::CancelJob(job) => Answer::JobCancelled(jobs::cancel(turns, &job, deadline).await?),
             Op::ListTimers(list) => Answer::Timers(timers::list(turns, &list, deadline).await?),
             Op::CancelTimer(cancel) => {
                 Answer::TimerCancelled(timers::cancel(turns, &cancel, deadline).await?)
@@ -329,6 +334,9 @@ fn subject_of(op: &Op) -> (&'static str, String) {
             ..
         }) => ("list calls of", object(class, id)),
         Op::ListCalls(list) => ("list calls of", list.class.clone()),
+        Op::ListJobs(list) => ("list jobs of", list.class.clone()),
+        Op::ReadWorkflow(job) => ("read a workflow of", object(&job.class, &job.object)),
+        Op::CancelJob(job) => ("cancel a job of", object(&job.class, &job.object)),
         Op::ListTimers(list) => ("list timers of", object(&list.class, &list.object)),
         Op::CancelTimer(cancel) => ("cancel a timer of", object(&cancel.class, &cancel.object)),
         Op::SetHost(set) => ("change host", NodeId(set.node).to_string()),

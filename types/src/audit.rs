@@ -79,6 +79,14 @@ pub fn describe(op: &Op, initiator: Initiator) -> Option<AuditedOperation> {
                 json!({ "invocation": read.invocation }),
             )
         },
+        Op::CancelJob(job) => AuditedOperation {
+            object: job.object.clone(),
+            ..of_class(
+                &format!("cancel-{}", job.kind().as_str()),
+                &job.class,
+                json!({ "id": job.name, "force": job.force }),
+            )
+        },
         Op::VerifyReplicas(begin) => {
             let trusted = |TrustedReplica { group, node }| (group, NodeId(node).to_string());
             let (group, trusted) = begin.trusted.map(trusted).unzip();

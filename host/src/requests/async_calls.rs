@@ -337,6 +337,7 @@ fn undecided(pending: PendingInvocation, is_running: bool) -> Invocation {
     Invocation {
         problem,
         attempts,
+        workflow: pending.workflow,
         ..in_state(state, &pending.fingerprint)
     }
 }

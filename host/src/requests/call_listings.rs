@@ -88,6 +88,7 @@ fn inbox(
             method: Some(message.method.clone()),
             sender: sender(&message),
             since_ms: Some(message.sent_ms),
+            job: message.job().map(|job| job.kind as i32),
             invocation: message.id,
             ..ListedCall::default()
         };
@@ -147,6 +148,8 @@ fn set_progress(
     } else if let Some(failure) = pending.and_then(|pending| pending.failure) {
         call.attempts = failure.attempts;
         call.error_code = Some(failure.problem.kind().as_str().to_owned());
+    } else if call.job.is_some() {
+        call.set_state(InvocationState::Running); // a workflow, also while it waits
     }
     Ok(0)
 }

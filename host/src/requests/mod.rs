@@ -9,6 +9,7 @@ mod checks;
 pub(crate) mod class_http;
 pub(crate) mod dead_letters;
 pub(crate) mod invoke;
+pub(crate) mod jobs;
 pub(crate) mod object_locks;
 pub(crate) mod query_objects;
 pub(crate) mod read_object;

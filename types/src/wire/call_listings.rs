@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::calls::WaitingCaller;
 use super::invocations::InvocationState;
+use super::jobs::JobKind;
 
 /// Where the calls of a listing are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
@@ -107,6 +108,9 @@ pub struct ListedCall {
     /// See [`super::Invocation::fingerprint`]. Empty except for asynchronous calls in the inbox.
     #[prost(bytes = "bytes", tag = "13")]
     pub fingerprint: Bytes,
+    /// Set if a message in the inbox runs a task or a workflow.
+    #[prost(enumeration = "JobKind", optional, tag = "14")]
+    pub job: Option<i32>,
 }
 
 /// Deletes the messages and asynchronous calls that wait for a class in one partition.

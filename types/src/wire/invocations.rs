@@ -90,6 +90,9 @@ pub struct Invocation {
     /// For [`Submit`]: the call had been accepted before.
     #[prost(bool, tag = "6")]
     pub replayed: bool,
+    /// The id of the workflow that the call runs, until that ends or is a dead letter.
+    #[prost(string, optional, tag = "7")]
+    pub workflow: Option<String>,
 }
 
 /// Length of [`Invocation::fingerprint`].

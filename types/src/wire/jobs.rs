@@ -14,6 +14,16 @@ pub enum JobKind {
     Workflow = 1,
 }
 
+impl JobKind {
+    /// The name in JSON documents and in messages.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Task => "task",
+            Self::Workflow => "workflow",
+        }
+    }
+}
+
 /// One run of a task.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct TaskRun {

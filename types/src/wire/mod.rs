@@ -20,6 +20,7 @@ mod guest_logs;
 mod host_to_host;
 mod http;
 mod invocations;
+mod job_listings;
 mod jobs;
 mod nodes;
 mod object_locks;
@@ -70,6 +71,9 @@ pub use http::{
     WriteUpload,
 };
 pub use invocations::{FINGERPRINT_BYTES, Invocation, InvocationState, ReadInvocation, Submit};
+pub use job_listings::{
+    Job, JobPage, JobRequest, JobState, KeptSignal, ListJobs, Timeline, TimelineStep,
+};
 pub use jobs::{Failure, JobKind, Outcome, OutcomeKind, StepKind, TaskRun};
 pub use nodes::{
     CatalogRead, HaltedGroup, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog,

@@ -18,6 +18,7 @@ use super::guest_logs::{LogPage, ReadLogs};
 use super::host_to_host::{PeerRequest, PeerResponse};
 use super::http::{HandleHttp, HttpResponse, ReadResponse, ResponsePiece, WriteUpload};
 use super::invocations::{Invocation, ReadInvocation, Submit};
+use super::job_listings::{JobPage, JobRequest, ListJobs, Timeline};
 use super::nodes::{CatalogRead, NodeStatus, ReadCatalog, SetHost, SplitLog};
 use super::object_locks::{ChangeObjectLock, ListObjectLocks, ObjectLockPage, ObjectLockStatus};
 use super::objects::{
@@ -188,6 +189,15 @@ pub enum Op {
     /// List one page of an inbox, of a mailbox, or of an object's stored outcomes.
     #[prost(message, tag = "110")]
     ListCalls(ListCalls),
+    /// List one page of unfinished tasks or workflows.
+    #[prost(message, tag = "111")]
+    ListJobs(ListJobs),
+    /// Read a workflow with its steps.
+    #[prost(message, tag = "112")]
+    ReadWorkflow(JobRequest),
+    /// Cancel a task or a workflow.
+    #[prost(message, tag = "113")]
+    CancelJob(JobRequest),
     /// Read the state of a deployment that this host runs.
     #[prost(message, tag = "160")]
     ReadDeployment(ReadDeployment),
@@ -378,6 +388,15 @@ pub enum Answer {
     /// Of [`Op::ListCalls`].
     #[prost(message, tag = "110")]
     Calls(CallPage),
+    /// Of [`Op::ListJobs`].
+    #[prost(message, tag = "111")]
+    Jobs(JobPage),
+    /// Of [`Op::ReadWorkflow`].
+    #[prost(message, tag = "112")]
+    Workflow(Box<Timeline>),
+    /// Of [`Op::CancelJob`].
+    #[prost(message, tag = "113")]
+    JobCancelled(Empty),
     /// Of [`Op::ReadDeployment`], and of a deployment with [`Deploy::respond_async`].
     #[prost(message, tag = "160")]
     Deployment(Box<DeploymentStatus>),

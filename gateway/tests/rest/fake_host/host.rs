@@ -378,7 +378,11 @@ impl FakeHost {
                     oprc_types::wire::UNKNOWN_OPERATION,
                 ));
             }
-            Op::ReadResponse(_) | Op::ListCalls(_) => {
+            Op::ReadResponse(_)
+            | Op::ListCalls(_)
+            | Op::ListJobs(_)
+            | Op::ReadWorkflow(_)
+            | Op::CancelJob(_) => {
                 return Err(Problem::new(
                     Code::NotFound,
                     "this host keeps no responses and no calls",

@@ -4,6 +4,7 @@ use crate::error::OdgmError;
 use crate::node::Odgm;
 use crate::outbox_relay::has_due_schedule;
 use crate::partition::handle::Partition;
+use crate::state_machine::messaging::ReadyKey;
 
 impl Odgm {
     /// Whether messages, timers or schedules of this host's partitions are due or run now. A failed message that is
@@ -27,8 +28,9 @@ impl Odgm {
 
 fn has_due_message(partition: &Partition) -> Result<bool, OdgmError> {
     let state = partition.state();
-    let depths = state.queue_depths(0)?; // counts nothing
-    let times_ms = [depths.ready_ms, state.first_timer(0)?];
+    // The message of a task stays ready while it runs.
+    let first = state.ready_entries(ReadyKey::default(), 1)?.pop();
+    let times_ms = [first.map(|entry| entry.key.at_ms), state.first_timer(0)?];
     let now_ms = partition.now_ms();
-    Ok(depths.outbox > 0 || times_ms.into_iter().flatten().any(|at_ms| at_ms <= now_ms))
+    Ok(state.outbox_depth()? > 0 || times_ms.into_iter().flatten().any(|at_ms| at_ms <= now_ms))
 }

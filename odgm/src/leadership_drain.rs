@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
-use futures::stream;
+use futures::future::join_all;
 use oprc_mesh::PeerNetwork;
 use oprc_types::id::NodeId;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::partition::handle::Partition;
 use crate::raft::{Group, Members};
 
-/// Time for all transfers together. Groups that this host still leads then will elect a new leader.
+/// Time for the transfer of a group, after its tasks. If this host still leads it then, it will elect a new leader.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 /// Time for one replica to take over, before another one is asked.
 const TRANSFER_MAX: Duration = Duration::from_millis(1_500);
@@ -21,6 +21,8 @@ const TRANSFER_MAX: Duration = Duration::from_millis(1_500);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Transfers at the same time.
 const CONCURRENT_MAX: usize = 32;
+/// How often a group that waits for its tasks checks that it still has a majority.
+const QUORUM_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A group that this host may lead.
 pub(crate) struct LedGroup {
@@ -31,20 +33,14 @@ pub(crate) struct LedGroup {
 
 /// Transfers all groups that this host (`me`) leads and that have other voters. Returns how many it still leads.
 pub(crate) async fn drain(led: Vec<LedGroup>, peers: &Arc<dyn PeerNetwork>, me: NodeId) -> usize {
-    let deadline = Instant::now() + DRAIN_MAX;
-    let led: Vec<LedGroup> = led
-        .into_iter()
-        .filter(|led| led.group.is_leader())
-        .collect();
+    let slots = Semaphore::new(CONCURRENT_MAX);
     let transfers: Vec<_> = led
         .iter()
-        .map(|led| transfer(led, peers, me, deadline))
+        .filter(|led| led.group.is_leader())
+        .map(|led| transfer(led, peers, me, &slots))
         .collect();
-    let transferred: Vec<bool> = stream::iter(transfers)
-        .buffer_unordered(CONCURRENT_MAX)
-        .collect()
-        .await;
-    transferred
+    join_all(transfers)
+        .await
         .into_iter()
         .filter(|transferred| !transferred)
         .count()
@@ -55,13 +51,21 @@ async fn transfer(
     led: &LedGroup,
     peers: &Arc<dyn PeerNetwork>,
     me: NodeId,
-    deadline: Instant,
+    slots: &Semaphore,
 ) -> bool {
     let group = &led.group;
     if group.members().voters.iter().all(|voter| *voter == me.0) {
         return true;
     }
     group.disable_elections();
+    let _no_new_tasks = group.running_tasks.pause();
+    tokio::select! {
+        () = group.running_tasks.finish() => {}
+        // No task can commit its reply then, for example because the whole cluster stops.
+        () = wait_until_quorum_is_lost(group) => {}
+    }
+    let deadline = Instant::now() + DRAIN_MAX;
+    let _slot = slots.acquire().await;
     // Pending commits complete first, so that their callers get a reply. Later ones wait, and go to the new
     // leader.
     let _paused = match &led.partition {
@@ -100,6 +104,12 @@ async fn transfer(
         tracing::debug!(group = group.id(), to = %NodeId(to), has_taken_over, "transferred a leadership");
     }
     !group.is_leader()
+}
+
+async fn wait_until_quorum_is_lost(group: &Group) {
+    while !group.has_lost_quorum() {
+        sleep(QUORUM_INTERVAL).await;
+    }
 }
 
 async fn wait_until_not_leading(group: &Group) {

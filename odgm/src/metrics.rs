@@ -314,7 +314,7 @@ impl Odgm {
         {
             let depths = partition
                 .state()
-                .queue_depths(remaining.min(COUNTED_IN_PARTITION_MAX));
+                .queue_depths(remaining.min(COUNTED_IN_PARTITION_MAX), partition.now_ms());
             // If the database cannot be read, `oprc_odgm_poisoned` shows it.
             let depths = depths.unwrap_or_default();
             let age_ms = depths
@@ -324,6 +324,13 @@ impl Odgm {
             remaining = remaining.saturating_sub(depths.counted());
             total = total.plus(depths);
         }
+        let groups = self.partitions.groups().into_iter();
+        let tasks: usize = groups.map(|group| group.running_tasks.count()).sum();
+        encoder.gauge(
+            "oprc_odgm_running_tasks",
+            "Tasks that run on this host.",
+            tasks as u64,
+        )?;
         encoder.gauge(
             "oprc_odgm_inbox_messages",
             "Accepted messages that are not settled, in partitions that this host leads.",

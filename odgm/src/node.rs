@@ -398,8 +398,8 @@ impl Odgm {
     }
 
     /// Transfers all leaderships to other hosts, and takes part in no further election. Call this before a
-    /// shutdown, while the mesh is still connected. Takes up to 5 s. Returns how many groups this host still
-    /// leads.
+    /// shutdown, while the mesh is still connected. Takes up to 5 s, after up to 20 s for running tasks.
+    /// Returns how many groups this host still leads.
     pub async fn drain(&self) -> usize {
         self.drains.cancel();
         let led = led_groups(&self.catalog_group, &self.partitions);

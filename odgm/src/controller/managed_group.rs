@@ -8,7 +8,7 @@ use oprc_types::id::NodeId;
 
 use super::membership_steps::MembershipStep;
 use crate::catalog::client::Catalog;
-use crate::raft::{Group, Members, MembershipError};
+use crate::raft::{Group, Members, MembershipError, RunningTasks};
 use crate::storage::records::CatalogCommand;
 
 /// One Raft group on this host.
@@ -29,6 +29,11 @@ pub(crate) trait ManagedGroup: Send + Sync + 'static {
     /// Whether another host may lead the group. One with a wrong clock may not.
     fn may_lead(&self, _node: u64) -> bool {
         true
+    }
+
+    /// The tasks that a transfer of the leadership would stop; `None` if the group cannot have any.
+    fn running_tasks(&self) -> Option<&RunningTasks> {
+        None
     }
 
     /// Carries out a step of the group. [`MembershipStep::ReportMembers`] concerns only the catalog.
@@ -58,6 +63,10 @@ impl ManagedGroup for Group {
 
     fn may_lead(&self, node: u64) -> bool {
         Group::may_lead(self, node)
+    }
+
+    fn running_tasks(&self) -> Option<&RunningTasks> {
+        Some(&self.running_tasks)
     }
 
     fn run(&self, step: MembershipStep) -> BoxFuture<'_, Result<(), MembershipError>> {

@@ -22,6 +22,7 @@ use super::node_liveness::NodeLiveness;
 use super::placement_plan::{PlanConfig, plan};
 use crate::catalog::CATALOG_GROUP;
 use crate::placement::catalog_members;
+use crate::raft::RunningTasks;
 use crate::storage::records::{CatalogCommand, MembersReport};
 
 /// Interval of the rounds while nothing happens.
@@ -199,7 +200,9 @@ where
                 None if is_reached(&desired, &observed) => {
                     let preferred =
                         info.and_then(|info| self.preferred_leader(id, info, &observed, now));
-                    if let Some(leader) = preferred.filter(|node| group.may_lead(*node)) {
+                    if let Some(leader) = preferred.filter(|node| group.may_lead(*node))
+                        && !group.running_tasks().is_some_and(RunningTasks::defer_move)
+                    {
                         self.start(group, MembershipStep::Transfer(leader), info);
                     }
                 }
@@ -391,8 +394,16 @@ async fn change_catalog_voters<C: CatalogAccess>(
         .map_err(|error| error.to_string())
 }
 
-/// Transfers the leadership of a group, and waits until this host no longer leads it.
+/// Lets the tasks of a group finish, transfers its leadership, and waits until this host no longer leads it.
 async fn transfer_leadership(group: &dyn ManagedGroup, to: u64) -> Result<(), String> {
+    let tasks = group.running_tasks();
+    let _pause = tasks.map(RunningTasks::pause);
+    if let Some(tasks) = tasks.filter(|tasks| tasks.count() > 0) {
+        tasks.finish().await;
+        if !group.progress().contains_key(&to) {
+            return Err(format!("host {} no longer replies", NodeId(to)));
+        }
+    }
     group
         .run(MembershipStep::Transfer(to))
         .await

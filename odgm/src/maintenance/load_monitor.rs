@@ -128,7 +128,9 @@ impl LoadMonitor {
 
     /// Splits a log that this host leads, if the load demands it.
     async fn split_busy_log(&self, led: &LedLogs, load: &ClusterLoad) {
-        let Some(split) = choose_split_by_load(&self.catalog.view(), self.me, led, load) else {
+        let Some(split) = choose_split_by_load(&self.catalog.view(), self.me, led, load)
+            .filter(|split| !self.is_deferred(split))
+        else {
             return;
         };
         let machine_percent = load.own.machine_percent;
@@ -138,7 +140,9 @@ impl LoadMonitor {
 
     /// Splits a log that this host leads, if it is too large.
     async fn split_large_log(&self, led: &LedLogs, sizes: &StoredSizes) {
-        let Some(split) = choose_split_by_size(&self.catalog.view(), self.me, led, sizes) else {
+        let Some(split) = choose_split_by_size(&self.catalog.view(), self.me, led, sizes)
+            .filter(|split| !self.is_deferred(split))
+        else {
             return;
         };
         tracing::info!(
@@ -147,6 +151,12 @@ impl LoadMonitor {
             "splitting a log by size"
         );
         self.request(split).await;
+    }
+
+    /// A split stops the tasks of the partitions that move.
+    fn is_deferred(&self, split: &SplitLogCommand) -> bool {
+        let mut groups = self.partitions.groups().into_iter();
+        groups.any(|group| group.id() == split.log && group.running_tasks.defer_move())
     }
 
     async fn request(&self, split: SplitLogCommand) {

@@ -3,6 +3,7 @@
 use oprc_types::error::Problem;
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{Emitted, JobKind, TaskRun};
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::handle::Partition;
 use super::problems::not_leader;
@@ -84,6 +85,12 @@ impl Partition {
             CommitReply::Committed(_) => Ok(()),
             _ => Err(not_leader(None)), // only the fence of the term applies
         }
+    }
+
+    /// Waits until a task may start, which it may not while this host hands the partition over. A later handover waits for the token
+    /// to be dropped, for a limited time.
+    pub async fn admit_task(&self) -> TaskTrackerToken {
+        self.log.group.running_tasks.admit().await
     }
 
     /// Appends the output of a task to the events of its object. `ready` is the key of its message, and `term` is that in which the

@@ -32,6 +32,7 @@ use super::quorum_contact::{QuorumContact, VoterRole};
 use super::replica_verifier::ReplicaVerifier;
 use super::request_handler::RequestHandler;
 use super::rpc::RaftRpc;
+use super::running_tasks::RunningTasks;
 use super::shared_log::LogStates;
 use super::snapshot_receiver::SnapshotReceiver;
 use super::split_log_start;
@@ -69,6 +70,7 @@ pub(crate) struct Group {
     verifier: Arc<ReplicaVerifier>,
     partitions: watch::Receiver<LogStates>,
     states: Arc<PartitionStates>,
+    pub(crate) running_tasks: RunningTasks,
     _tasks: DropGuard,
 }
 
@@ -121,9 +123,8 @@ impl Group {
             let cause = poison.check().err();
             cause.unwrap_or_else(|| failed("start the log")(&error))
         })?;
-        let is_sole_voter = is_sole_voter(&raft, node)
-            .await
-            .map_err(|error| failed("start the log")(&error))?;
+        let is_sole_voter = is_sole_voter(&raft, node).await;
+        let is_sole_voter = is_sole_voter.map_err(|error| failed("start the log")(&error))?;
         // After a restart, replicas grant no vote for one lease, because a leader may still rely on it. An earlier election would fail.
         let election_delay = if is_pristine || is_new || is_sole_voter {
             Duration::ZERO
@@ -183,6 +184,7 @@ impl Group {
             verifier,
             partitions,
             states: context.store.partitions.clone(),
+            running_tasks: RunningTasks::new(),
             _tasks: tasks.drop_guard(),
         })
     }

@@ -57,6 +57,7 @@ mod rpc;
 mod rpc_client;
 mod rpc_conversion;
 mod rpc_messages;
+mod running_tasks;
 mod shared_log;
 #[cfg(test)]
 mod shared_log_tests;
@@ -84,5 +85,6 @@ pub use self::replayed_logs::ReplayedLogs;
 pub(crate) use self::replica_verifier::{BegunVerification, ChecksumState};
 pub use self::restored_log::RestoredLog;
 pub(crate) use self::rpc::{RaftRpc, RpcReceiver};
+pub(crate) use self::running_tasks::RunningTasks;
 pub(crate) use self::sole_voter::{become_sole_voter, groups_with_entries, unapplied_changes};
 pub(crate) use self::types::{Command, ProposalError, ReadError, Reply};

@@ -207,7 +207,7 @@ fn only_timers_of_the_class_are_deleted() {
     };
     purge(&group, 2, &step);
     assert_eq!(
-        group.queue_depths(99).unwrap().timers,
+        group.queue_depths(99, 0).unwrap().timers,
         5,
         "those of class 1 remain"
     );

@@ -7,15 +7,19 @@ use oprc_types::limits::MIB;
 
 use super::group_state::{GroupState, decode};
 use crate::error::OdgmError;
-use crate::state_machine::messaging::{MessageStore as _, OutboxRecord, ReadyKey, message_keys};
+use crate::state_machine::messaging::{
+    MessageStore as _, OutboxRecord, QueueRecord, ReadyRecord, message_keys,
+};
 
 /// Size after which a count of one kind ends. The database reads the values too, and one can have 16 MiB.
 const COUNTED_BYTES_MAX: usize = 8 * MIB;
+/// Running tasks and waiting workflows after which the count of the inbox ends.
+const SKIPPED_JOBS_MAX: usize = 10_000;
 
 /// Numbers of stored messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct QueueDepths {
-    /// Accepted messages that are not processed yet.
+    /// Accepted messages that are not processed yet, without running tasks and waiting workflows.
     pub(crate) inbox: u64,
     /// The earliest time at which one of them may run, in milliseconds since the Unix epoch.
     pub(crate) ready_ms: Option<u64>,
@@ -44,24 +48,60 @@ impl QueueDepths {
 }
 
 impl GroupState {
-    /// Counts the group's messages. `counted_max` and [`COUNTED_BYTES_MAX`] bound the inbox, the timers and the dead letters,
-    /// each on its own.
+    /// Counts the group's messages. `counted_max` bounds the inbox, the timers and the dead letters, each on its own.
     ///
     /// # Errors
     /// The database cannot be read.
-    pub(crate) fn queue_depths(&self, counted_max: u64) -> Result<QueueDepths, OdgmError> {
-        let first = self.ready_entries(ReadyKey::default(), 1)?;
+    pub(crate) fn queue_depths(
+        &self,
+        counted_max: u64,
+        now_ms: u64,
+    ) -> Result<QueueDepths, OdgmError> {
+        let (inbox, ready_ms) = self.inbox_depth(counted_max, now_ms)?;
         Ok(QueueDepths {
-            inbox: self.count(&message_keys::queued_messages_prefix(), counted_max)?,
-            ready_ms: first.first().map(|entry| entry.key.at_ms),
+            inbox,
+            ready_ms,
             outbox: self.outbox_depth()?,
             timers: self.count(&message_keys::timers_prefix(), counted_max)?,
             dead: self.count(&message_keys::dead_letters_prefix(), counted_max)?,
         })
     }
 
+    /// Returns [`QueueDepths::inbox`] and [`QueueDepths::ready_ms`]. The queues are visited in the order in which they are ready, so
+    /// waiting workflows cannot hide a message that is due.
+    fn inbox_depth(&self, counted_max: u64, now_ms: u64) -> Result<(u64, Option<u64>), OdgmError> {
+        const WHAT: &str = "a message that is ready";
+        let (mut depth, mut ready_ms, mut skipped) = (0, None, 0);
+        self.visit_message_records(&message_keys::ready_messages_prefix(), |key, value| {
+            let key = message_keys::parse_ready_message(key);
+            let at_ms = key
+                .ok_or_else(|| OdgmError::corrupt(WHAT, "its key"))?
+                .at_ms;
+            let ready: ReadyRecord = decode(value, WHAT)?;
+            // The run of a task counts as lost from its start until it is settled.
+            let is_running = ready.lost_runs > 0;
+            let is_waiting = at_ms > now_ms && ready.attempts == 0;
+            let is_last = if ready.job.is_some() && (is_running || is_waiting) {
+                skipped += 1;
+                skipped == SKIPPED_JOBS_MAX
+            } else {
+                let queue: Option<QueueRecord> =
+                    self.message_record(&message_keys::queue(&ready.queue), "a queue")?;
+                depth += queue.map_or(0, |queue| queue.next.saturating_sub(queue.head));
+                ready_ms = ready_ms.or(Some(at_ms));
+                depth >= counted_max
+            };
+            Ok(if is_last {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            })
+        })?;
+        Ok((depth.min(counted_max), ready_ms))
+    }
+
     /// The records of the outboxes tell how many messages there are.
-    fn outbox_depth(&self) -> Result<u64, OdgmError> {
+    pub(crate) fn outbox_depth(&self) -> Result<u64, OdgmError> {
         let prefix = message_keys::outboxes_prefix();
         let mut depth = 0;
         for (_, value) in self.scan(&prefix, &prefix, usize::MAX)? {
@@ -91,7 +131,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::state_machine::messaging::{
-        Message, OutgoingMessage, SettleAction, SettleMessage, send, settle,
+        Message, OutgoingMessage, ReadyKey, SettleAction, SettleMessage, send, settle,
     };
     use crate::testing::{TestDataDir, message_entry};
 
@@ -118,7 +158,10 @@ mod tests {
     fn messages_are_counted_by_kind_up_to_the_bound() {
         let dir = TestDataDir::new();
         let group = dir.group(GROUP);
-        assert_eq!(group.queue_depths(9).unwrap(), QueueDepths::default());
+        assert_eq!(
+            group.queue_depths(9, 2_000).unwrap(),
+            QueueDepths::default()
+        );
         message_entry(&group, 1, 1_000, |messages| {
             for _ in 0..3 {
                 send(messages, 1, &outgoing(GROUP, "r", 0)).unwrap();
@@ -131,7 +174,7 @@ mod tests {
             }
         });
         let first = group.ready_entries(ReadyKey::default(), 1).unwrap()[0].key;
-        let all = group.queue_depths(9).unwrap();
+        let all = group.queue_depths(9, 2_000).unwrap();
         assert_eq!(
             all,
             QueueDepths {
@@ -150,9 +193,9 @@ mod tests {
             };
             settle(messages, &settlement).unwrap();
         });
-        let after = group.queue_depths(9).unwrap();
+        let after = group.queue_depths(9, 2_000).unwrap();
         assert_eq!((after.inbox, after.dead, after.counted()), (2, 1, 8));
-        let bounded = group.queue_depths(2).unwrap();
+        let bounded = group.queue_depths(2, 2_000).unwrap();
         assert_eq!(
             (bounded.inbox, bounded.timers, bounded.outbox),
             (2, 2, 4),
@@ -169,13 +212,13 @@ mod tests {
     fn count_of_large_messages_ends_at_their_size() {
         let dir = TestDataDir::new();
         let group = dir.group(GROUP);
-        let mut large = outgoing(GROUP, "r", 0);
+        let mut large = outgoing(GROUP, "r", 9_000);
         large.message.payload = vec![0; COUNTED_BYTES_MAX / 2].into();
         message_entry(&group, 1, 1_000, |messages| {
-            for outgoing in [&large, &large, &outgoing(GROUP, "r", 0)] {
+            for outgoing in [&large, &large, &outgoing(GROUP, "r", 9_000)] {
                 send(messages, 1, outgoing).unwrap();
             }
         });
-        assert_eq!(group.queue_depths(9).unwrap().inbox, 2);
+        assert_eq!(group.queue_depths(9, 2_000).unwrap().timers, 2);
     }
 }

@@ -33,6 +33,11 @@ pub fn write_members(out: &mut Vec<u8>, class: &str, event: &Event) {
         out.extend_from_slice(b",\"values\":");
         write_values(out, values);
     }
+    if let Some(task) = &event.task {
+        out.extend_from_slice(b",\"task\":{\"key\":");
+        write_string(out, &task.key);
+        out.extend_from_slice(format!(",\"attempt\":{}}}", task.attempt).as_bytes());
+    }
     out.extend_from_slice(b",\"emitted\":[");
     for (at, emitted) in event.emitted.iter().enumerate() {
         out.extend_from_slice(if at > 0 {

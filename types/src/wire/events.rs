@@ -185,4 +185,18 @@ pub struct EventPage {
     /// More events are available now.
     #[prost(bool, tag = "4")]
     pub more: bool,
+    /// The tasks of the object that run at `read_up_to` and have output. Only for a read with `exact` and without `after`.
+    #[prost(message, repeated, tag = "5")]
+    pub running: Vec<OutputStart>,
+}
+
+/// Where the output of a running task begins in the event log.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct OutputStart {
+    /// The task and its attempt.
+    #[prost(message, required, tag = "1")]
+    pub task: TaskRun,
+    /// All its output follows the event with this number, and none of an earlier task with the same key does.
+    #[prost(uint64, tag = "2")]
+    pub after: u64,
 }

@@ -59,7 +59,8 @@ pub use deployments::{DeploymentStart, DeploymentState, DeploymentStatus, ReadDe
 pub use empty::Empty;
 pub use envelope::{Reply, Request, UNKNOWN_OPERATION, VERSION};
 pub use events::{
-    Emitted, Event, EventPage, EventValues, FieldAction, FieldChange, ObjectAction, ReadEvents,
+    Emitted, Event, EventPage, EventValues, FieldAction, FieldChange, ObjectAction, OutputStart,
+    ReadEvents,
 };
 pub use guest_logs::{LogLine, LogPage, LogStream, ReadLogs};
 pub use host_to_host::{

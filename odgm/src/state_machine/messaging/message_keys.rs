@@ -204,7 +204,7 @@ pub(crate) fn object_queues_prefix(class: &str, object: &str) -> Vec<u8> {
 }
 
 /// The bounds of a delivery queue.
-pub(super) fn queue(queue: &[u8]) -> Vec<u8> {
+pub(crate) fn queue(queue: &[u8]) -> Vec<u8> {
     [&QUEUE, queue].concat()
 }
 

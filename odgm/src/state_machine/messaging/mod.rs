@@ -71,7 +71,7 @@ pub use self::records::{
     DeadLetterKey, DeadLetterRecord, InvocationFailure, JobRecord, TimerTotals,
 };
 pub(crate) use self::records::{
-    InvocationRecord, OutboxRecord, ReadyRecord, TimerNameRecord, TimerRecord,
+    InvocationRecord, OutboxRecord, QueueRecord, ReadyRecord, TimerNameRecord, TimerRecord,
 };
 pub(crate) use self::schedules::purge as purge_schedules;
 pub(crate) use self::send::{cancel_all, send};

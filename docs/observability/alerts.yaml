@@ -156,6 +156,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A message on {{ $labels.instance }} has been ready to run for more than a minute"
+          description: "Running tasks and waiting workflows do not count, but tasks that wait because of `tasks_max` do."
 
       - alert: OprcDeadLetters
         expr: sum by (instance) (increase(oprc_host_message_attempts_total{result="dead"}[15m])) > 0

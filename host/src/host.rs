@@ -74,8 +74,10 @@ pub struct Host {
     runtime: Runtime,
     tasks: TaskTracker,
     stop: CancellationToken,
-    /// Cancelled when the host drains, to end requests that wait for events or logs.
+    /// Cancelled when the host begins to drain.
     drain_token: CancellationToken,
+    /// Cancelled when it has drained, to end requests that wait for events or logs.
+    drained: CancellationToken,
     metric_sources: Vec<Arc<dyn MetricSource>>,
 }
 
@@ -127,6 +129,7 @@ impl Host {
                 deployments: Deployments::new(tasks.clone(), stop.clone()),
             },
             drain_token: drain_token.clone(),
+            drained: CancellationToken::new(),
             turns,
             invocations: Arc::default(),
             response_streams: ResponseStreams::new(odgm.node_id()),
@@ -139,6 +142,7 @@ impl Host {
             tasks,
             stop,
             drain_token,
+            drained: server.drained.clone(),
         };
         if let Some(address) = config.health {
             host.serve_health(address, &mesh).await?;
@@ -193,9 +197,10 @@ impl Host {
 
     /// Transfers the leadership of this host's partitions to other hosts, for up to 5 s. The host reports that it is not
     /// ready, but still serves requests, which it forwards to the new leaders. Compilations end, and gateways repeat their
-    /// deployments on another host.
+    /// deployments on another host. Partitions with running tasks first wait for them, for up to 20 s.
     pub async fn drain(&self) {
         self.drain_token.cancel();
+        let _drained = self.drained.clone().drop_guard();
         self.runtime.compiler().stop().await;
         if self.odgm.poisoned().borrow().is_some() {
             return; // the storage failed, so the other hosts elect new leaders after their timeout

@@ -19,6 +19,7 @@ mod messages;
 mod metrics;
 mod metrics_exporter;
 mod operation_dispatch;
+mod output_starts;
 mod requests;
 #[cfg(test)]
 mod tests;

@@ -44,8 +44,10 @@ pub(crate) struct Server {
     pub(crate) deployer: DeployContext,
     pub(crate) turns: Arc<TurnExecutor>,
     pub(crate) invocations: Arc<RunningInvocations>,
-    /// Cancelled when the host drains, which ends the waiting requests.
+    /// Cancelled when the host begins to drain.
     pub(crate) drain_token: CancellationToken,
+    /// Cancelled when the host has drained, which ends the waiting requests. Until then, they get the output of its tasks.
+    pub(crate) drained: CancellationToken,
     /// Slow responses of HTTP handlers.
     pub(crate) response_streams: ResponseStreams,
     pub(crate) uploads: Arc<Uploads>,
@@ -94,7 +96,7 @@ impl Server {
             turns,
             invocations: running,
             response_streams: streams,
-            drain_token: ending,
+            drained: ending,
             ..
         } = self;
         let fetcher = &turns.classes.fetcher;
@@ -211,7 +213,7 @@ impl Server {
             read.class_id = read.class_id.max(class.id);
         }
         let logs = &self.turns.guests.logs;
-        logs.read(&read, deadline, &self.drain_token).await
+        logs.read(&read, deadline, &self.drained).await
     }
 
     fn read_statistics(&self, address: &ClassAddress) -> ClassStatistics {

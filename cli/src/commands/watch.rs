@@ -128,6 +128,7 @@ struct ObjectEvent<'a> {
     changes: Vec<Change>,
     #[serde(default)]
     unlisted: u64,
+    task: Option<Task>,
     #[serde(borrow)]
     values: Option<Values<'a>>,
     #[serde(borrow)]
@@ -142,6 +143,12 @@ struct Values<'a> {
     incarnation: u64,
     #[serde(borrow)]
     fields: HashMap<String, &'a RawValue>,
+}
+
+#[derive(Deserialize)]
+struct Task {
+    key: String,
+    attempt: u32,
 }
 
 #[derive(Deserialize)]
@@ -167,6 +174,9 @@ impl ObjectEvent<'_> {
         ];
         if self.action != "none" {
             words.push(self.action.clone());
+        }
+        if let Some(Task { key, attempt }) = &self.task {
+            words.push(format!("task {key} (attempt {attempt})"));
         }
         words.extend(self.changes.iter().map(|change| {
             let mark = match change.action.as_str() {
@@ -222,6 +232,8 @@ mod tests {
         assert_eq!(line(text), "C/o 3 update +a ~b -c and 2 more t={\"x\": 1}");
         let text = r#"{"class":"C","object":"o","version":0,"incarnation":0,"action":"none","changes":[],"emitted":[{"topic":"t","payload":1}]}"#;
         assert_eq!(line(text), "C/o 0 t=1");
+        let output = text.replacen('{', r#"{"task":{"key":"job","attempt":2},"#, 1);
+        assert_eq!(line(&output), "C/o 0 task job (attempt 2) t=1");
     }
 
     #[test]

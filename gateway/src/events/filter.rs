@@ -60,6 +60,7 @@ impl Filter {
             class: class.clone(),
             object: self.object().cloned(),
             reason,
+            tasks: Vec::new(),
         }))
     }
 }

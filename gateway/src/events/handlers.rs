@@ -227,6 +227,7 @@ mod tests {
     #[test]
     fn items_become_blocks() {
         let gap = Gap {
+            tasks: Vec::new(),
             position: "AQ".into(),
             class: "C".parse().unwrap(),
             object: Some("o".parse().unwrap()),

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use futures::stream::{self, BoxStream, Stream, StreamExt as _};
 use oprc_types::events::write_members;
 use oprc_types::id::{ClassName, ObjectId};
-use oprc_types::wire::Event;
+use oprc_types::wire::{Event, TaskRun};
 use serde_json::json;
 
 /// An open stream of events. Its last item is [`Item::End`]. Dropping it unsubscribes.
@@ -125,13 +125,15 @@ impl Commit {
 }
 
 /// Events before this position are missing.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Gap {
     pub(crate) position: String,
     pub(crate) class: ClassName,
     /// `None` in the stream of a class.
     pub(crate) object: Option<ObjectId>,
     pub(crate) reason: GapReason,
+    /// If the gap precedes the start of the subscription: the running tasks whose output so far is incomplete.
+    pub(crate) tasks: Vec<TaskRun>,
 }
 
 impl Gap {
@@ -141,6 +143,7 @@ impl Gap {
             class,
             object,
             reason,
+            ..
         } = self;
         let object = object
             .as_ref()

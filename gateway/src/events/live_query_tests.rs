@@ -139,6 +139,7 @@ fn query_with_too_many_objects_ends() {
 #[test]
 fn missing_events_end_the_stream() {
     let gap = Gap {
+        tasks: Vec::new(),
         position: "AQ".into(),
         class: "C".parse().unwrap(),
         object: None,

@@ -4,10 +4,12 @@
 //! Each class with subscribers has a [`hub`]. For each partition that has subscribers, one task reads the events from the partition's
 //! leader ([`partition_reader`]), and the hub passes them to the bounded [`queue`] of each subscriber. The events come from the
 //! partition's log, so a new leader or a lost connection delays them but loses none. A subscriber that resumes after an earlier event
-//! first gets the missed events from the same log ([`replay`]), and then joins the hub.
+//! first gets the missed events from the same log ([`replay`]), and then joins the hub. A new subscriber of an object first gets
+//! the [`earlier_output`] of its running tasks.
 //!
 //! [`live_query`] converts a subscription to the changes of a query's result.
 
+mod earlier_output;
 mod filter;
 pub(crate) mod handlers;
 mod hub;

@@ -77,7 +77,7 @@ pub(super) async fn start_readers(context: &Context, hub: &Arc<Hub>, groups: &[u
 }
 
 /// Reads a page of events from the leader of a partition.
-async fn read_events(
+pub(super) async fn read_events(
     state: &GatewayState,
     class: &ClassName,
     read: &ReadEvents,

@@ -50,6 +50,11 @@ impl Replay {
         (Self { position, target }, gap)
     }
 
+    /// A replay between two positions of the same partitions.
+    pub(super) const fn between(position: EventCursor, target: EventCursor) -> Self {
+        Self { position, target }
+    }
+
     /// Returns the next events, which can be none, or `None` at the target.
     pub(super) async fn next_page(
         &mut self,

@@ -26,8 +26,20 @@ pub(super) struct Event {
     unlisted: Option<u64>,
     #[schema(nullable = false)]
     values: Option<EventValues>,
+    #[schema(nullable = false)]
+    task: Option<TaskRun>,
     /// Events that the function emitted, in order.
     emitted: Vec<EmittedEvent>,
+}
+
+/// The task whose output an event contains.
+#[derive(ToSchema)]
+struct TaskRun {
+    /// Its name within the object.
+    key: String,
+    /// A new attempt starts its output from the beginning.
+    #[schema(minimum = 1)]
+    attempt: u32,
 }
 
 /// A field that a commit has changed.

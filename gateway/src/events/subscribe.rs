@@ -1,6 +1,7 @@
 //! Opens a subscription, and supplies its items.
 //!
-//! A subscriber that begins now is `Live` at once. One that resumes passes through all three states:
+//! A subscriber that begins now is `Live` at once, or `Joined` while it gets the earlier output of tasks. One that resumes passes
+//! through all three states:
 //!
 //! 1. `Approaching`: it replays events up to the position that the hub had at the start. Then it joins the hub.
 //! 2. `Joined`: it replays the events that the hub has delivered meanwhile. Newer ones wait in its queue.
@@ -15,8 +16,10 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, stream};
 use oprc_types::error::{Code, Execution};
+use oprc_types::events::EventCursor;
 use oprc_types::id::{ClassName, ObjectId};
 
+use super::earlier_output::EarlierOutput;
 use super::filter::{Filter, ObjectScope};
 use super::hub::HubKey;
 use super::item::{Item, StreamEnd, Subscription, until_end};
@@ -78,24 +81,26 @@ pub(crate) async fn subscribe(
         scope,
         keys: request.keys,
     }));
-    let (start, phase, gap) = if let Some(start) = request.since.cursor(deployed.id, &groups) {
-        let (replay, gap) = Replay::new(start.clone(), &lease.hub, &queue.filter);
-        (start, Phase::Approaching(replay), gap)
-    } else {
-        (lease.hub.join(&queue).map_err(closed)?, Phase::Live, None)
-    };
-    let ready_items = [Item::Opened(Some(start.id()))]
-        .into_iter()
-        .chain(gap)
-        .collect();
-    let subscriber = Subscriber {
+    let mut subscriber = Subscriber {
         state: state.clone(),
         lease,
         queue,
-        phase,
-        ready_items,
+        phase: Phase::Live,
+        ready_items: VecDeque::new(),
+        earlier_output: None,
         _permit: permit,
     };
+    let start = if let Some(start) = request.since.cursor(deployed.id, &groups) {
+        subscriber.resume(start.clone());
+        start
+    } else {
+        let has_tasks = deployed
+            .variants()
+            .any(|class| !class.settings.tasks.is_empty());
+        subscriber.begin(context, has_tasks).await?
+    };
+    let opened = Item::Opened(Some(start.id()));
+    subscriber.ready_items.push_front(opened);
     let items = stream::unfold(subscriber, |mut subscriber| async move {
         Some((subscriber.next().await, subscriber))
     });
@@ -130,10 +135,47 @@ struct Subscriber {
     phase: Phase,
     /// What precedes the items in the queue: the first item, or the rest of a replayed page.
     ready_items: VecDeque<Item>,
+    earlier_output: Option<EarlierOutput>,
     _permit: Permit,
 }
 
 impl Subscriber {
+    fn resume(&mut self, start: EventCursor) {
+        let (replay, gap) = Replay::new(start, &self.lease.hub, &self.queue.filter);
+        self.phase = Phase::Approaching(replay);
+        self.ready_items.extend(gap);
+    }
+
+    /// Begins without a position, and returns the one before the first event. `has_tasks` says whether the class declares any.
+    async fn begin(&mut self, context: &Context, has_tasks: bool) -> Result<EventCursor> {
+        let (hub, filter) = (&self.lease.hub, &self.queue.filter);
+        let joined = hub.join(&self.queue).map_err(closed)?;
+        match &filter.scope {
+            // Output changes no field, so it never passes a filter for keys.
+            ObjectScope::Object(object, group) if has_tasks && filter.keys.is_empty() => {
+                let earlier = EarlierOutput::find(context, hub, object, *group, &joined).await?;
+                let start = earlier.start(&joined);
+                self.phase = Phase::Joined(Replay::between(start.clone(), joined));
+                self.earlier_output = Some(earlier);
+                Ok(start)
+            }
+            _ => Ok(joined),
+        }
+    }
+
+    async fn next_live(&mut self) -> Item {
+        loop {
+            let item = self.queue.pop().await;
+            if matches!(item, Item::Gap(_)) {
+                self.earlier_output = None; // a partition that has lost its log may use numbers again
+            }
+            let earlier = self.earlier_output.as_ref();
+            if earlier.is_none_or(|earlier| earlier.keeps(&item)) {
+                return item;
+            }
+        }
+    }
+
     async fn next(&mut self) -> Item {
         let hub = &self.lease.hub;
         loop {
@@ -141,7 +183,7 @@ impl Subscriber {
                 return item;
             }
             let (Phase::Approaching(replay) | Phase::Joined(replay)) = &mut self.phase else {
-                return self.queue.pop().await;
+                return self.next_live().await;
             };
             // boxed, so that a live subscriber uses little memory
             let page = Box::pin(replay.next_page(&self.state, hub, &self.queue.filter));
@@ -149,7 +191,11 @@ impl Subscriber {
                 return Item::End(hub.ended().unwrap_or(StreamEnd::Stopping));
             };
             let is_at_target = page.is_none();
-            self.ready_items = page.unwrap_or_default().into();
+            let mut page = page.unwrap_or_default();
+            if let Some(earlier) = &self.earlier_output {
+                earlier.select(&mut page);
+            }
+            self.ready_items = page.into();
             if is_at_target
                 && let Phase::Approaching(mut replay) = mem::replace(&mut self.phase, Phase::Live)
             {

@@ -131,6 +131,10 @@ fn event_message(commit: &Commit) -> pb::Event {
         unlisted: event.unlisted,
         emitted: emitted.collect(),
         values,
+        task: event.task.clone().map(|task| pb::TaskRun {
+            key: task.key,
+            attempt: task.attempt,
+        }),
     }
 }
 
@@ -139,13 +143,14 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::events::Gap;
-    use oprc_types::wire::{Emitted, Event, EventValues, Field, FieldChange, Tag};
+    use oprc_types::wire::{Emitted, Event, EventValues, Field, FieldChange, Tag, TaskRun};
 
     #[test]
     fn items_become_equivalent_messages() {
         let class = "C".parse().unwrap();
         let commit = Commit::new("Ag".into(), &class, event_with_all_parts());
         let gap = Gap {
+            tasks: Vec::new(),
             position: "Aw".into(),
             class,
             object: None,
@@ -192,6 +197,8 @@ mod tests {
                 ("l", pb::FieldAction::Delete)
             ]
         );
+        let task = event.task.unwrap();
+        assert_eq!((task.key.as_str(), task.attempt), ("job", 2));
         let values = event.values.unwrap();
         assert_eq!(
             (values.version, values.incarnation, &*values.omitted[0]),
@@ -250,6 +257,10 @@ mod tests {
                 change("l", FieldAction::Delete),
             ],
             unlisted: 2,
+            task: Some(TaskRun {
+                key: "job".into(),
+                attempt: 2,
+            }),
             values: Some(EventValues {
                 tag: Tag {
                     incarnation: 7,

@@ -1,7 +1,9 @@
 //! Converts what an object emits to the messages of one of its WebSockets.
 
 use axum::extract::ws::{Message, Utf8Bytes, close_code};
-use oprc_types::wire::Emitted;
+use oprc_types::json::write_value;
+use oprc_types::wire::{Emitted, TaskRun};
+use serde_json::json;
 
 use super::client_socket::Ending;
 
@@ -14,8 +16,13 @@ const CLOSE_TOPIC: &str = "socket-close";
 /// Size of the reason in a close frame (RFC 6455, 5.5).
 pub(super) const REASON_BYTES_MAX: usize = 123;
 
-/// The messages for `connection` in the events of a commit, and whether the object closes the connection after them.
-pub(super) fn messages(emitted: &[Emitted], connection: &str) -> (Vec<Message>, Option<Ending>) {
+/// The messages for `connection` in the events of a commit, and whether the object closes the connection after them. `task` is set
+/// if they are its output.
+pub(super) fn messages(
+    emitted: &[Emitted],
+    task: Option<&TaskRun>,
+    connection: &str,
+) -> (Vec<Message>, Option<Ending>) {
     let mut messages = Vec::new();
     for Emitted { topic, payload } in emitted {
         if is_for(topic, CLOSE_TOPIC, connection) {
@@ -27,9 +34,36 @@ pub(super) fn messages(emitted: &[Emitted], connection: &str) -> (Vec<Message>, 
             messages.push(text.map_or_else(|_| Message::Binary(payload.clone()), Message::Text));
         } else if is_for(topic, BINARY_TOPIC, connection) {
             messages.push(Message::Binary(payload.clone()));
+        } else if let Some(task) = task.filter(|_| !is_socket_topic(topic)) {
+            let mut value = Vec::new();
+            write_value(&mut value, payload);
+            let (topic, value) = (json!(topic), String::from_utf8_lossy(&value));
+            messages.push(task_message(
+                task,
+                &format!(r#""topic":{topic},"payload":{value}"#),
+            ));
         }
     }
     (messages, None)
+}
+
+/// Tells a new connection that the event log no longer has all the output so far of a task.
+pub(super) fn incomplete_output(task: &TaskRun) -> Message {
+    task_message(task, r#""gap":"trimmed""#)
+}
+
+/// A JSON object with the task's key and attempt, followed by `members`.
+fn task_message(task: &TaskRun, members: &str) -> Message {
+    let (key, attempt) = (json!(task.key), task.attempt);
+    Message::Text(format!(r#"{{"task":{key},"attempt":{attempt},{members}}}"#).into())
+}
+
+/// Whether the topic names its receivers, which may be other connections.
+fn is_socket_topic(topic: &str) -> bool {
+    matches!(
+        topic.split('/').next(),
+        Some(TOPIC | BINARY_TOPIC | CLOSE_TOPIC)
+    )
 }
 
 /// How an object ends a connection. A `reason` that is a JSON string loses its quotes.
@@ -74,8 +108,25 @@ mod tests {
             Message::Binary(Bytes::from_static(b"\xff")),
             Message::Binary(Bytes::from_static(b"hi")),
         ];
-        assert_eq!(messages(&emitted, "c").0, expected);
-        assert_eq!(messages(&emitted, "e").0, expected[..1]);
+        assert_eq!(messages(&emitted, None, "c").0, expected);
+        assert_eq!(messages(&emitted, None, "e").0, expected[..1]);
+    }
+
+    #[test]
+    fn output_of_a_task_is_for_all_unless_its_topic_names_a_connection() {
+        let task = TaskRun {
+            key: "a\"".into(),
+            attempt: 2,
+        };
+        let emitted = [
+            emit("socket/d", b"1"),
+            emit("socket-close/d", b"2"),
+            emit("socket/c", b"3"),
+            emit("token", b"plain"),
+        ];
+        let token = r#"{"task":"a\"","attempt":2,"topic":"token","payload":{"$text":"plain"}}"#;
+        let expected = ["3", token].map(|text| Message::Text(text.into()));
+        assert_eq!(messages(&emitted, Some(&task), "c").0, expected);
     }
 
     #[test]
@@ -85,9 +136,9 @@ mod tests {
             emit("socket-close/c", b"\"bye\""),
             emit("socket", b"2"),
         ];
-        let (sent, ending) = messages(&emitted, "c");
+        let (sent, ending) = messages(&emitted, None, "c");
         assert_eq!(sent, [Message::Text("1".into())]);
         assert!(matches!(ending, Some(Ending::Close(frame)) if frame.reason.as_str() == "bye"));
-        assert!(messages(&emitted, "d").1.is_none());
+        assert!(messages(&emitted, None, "d").1.is_none());
     }
 }

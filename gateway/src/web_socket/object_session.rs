@@ -90,9 +90,20 @@ async fn forward(
 ) -> Result<(), Ending> {
     let reason = match item {
         Item::Commit(commit) => {
-            let (messages, ending) = object_events::messages(&commit.event.emitted, &connection.id);
+            let event = &commit.event;
+            let (messages, ending) =
+                object_events::messages(&event.emitted, event.task.as_ref(), &connection.id);
             socket.send(messages).await?;
             return ending.map_or(Ok(()), Err);
+        }
+        // The connection has missed nothing since its start, and a new one would find the same gap.
+        Item::Gap(gap) if !gap.tasks.is_empty() => {
+            let notices: Vec<_> = gap
+                .tasks
+                .iter()
+                .map(object_events::incomplete_output)
+                .collect();
+            return socket.send(notices).await;
         }
         Item::Gap(gap) => gap.reason.as_str(),
         Item::End(end) => end.reason(),

@@ -19,7 +19,7 @@ use crate::turn::object_location::no_replica;
 const RETRY_AFTER_MS: u64 = 100;
 
 /// Returns the events of a class after `read.after`. If there are none, waits up to `read.wait_ms` for the next one.
-/// Without `read.after`, returns the number of the newest event.
+/// Without `read.after`, returns the number of the newest event, and for a single object its running tasks.
 ///
 /// # Errors
 /// `not-found` for the class, `not-leader`, `no-quorum`, and `unavailable` once `draining` is cancelled, which ends a wait.
@@ -39,6 +39,10 @@ pub(crate) async fn read_events(
     let partition = turns.classes.odgm.partition(read.group);
     let partition = partition.ok_or_else(|| no_replica(None))?;
     partition.leader_term()?;
+    if read.exact && read.after.is_none() {
+        let owner = (class, read.prefix.clone());
+        return Ok(turns.output_starts.end_of_log(&partition, &owner));
+    }
     let newest = *partition.follow_events().borrow();
     let Some(after) = read.after else {
         return Ok(EventPage {

@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | ready | [`DeliveryWindow`] gives it a slot | running, or blocked if an unfinished turn has locked its object |
 //! | blocked, without a slot | that turn ends | ready |
-//! | a task, without a slot | its class runs fewer than `tasks_max` | running |
+//! | a task, without a slot | its class runs fewer than `tasks_max`, and this host is not handing over the partition | running |
 //! | running | its run ends | settled; or ready after a pause, if the failure was not its own |
 //!
 //! A log entry settles a message: it is consumed, forwarded, made a dead letter, or gets a new key for a later attempt.
@@ -203,8 +203,10 @@ impl DeliveryLoop {
             LongDelivery::Task(limit, room) => (limit, room),
         };
         let _permit = limit.acquire().await;
+        let running = self.partition.admit_task().await;
         drop(room);
         let result = self.run_task(entry.key).await;
+        drop(running);
         self.after_delivery(entry, result).await
     }
 

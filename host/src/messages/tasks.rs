@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::components::class_registry::LoadedClass;
 use crate::invocations::cancelled;
+use crate::output_starts::OutputStarts;
 use crate::turn::guest_run::run_task;
 use crate::turn::request::MethodCall;
 use crate::turn::{TurnExecutor, replies};
@@ -48,6 +49,7 @@ pub(super) async fn run_attempt(
         .ok_or_else(cancelled)?;
     let attempt = Attempt {
         partition: &partition,
+        output_starts: &turns.output_starts,
         term: partition.leader_term()?,
         ready: ready.key,
         class: class.class.id,
@@ -76,6 +78,7 @@ pub(super) async fn run_attempt(
 
 struct Attempt<'a> {
     partition: &'a Partition,
+    output_starts: &'a OutputStarts,
     term: u64,
     ready: ReadyKey,
     class: u64,
@@ -87,7 +90,13 @@ impl Attempt<'_> {
     /// Commits the output in batches, until the guest has ended. A piece after a pause leaves at once.
     async fn commit_output(&self, mut pieces: mpsc::Receiver<Emitted>) -> Result<(), Problem> {
         let mut due = Instant::now();
+        let mut start = None;
         while let Some(first) = pieces.recv().await {
+            start.get_or_insert_with(|| {
+                let owner = (self.class, self.owner.to_string());
+                self.output_starts
+                    .record(self.partition, owner, self.ready, self.run.clone())
+            });
             let mut bytes = first.payload.len();
             let mut batch = vec![first];
             // The other half of an event's size is for the last piece and the topics.

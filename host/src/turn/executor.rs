@@ -55,6 +55,7 @@ use super::wait_die::name_busy_object;
 use super::write_set::{WriteSet, WriteSetBuilder};
 use crate::components::class_registry::{ClassRegistry, LoadedClass, find_class};
 use crate::metrics::{CallSource, Metrics};
+use crate::output_starts::OutputStarts;
 use crate::workflows::replay::Replay;
 
 /// After this many attempts the caller has to retry.
@@ -77,6 +78,7 @@ pub(crate) struct TurnExecutor {
     pub(crate) durable: Arc<DurableTurns>,
     /// The transactions of atomic methods.
     pub(crate) transactions: Arc<Transactions>,
+    pub(crate) output_starts: OutputStarts,
 }
 
 /// A turn with a ticket for its object's mailbox.
@@ -115,6 +117,7 @@ impl TurnExecutor {
             classes,
             locator: ObjectLocator::new(odgm, mesh),
             guests: GuestRunner { objects, logs },
+            output_starts: OutputStarts::default(),
             metrics,
             mailboxes,
             durable,

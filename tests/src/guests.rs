@@ -71,6 +71,16 @@ pub fn purse() -> Bytes {
     built("tests/guests/purse")
 }
 
+/// From `tests/guests`: tasks, requests and workflows with the Rust SDK, in the edition `v1`.
+pub fn saga() -> Bytes {
+    built("tests/guests/saga")
+}
+
+/// The same in the edition `v2`.
+pub fn saga_v2() -> Bytes {
+    replace_mark(&saga(), "saga-edition-v1", "saga-edition-v2")
+}
+
 /// From `tests/guests`: an HTTP handler that is built with the SDK of Spin.
 pub fn spin_handler() -> Bytes {
     built("tests/guests/spin_handler")
@@ -102,20 +112,20 @@ pub fn types() -> Bytes {
 }
 
 /// A variant of the prober whose `generation` ends in `number`.
-///
-/// # Panics
-/// If the prober does not contain the marker exactly once.
 pub fn prober_generation(number: u32) -> Bytes {
-    const MARK: &[u8] = b"test-generation-000000";
-    let mut component = prober().to_vec();
+    replace_mark(&prober(), &generation(0), &generation(number))
+}
+
+/// Makes other code without a build: replaces a text that occurs once with one of the same length.
+fn replace_mark(component: &[u8], mark: &str, replacement: &str) -> Bytes {
     let places: Vec<_> = component
-        .windows(MARK.len())
+        .windows(mark.len())
         .enumerate()
-        .filter(|(_, window)| *window == MARK)
+        .filter(|(_, window)| *window == mark.as_bytes())
         .collect();
-    assert_eq!(places.len(), 1, "the prober holds its mark once");
-    let place = places[0].0;
-    component[place..place + MARK.len()].copy_from_slice(generation(number).as_bytes());
+    assert_eq!(places.len(), 1, "the component has {mark} once");
+    let mut component = component.to_vec();
+    component[places[0].0..][..mark.len()].copy_from_slice(replacement.as_bytes());
     component.into()
 }
 

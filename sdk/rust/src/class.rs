@@ -117,6 +117,15 @@ pub fn message<C: Class>(id: impl Into<String>, due: Due) -> C::Methods<Message>
     C::methods(Message { to, due })
 }
 
+/// Returns an object whose methods send a message with a reply, like [`Object::request`].
+pub fn request<C: Class>(id: impl Into<String>, key: &str, reply: &str) -> C::Methods<Request> {
+    C::methods(Request {
+        to: Object::new(C::NAME, id),
+        key: key.to_owned(),
+        reply: reply.to_owned(),
+    })
+}
+
 /// Returns this object, whose methods set a timer, like [`set_timer`](crate::set_timer).
 pub fn timer<C: Class>(key: impl Into<String>, due: Due) -> C::Methods<Timer> {
     let key = key.into();
@@ -132,6 +141,13 @@ pub struct Functions {
 pub struct Message {
     to: Object,
     due: Due,
+}
+
+/// The target of [`request`].
+pub struct Request {
+    to: Object,
+    key: String,
+    reply: String,
 }
 
 /// The target of [`timer`].
@@ -170,6 +186,14 @@ impl Target for Message {
 
     fn invoke<R, E>(&self, method: &str, arguments: impl Serialize) {
         self.to.send(self.due, method, arguments);
+    }
+}
+
+impl Target for Request {
+    type Output<R, E> = ();
+
+    fn invoke<R, E>(&self, method: &str, arguments: impl Serialize) {
+        self.to.request(&self.key, &self.reply, method, arguments);
     }
 }
 

@@ -12,16 +12,18 @@
 //!
 //! The manifest must list the origin in `http` of `[class.allow]`. Redirects are not followed.
 
+use std::collections::VecDeque;
 use std::fmt;
+use std::io::{self, BufRead, Read};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 pub use wasip2::http::types::ErrorCode;
 use wasip2::http::types::{
-    Fields, IncomingResponse, Method, OutgoingBody, OutgoingRequest, Scheme,
+    Fields, IncomingBody, IncomingResponse, Method, OutgoingBody, OutgoingRequest, Scheme,
 };
 use wasip2::http::{outgoing_handler, types};
-use wasip2::io::streams::StreamError;
+use wasip2::io::streams::{InputStream, StreamError};
 
 use crate::{IS_COMPONENT, storage};
 
@@ -40,15 +42,25 @@ pub struct Request {
     body: Option<Vec<u8>>,
 }
 
-/// A response with its complete body. A status such as 404 is no error.
+/// A response with its complete body, or with a [`Body`] that is still arriving. A status such as 404 is no error.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Response {
+pub struct Response<B = Vec<u8>> {
     /// The status, such as 200.
     pub status: u16,
     /// The headers, with names in lower case.
     pub headers: Vec<(String, String)>,
     /// The body.
-    pub body: Vec<u8>,
+    pub body: B,
+}
+
+/// A body that is read while it arrives, such as with [`BufRead::lines`]. Dropping it closes the connection.
+#[derive(Debug)]
+pub struct Body {
+    // a resource must end before its parent, and fields are dropped in this order
+    stream: InputStream,
+    _incoming: IncomingBody,
+    origin: String,
+    unread: VecDeque<u8>,
 }
 
 /// Why a request has no complete response. The server may have received it.
@@ -117,6 +129,23 @@ impl Request {
     /// # Panics
     /// In a unit test.
     pub fn send(&self) -> Result<Response, Error> {
+        let mut response = self.stream()?;
+        while response.body.receive()? {}
+        Ok(Response {
+            status: response.status,
+            headers: response.headers,
+            body: response.body.unread.into(),
+        })
+    }
+
+    /// Sends the request, and waits only for the status and headers of the response.
+    ///
+    /// # Errors
+    /// If the request is invalid or not allowed, or has no response.
+    ///
+    /// # Panics
+    /// In a unit test.
+    pub fn stream(&self) -> Result<Response<Body>, Error> {
         assert!(
             IS_COMPONENT,
             "a unit test cannot send HTTP requests; replace the code that sends them"
@@ -131,7 +160,7 @@ impl Request {
         })
     }
 
-    fn exchange(&self, url: &Url) -> Result<Response, ErrorCode> {
+    fn exchange(&self, url: &Url) -> Result<Response<Body>, ErrorCode> {
         let request = self.outgoing(url)?;
         let content = self.body.as_deref();
         let body = content.map(|_| request.body().expect("the body is taken once"));
@@ -141,7 +170,8 @@ impl Request {
         }
         future.subscribe().block();
         let result = future.get().expect("the response is ready");
-        read_response(&result.expect("the response is taken once")?)
+        let response = result.expect("the response is taken once")?;
+        Ok(read_head(&response, url.origin))
     }
 
     fn outgoing(&self, url: &Url) -> Result<OutgoingRequest, ErrorCode> {
@@ -171,7 +201,7 @@ impl Request {
     }
 }
 
-impl Response {
+impl<B> Response<B> {
     /// Returns whether the status is 200 to 299.
     pub fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
@@ -183,7 +213,9 @@ impl Response {
         let (_, value) = headers.find(|(other, _)| other.eq_ignore_ascii_case(name))?;
         Some(value)
     }
+}
 
+impl Response {
     /// Returns the body as UTF-8.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
@@ -195,6 +227,41 @@ impl Response {
     /// If it is not the JSON of a `T`.
     pub fn json<T: DeserializeOwned>(&self) -> serde_json::Result<T> {
         serde_json::from_slice(&self.body)
+    }
+}
+
+impl Body {
+    /// Waits for further bytes. Returns false at the end of the body.
+    fn receive(&mut self) -> Result<bool, Error> {
+        match self.stream.blocking_read(READ_BYTES) {
+            Ok(part) => {
+                self.unread.extend(part);
+                Ok(true)
+            }
+            Err(StreamError::Closed) => Ok(false),
+            Err(StreamError::LastOperationFailed(error)) => Err(Error {
+                origin: self.origin.clone(),
+                code: types::http_error_code(&error).unwrap_or(ErrorCode::HttpResponseIncomplete),
+            }),
+        }
+    }
+}
+
+impl BufRead for Body {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        while self.unread.is_empty() && self.receive().map_err(io::Error::other)? {}
+        self.unread.fill_buf()
+    }
+
+    fn consume(&mut self, bytes: usize) {
+        self.unread.consume(bytes);
+    }
+}
+
+impl Read for Body {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.fill_buf()?;
+        self.unread.read(buffer)
     }
 }
 
@@ -267,27 +334,20 @@ fn write_body(body: OutgoingBody, bytes: &[u8]) {
     }
 }
 
-fn read_response(response: &IncomingResponse) -> Result<Response, ErrorCode> {
+fn read_head(response: &IncomingResponse, origin: &str) -> Response<Body> {
     let headers = response.headers().entries().into_iter();
     let headers = headers.map(|(name, value)| (name, String::from_utf8_lossy(&value).into_owned()));
     let incoming = response.consume().expect("the body is taken once");
-    let stream = incoming.stream().expect("the stream is taken once");
-    let mut body = Vec::new();
-    loop {
-        match stream.blocking_read(READ_BYTES) {
-            Ok(part) => body.extend(part),
-            Err(StreamError::Closed) => break,
-            Err(StreamError::LastOperationFailed(error)) => {
-                let code = types::http_error_code(&error);
-                return Err(code.unwrap_or(ErrorCode::HttpResponseIncomplete));
-            }
-        }
-    }
-    Ok(Response {
+    Response {
         status: response.status(),
         headers: headers.collect(),
-        body,
-    })
+        body: Body {
+            stream: incoming.stream().expect("the stream is taken once"),
+            _incoming: incoming,
+            origin: origin.to_owned(),
+            unread: VecDeque::new(),
+        },
+    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! The SDK for classes in Rust: typed fields, maps and lists, [calls of other classes](class!), queries, messages, timers,
-//! events, configuration and [HTTP requests](http).
+//! events, [tasks](task), [workflows](workflow), configuration and [HTTP requests](http).
 //!
 //! `wit_bindgen::generate!` turns the methods of a class into a trait. This crate provides what their code uses:
 //!
@@ -19,8 +19,8 @@
 //! check that new code can read what is stored.
 //!
 //! **Unit tests** run without a server. Fields are in the memory of the test's thread, so each test has an empty object
-//! of its own. Messages, timers and events have no effect. Calls of other objects panic, and so do HTTP requests and
-//! the functions of [`context`].
+//! of its own. Messages, timers, events, tasks and signals have no effect. Calls of other objects panic, and so do
+//! workflows, HTTP requests and the functions of [`context`].
 //!
 //! **Tests with a server** call the deployed class: see `testing`, which does not exist in components.
 
@@ -42,13 +42,16 @@ pub mod socket;
 #[doc(hidden)]
 pub mod state;
 mod storage;
+pub mod task;
 #[cfg(not(target_family = "wasm"))]
 pub mod testing;
+pub mod workflow;
 
 pub use bindings::oprc::odgm::context;
 pub use bytes::Bytes;
 pub use class::{
-    Class, Functions, Message, Target, Timer, functions, message, remote, timer, wit_name,
+    Class, Functions, Message, Request, Target, Timer, functions, message, remote, request, timer,
+    wit_name,
 };
 pub use config::config;
 pub use field::Field;

@@ -13,7 +13,7 @@ use crate::{Bytes, IS_COMPONENT, context, storage};
 
 /// An object, by its class and id.
 #[derive(Debug, Clone)]
-pub struct Object(ObjectRef);
+pub struct Object(pub(crate) ObjectRef);
 
 /// When a message is due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,6 +89,15 @@ impl Object {
         call(&self.0.class, method, &arguments, |payload| {
             objects::invoke(&self.0, method, payload)
         })
+    }
+
+    /// Sends a durable message that gets exactly one reply, like a [task](crate::task): the method `reply` of the sender gets
+    /// `key`, and the result or the failure.
+    pub fn request(&self, key: &str, reply: &str, method: &str, arguments: impl Serialize) {
+        let payload = to_payload(method, &arguments);
+        if IS_COMPONENT {
+            messages::request(&self.0, method, &payload, reply, key);
+        }
     }
 
     /// Sends a durable message: the method runs later, exactly once, if this method succeeds.
@@ -173,8 +182,6 @@ fn returns_bytes(signature: &str) -> bool {
 /// Parses the result of a call. It does not panic: the called class chooses the result, and a panic would drop the writes of a
 /// caller whose earlier calls stand.
 pub(crate) fn parse_result<R: DeserializeOwned>(method: &str, json: &[u8]) -> Result<R, CallError> {
-    // a method without a result returns no bytes
-    let json = if json.is_empty() { b"null" } else { json };
     parse("result", method, json).map_err(CallError::UnexpectedResult)
 }
 
@@ -184,6 +191,8 @@ pub(crate) fn parse<T: DeserializeOwned>(
     method: &str,
     json: &[u8],
 ) -> Result<T, String> {
+    // a method without a result returns no bytes
+    let json = if json.is_empty() { b"null" } else { json };
     serde_json::from_slice(json).map_err(|error| {
         let (expected, error) = (std::any::type_name::<T>(), error.to_string());
         format!("the {part} of {method} is no {expected}: {error:.PARSE_ERROR_CHARS_MAX$}")

@@ -1,21 +1,30 @@
 //! Messages to the WebSockets of this object. They are sent when the method has committed. `connection` is the id of one
-//! connection; with none, the message is for all.
+//! connection; with none, the message is for all. In a task, they are sent at once, as its output.
 
-use crate::emit_bytes;
+use crate::bindings::oprc::odgm::tasks;
+use crate::{emit_bytes, storage, task};
 
 /// Sends a text message.
 pub fn send_text(connection: Option<&str>, text: &str) {
-    emit_bytes(&topic("socket", connection), text.as_bytes());
+    send(&topic("socket", connection), text.as_bytes());
 }
 
 /// Sends a binary message.
 pub fn send_binary(connection: Option<&str>, bytes: &[u8]) {
-    emit_bytes(&topic("socket-binary", connection), bytes);
+    send(&topic("socket-binary", connection), bytes);
 }
 
 /// Closes connections with the code 1008 and this reason.
 pub fn close(connection: Option<&str>, reason: &str) {
-    crate::emit(&topic("socket-close", connection), &reason);
+    let reason = storage::to_json("the reason", &reason);
+    send(&topic("socket-close", connection), &reason);
+}
+
+fn send(topic: &str, payload: &[u8]) {
+    match task::current() {
+        Some(_) => tasks::publish(topic, payload),
+        None => emit_bytes(topic, payload),
+    }
 }
 
 fn topic(name: &str, connection: Option<&str>) -> String {

@@ -8,41 +8,60 @@ Callers reach each method whose name does not begin with `_`. Its annotations de
 
 To change the stored shape, declare `STATE_VERSION = 2` and the static method `upgrade_state(from_version, state)`.
 
-A unit test creates the class and calls its methods. Messages, timers and events then have no effect. Calls of other
-objects and HTTP requests raise an exception. The module `testing` runs tests with a server.
+For work that takes minutes, see `task`. For a method that waits for days, see `workflow`.
+
+A unit test creates the class and calls its methods. Messages, timers, events and signals then have no effect, and tasks do
+not start. Calls of other objects and HTTP requests raise an exception. The module `testing` runs tests with a server.
 """
 
 from . import http, socket
 from .calls import cancel_timer, expire, functions, message, remote, timer
 from .classes import atomic, readonly
 from .context import Context, config, context, emit
-from .errors import CallError, MethodError
+from .errors import CallError, Cancelled, MethodError
 from .field_list import FieldList
 from .field_map import FieldMap
+from .outcomes import Outcome, Workflow
 from .query import FoundObject, Page, find
+from .tasks import RunningTask, cancel_task, current_task, publish, request, start_task, task
 from .triggers import Change
+from .workflows import Flow, cancel_workflow, signal, workflow
 
 __all__ = [
     "CallError",
+    "Cancelled",
     "Change",
     "Context",
     "FieldList",
     "FieldMap",
+    "Flow",
     "FoundObject",
     "MethodError",
+    "Outcome",
     "Page",
+    "RunningTask",
+    "Workflow",
     "atomic",
+    "cancel_task",
     "cancel_timer",
+    "cancel_workflow",
     "config",
     "context",
+    "current_task",
     "emit",
     "expire",
     "find",
     "functions",
     "http",
     "message",
+    "publish",
     "readonly",
     "remote",
+    "request",
+    "signal",
     "socket",
+    "start_task",
+    "task",
     "timer",
+    "workflow",
 ]

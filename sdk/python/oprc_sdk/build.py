@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Any
 
 from . import development, host, packages
+from .classes import with_module_tasks
 from .declarations import DeclarationError, Interface, interfaces_of, section_entry
 from .lazy_table import with_lazy_table
 from .names import wit_name
@@ -108,7 +109,10 @@ def _import_classes(names: list[str]) -> dict[str, type]:
     for name in names:
         if not isinstance(getattr(app, name, None), type):
             sys.exit(f"error: app.py has no class {name}; define or import it there, or change the name in oprc.toml")
-    return {name: getattr(app, name) for name in names}
+    try:
+        return {name: with_module_tasks(getattr(app, name)) for name in names}
+    except TypeError as error:
+        sys.exit(f"error: {error}")
 
 
 def _import_failure(error: Exception) -> str:

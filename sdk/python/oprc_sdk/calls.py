@@ -3,6 +3,7 @@
 import inspect
 import json
 from collections.abc import Callable
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any, TypeVar, cast
 
@@ -12,7 +13,8 @@ from .errors import CallError, ValueMismatch
 from .hints import hints_of
 from .host import imports
 from .names import letters, wit_name
-from .state import note_write, save_before_effect
+from .outcomes import returned_error
+from .state import note_write, running, save_before_effect
 from .values import each, from_json, to_json
 from .wit_values import JsonTree, Signature, WitType, from_tree, to_tree
 
@@ -28,7 +30,7 @@ def remote(cls: type[T], id: str) -> T:
     call is committed when its result arrives, also if this method fails later. So make calls last.
     """
     object_ref = imports().types.ObjectRef(cls.__name__, id)
-    return cast(T, _waiting(cls, f"{cls.__name__}/{id}", lambda *call: imports().objects.invoke(object_ref, *call)))
+    return cast(T, _waiting(cls, f"{cls.__name__}/{id}", lambda *call: imports().objects.invoke(object_ref, *call), object_ref))
 
 
 def functions(cls: type[T]) -> T:
@@ -68,11 +70,19 @@ def expire(field: str, after: timedelta | None) -> None:
     The attribute then has its default again. The time stays if the field is written, or deleted and created again.
     """
     note_write()
-    imports().fields.expire(field, None if after is None else _milliseconds(after))
+    imports().fields.expire(field, None if after is None else milliseconds(after))
 
 
-def _milliseconds(time: timedelta) -> int:
+def milliseconds(time: timedelta) -> int:
     return max(0, round(time.total_seconds() * 1000))
+
+
+def due_of(time: timedelta | datetime | None) -> Any:
+    """Returns the variant `due` of the WIT package."""
+    messages = imports().messages
+    if isinstance(time, datetime):
+        return messages.Due_At(max(0, round(time.timestamp() * 1000)))
+    return messages.Due_Now() if time is None else messages.Due_Delay(milliseconds(time))
 
 
 class Call:
@@ -127,33 +137,69 @@ class Call:
     def failure(self, callee: str, tree: Any) -> CallError:
         """Returns the exception for the error that the method has returned."""
         wit = self._signature and self._signature.err
-        detail = tree if isinstance(tree, str) else f"the method returned the error {json.dumps(tree, ensure_ascii=False)}"
-        return CallError(callee, "function-error", detail, from_tree(wit, tree, JsonTree) if wit else tree)
+        error = returned_error(callee, tree)
+        if wit and wit.kind != "json":
+            error.payload = from_tree(wit, tree, JsonTree)
+        return error
 
 
-class Methods:
-    """Passes each call of a method of `cls` to `send`. `signature` returns that of the method with a name."""
+@dataclass
+class Callee:
+    """A method of `cls`, which passes each call to `send`. `signature` returns that of the deployed method with a name."""
 
-    def __init__(self, cls: type, signature: Callable[[str], str | None], send: Callable[[Call], Any]) -> None:
-        self._cls, self._signature, self._send = cls, signature, send
+    cls: type
+    name: str
+    signature: Callable[[str], str | None]
+    send: Callable[[Call], Any]
+    #: the object, if a step or request can address it
+    object_ref: Any
 
-    def __getattr__(self, name: str) -> Callable[..., Any]:
-        cls = self._cls
+    def __post_init__(self) -> None:
+        cls, name = self.cls, self.name
         # A message to such a method would fail only when it is due.
         if not callable(getattr(cls, name)) or name.startswith("_"):
             raise AttributeError(f"{cls.__name__}.{name} is not a public method, so no call, message or timer can reach it")
         if cls in exported and name not in exported[cls]:
             raise AttributeError(f"the component does not export {cls.__name__}.{name}, so no call, message or timer can reach it")
 
-        def call(*args: Any, **kwargs: Any) -> Any:
-            deployed = self._signature(wit_name(name))
-            signature = Signature(deployed) if deployed else exported.get(cls, {}).get(name)
-            return self._send(Call(cls, name, signature, args, kwargs))
+    def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
+        return self.send(self.prepare(args, kwargs))
 
-        return call
+    def prepare(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Call:
+        deployed = self.signature(wit_name(self.name))
+        signature = Signature(deployed) if deployed else exported.get(self.cls, {}).get(self.name)
+        return Call(self.cls, self.name, signature, args, kwargs)
 
 
-def _waiting(cls: type, target: str, invoke: Callable[[str, bytes], bytes]) -> Methods:
+class Methods:
+    """Has a `Callee` for each method of `cls`."""
+
+    def __init__(self, cls: type, signature: Callable[[str], str | None], send: Callable[[Call], Any], object_ref: Any = None) -> None:
+        self._cls, self._signature, self._send, self._object_ref = cls, signature, send, object_ref
+
+    def __getattr__(self, name: str) -> Callee:
+        return Callee(self._cls, name, self._signature, self._send, self._object_ref)
+
+
+def own_method(cls: type, name: str) -> Callee:
+    """Returns a method or task of the running object, whose class may be deployed under another name."""
+    this = imports().context.self()
+    if this is None:
+        raise RuntimeError(f"a function without an object cannot send a request to its own method {name}")
+    return replace(getattr(_sending(cls, this.class_, this.id, None, None), name), object_ref=this)  # type: ignore[no-any-return]
+
+
+def addressed(method: Any) -> Callee:
+    """Returns the receiver of a step or request."""
+    if isinstance(method, Callee) and method.object_ref is not None:
+        return method
+    state = running()
+    if inspect.ismethod(method) and (state is None or method.__self__ is state.instance):
+        return own_method(type(method.__self__), method.__name__)
+    raise TypeError('expected a method of an object, such as remote(Stock, "tea").reserve or self.close')
+
+
+def _waiting(cls: type, target: str, invoke: Callable[[str, bytes], bytes], object_ref: Any = None) -> Methods:
     def send(call: Call) -> Any:
         save_before_effect()
         try:
@@ -165,18 +211,13 @@ def _waiting(cls: type, target: str, invoke: Callable[[str, bytes], bytes]) -> M
             raise CallError(callee, reason.code, reason.detail) from None
         return call.result(body, is_json=False)
 
-    return Methods(cls, lambda name: imports().objects.signature(cls.__name__, name), send)
+    return Methods(cls, lambda name: imports().objects.signature(cls.__name__, name), send, object_ref)
 
 
 def _sending(cls: type, class_name: str, id: str, delay: timedelta | None, at: datetime | None, key: str | None = None) -> Methods:
     def send(call: Call) -> None:
         messages = imports().messages
-        if at is not None:
-            due = messages.Due_At(max(0, round(at.timestamp() * 1000)))
-        elif delay is not None:
-            due = messages.Due_Delay(_milliseconds(delay))
-        else:
-            due = messages.Due_Now()
+        due = due_of(at or delay)
         messages.send(imports().types.ObjectRef(class_name, id), call.method, call.payload, messages.Options(due, key))
 
     return Methods(cls, lambda name: imports().objects.signature(class_name, name), send)

@@ -2,10 +2,12 @@
 
 import functools
 import inspect
+import sys
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
 from .hints import hints_of
+from .outcomes import passed_type
 from .wit_values import Signature
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -16,27 +18,40 @@ exported: dict[type, dict[str, Signature | None]] = {}
 
 def readonly(method: F) -> F:
     """Marks a method that only reads. It does not wait for other calls of its object, and fails if it changes anything."""
-    return _marked(method, "readonly")
+    return marked(method, "readonly")
 
 
 def atomic(method: F) -> F:
     """Marks a method whose changes commit together with those of the methods that it calls, or not at all."""
-    return _marked(method, "atomic")
+    return marked(method, "atomic")
 
 
-def _marked(method: F, mark: str) -> F:
+def marked(method: F, mark: str) -> F:
+    """Notes the name of a decorator in its method."""
     function: Any = getattr(method, "__func__", method)
     if not callable(function) or isinstance(function, type) or function.__name__.startswith("_"):
         raise TypeError(f"@{mark} is for public methods")
-    if marks_of(function) - {mark}:
-        raise TypeError(f"{function.__qualname__} cannot be both read-only and atomic")
+    for other in marks_of(function) - {mark}:
+        raise TypeError(f"{function.__qualname__} cannot have both @{other} and @{mark}")
     function._oprc_marks = {mark}
     return method
 
 
 def marks_of(method: Any) -> set[str]:
-    """Returns `readonly` or `atomic`, if the method has such a decorator."""
+    """Returns `readonly`, `atomic`, `task` or `workflow`, if the method has such a decorator."""
     return getattr(method, "_oprc_marks", set())
+
+
+def with_module_tasks(cls: type) -> type:
+    """Adds the tasks that the module of a class defines or imports as static methods, because only a class has exports."""
+    for base in cls.__mro__:
+        for function in vars(sys.modules[base.__module__]).values():
+            if inspect.isfunction(function) and "task" in marks_of(function):
+                name = function.__name__
+                if getattr(cls, name, function) is not function or name in getattr(cls, "__dataclass_fields__", ()):
+                    raise TypeError(f"the task {name} has the same name as {cls.__name__}.{name}; rename one")
+                setattr(cls, name, staticmethod(function))
+    return cls
 
 
 def public_methods(cls: type) -> dict[str, Any]:
@@ -51,15 +66,15 @@ def public_methods(cls: type) -> dict[str, Any]:
 
 @functools.cache
 def parameters_of(cls: type, name: str) -> list[inspect.Parameter]:
-    """Returns the parameters of a method without `self`, with evaluated annotations. That of `*args: int` is `list[int]`."""
+    """Returns the parameters of a method without `self` and `flow`, with evaluated annotations. That of `*args: int` is `list[int]`."""
     method = getattr(cls, name)
     hints = hints_of(method)
     parameters = list(inspect.signature(method).parameters.values())
     if not isinstance(inspect.getattr_static(cls, name), staticmethod | classmethod):
-        del parameters[:1]
+        del parameters[: 2 if "workflow" in marks_of(method) else 1]
 
     def annotated(parameter: inspect.Parameter) -> inspect.Parameter:
-        hint: Any = hints.get(parameter.name, Any)
+        hint: Any = passed_type(hints.get(parameter.name, Any))
         collected: dict[Any, Any] = {parameter.VAR_POSITIONAL: list[hint], parameter.VAR_KEYWORD: dict[str, hint]}
         return parameter.replace(annotation=collected.get(parameter.kind, hint))
 

@@ -23,11 +23,13 @@ from wit_world.imports import (  # noqa: F401 (members of `imports`)
     monotonic_clock,
     objects,
     poll,
+    tasks,
     types,
+    workflows,
 )
 
 from . import host, patched_sources, runtime
-from .classes import class_for_call, exported, marks_of, parameters_of, public_methods
+from .classes import class_for_call, exported, marks_of, parameters_of, public_methods, with_module_tasks
 from .hints import hints_of
 from .methods import InvalidArgument, Method, ReturnedError
 from .names import letters
@@ -73,7 +75,7 @@ class Component:
     def _load(self) -> None:
         with host.importing(), runtime.naming_native_extensions():
             app = importlib.import_module("app")
-        self._models = {name: StateModel(getattr(app, name)) for name in self.names}
+        self._models = {name: StateModel(with_module_tasks(getattr(app, name))) for name in self.names}
         if self.signatures is None:
             self._bind_world()
             return
@@ -99,7 +101,7 @@ class Component:
             raise TypeError(f"{' or '.join(self.names)} needs a method for each export of wit/world.wit; missing: {', '.join(missing)}")
         for cls in models:
             exported[cls] = dict.fromkeys(functions)
-            if not self.has_marks and any(map(marks_of, public_methods(cls).values())):
+            if not self.has_marks and any(marks_of(method) & {"readonly", "atomic"} for method in public_methods(cls).values()):
                 raise TypeError("@readonly and @atomic need an app.py that your own Python can import; list these methods in oprc.toml")
         for name in functions:
             self._methods["WitWorld", name] = _world_method(models, name)

@@ -51,9 +51,13 @@ def config(name: str) -> str | None:
 
 def emit(topic: str, value: Any) -> None:
     """Publishes an event with this method's changes. `bytes` are sent as they are, any other value as JSON."""
+    imports().events.emit(*encoded_event(topic, value))
+
+
+def encoded_event(topic: str, value: Any) -> tuple[str, bytes]:
+    """Returns the topic and the payload for the host."""
     if not isinstance(value, bytes | bytearray):
-        imports().events.emit(topic, to_json(value))
-        return
+        return topic, to_json(value)
     # Bytes that happen to be UTF-8 would reach a WebSocket as a text.
     is_for_socket = topic.partition("/")[0] == "socket"
-    imports().events.emit(topic.replace("socket", "socket-binary", 1) if is_for_socket else topic, bytes(value))
+    return topic.replace("socket", "socket-binary", 1) if is_for_socket else topic, bytes(value)

@@ -6,25 +6,40 @@ from typing import Any
 class MethodError(Exception):
     """The error that a method returns to its caller: a text, or any value that has a JSON form.
 
+    A subclass, such as `class Declined(MethodError)`, reaches callers in Python with its class and `payload`, but no other
+    attributes. Other callers get `{"$type": "Declined", "$value": payload}`.
+
     Any other exception is a bug: the caller gets the problem `trap`, and the traceback is in `oprc logs`.
     """
 
-    def __init__(self, payload: Any) -> None:
+    def __init__(self, payload: Any = None) -> None:
         super().__init__(payload)
         self.payload = payload
 
 
 class CallError(Exception):
-    """Why a call of another class has no result. The called method has stored nothing.
+    """Why a call, a task or a step of a workflow has no result. A called method has stored nothing, unless it is a workflow.
 
     `code` is `function-error` if the method returned an error, which is then in `payload`. Otherwise it is a code such
     as `not-found` or `denied`.
     """
 
+    #: the name of the step, in a workflow
+    step: str | None = None
+
     def __init__(self, target: str, code: str, detail: str, payload: Any = None) -> None:
-        super().__init__(f"{target}: {detail} ({code})")
+        # Not `super()`, which can be the class that the called method has raised.
+        Exception.__init__(self, f"{target}: {detail} ({code})")
         self.code = code
         self.payload = payload
+
+
+class Cancelled(CallError):
+    """A task or workflow was cancelled. The code is `cancelled`."""
+
+
+class SignalTimeout(CallError, TimeoutError):
+    """A signal has not come in time. The code is `timeout`."""
 
 
 class ValueMismatch(TypeError):

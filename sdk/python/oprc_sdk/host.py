@@ -1,7 +1,7 @@
 """The interfaces of the package `oprc:odgm`, and those of WASI.
 
-In a unit test, messages, events and the expiry of fields have no effect. Calls of other objects and HTTP requests fail.
-The configuration is the environment of the process.
+In a unit test, messages, events, signals and the expiry of fields have no effect, and tasks do not start. Calls of other objects and
+HTTP requests fail. The configuration is the environment of the process.
 """
 
 import contextlib
@@ -66,8 +66,12 @@ _imports: Any = SimpleNamespace(
     fields=SimpleNamespace(expire=_none),
     http_types=SimpleNamespace(OutgoingRequest=_no_http, Fields=SimpleNamespace(from_list=_no_http)),
     messages=SimpleNamespace(
-        send=_none, cancel=lambda _: False, Options=_none, Due_Now=_none, Due_Delay=_none, Due_At=_none
+        send=_none, request=_none, cancel=lambda _: False, Options=_none, Due_Now=_none, Due_Delay=_none, Due_At=_none
     ),
     objects=SimpleNamespace(invoke=_unavailable, call=_unavailable, find=_unavailable, signature=_none, Query=_none),
-    types=SimpleNamespace(ObjectRef=_none),
+    tasks=SimpleNamespace(
+        start=_none, cancel=_none, publish=_none, current=lambda: SimpleNamespace(owner=SimpleNamespace(id="test"), key="test", attempt=1)
+    ),
+    types=SimpleNamespace(ObjectRef=lambda class_, id: SimpleNamespace(class_=class_, id=id)),
+    workflows=SimpleNamespace(signal=_none, cancel=_none),
 )

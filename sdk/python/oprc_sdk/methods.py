@@ -10,12 +10,14 @@ from types import CoroutineType, GeneratorType
 from typing import Any
 
 from . import runtime
-from .classes import parameters_of
+from .classes import marks_of, parameters_of
 from .errors import MethodError, ValueMismatch
 from .hints import hints_of
+from .outcomes import Reply, tagged_payload
 from .state import ObjectState, StateModel, running_on
 from .values import alternatives, codec_of
 from .wit_values import JsonTree, Signature, WitType, from_tree, to_tree
+from .workflows import run_turn
 
 # The kinds of WIT whose values componentize-py gives and takes as they are.
 _NATIVE = {"bool": bool, "string": str, "f64": float} | {f"{sign}{bits}": int for sign in "us" for bits in (8, 16, 32, 64)}
@@ -35,6 +37,7 @@ class Method:
             for parameter, (_, wit) in zip(parameters, signature.params)
         ]
         self._is_positional = all(one.kind <= one.POSITIONAL_OR_KEYWORD and one.default is one.empty for one in self._parameters)
+        self._is_workflow = "workflow" in marks_of(getattr(model.cls, name))
         returned = hints_of(getattr(model.cls, name)).get("return", Any)
         self._result = _outcome(f"the result of {name}", signature.ok, returned, result_hint)
         self._error = _outcome(f"the error of {name}", signature.err, JsonTree, error_hint)
@@ -44,11 +47,15 @@ class Method:
         state = ObjectState(self._model, fields) if fields else None
         method = getattr(state.instance if state else self._model.cls(), self._name)
         try:
-            result = running_on(state, lambda: _finished(self._call(method, args)))
+            if state and self._is_workflow:
+                result = running_on(state, lambda: run_turn(state, lambda flow: self._call(functools.partial(method, flow), args)))
+            else:
+                result = running_on(state, lambda: _finished(self._call(method, args)))
         except MethodError as error:
             if not self._signature.can_fail:
                 raise ValueMismatch(f"{self._name} raised the error {error.payload!r}, but it has no `result` type in WIT") from error
-            raise ReturnedError(self._error(error.payload)) from None
+            has_any_json = self._signature.err and self._signature.err.kind == "json"
+            raise ReturnedError(self._error(tagged_payload(error) if has_any_json else error.payload)) from None
         result = self._result(result)
         if state:
             state.save()
@@ -89,7 +96,8 @@ def _argument(what: str, wit: WitType, hint: Any) -> Callable[[Any], Any]:
 
     def convert(value: Any) -> Any:
         try:
-            return _converted(what, wit, Any, hint, value)
+            converted = _converted(what, wit, Any, hint, value)
+            return converted.outcome() if isinstance(converted, Reply) else converted
         except ValueMismatch as error:
             raise InvalidArgument(str(error)) from None
 

@@ -1,6 +1,9 @@
-"""Messages to the WebSockets of this object. They are sent when the method has committed: a `str` as text, `bytes` as binary."""
+"""Messages to the WebSockets of this object: a `str` as text, `bytes` as binary.
 
-from .context import emit
+Those of a method are sent when it has committed, and those of a task at once.
+"""
+
+from .context import encoded_event
 from .host import imports
 
 
@@ -16,13 +19,18 @@ def broadcast(data: str | bytes) -> None:
 
 def close(connection: str, reason: str = "") -> None:
     """Closes a connection with the code 1008."""
-    emit(f"socket-close/{connection}", reason)
+    _emit(*encoded_event(f"socket-close/{connection}", reason))
 
 
 def _send(topic: str, data: str | bytes) -> None:
     if isinstance(data, str):
-        imports().events.emit(topic, data.encode())
+        _emit(topic, data.encode())
     elif isinstance(data, bytes | bytearray):
-        emit(topic, data)
+        _emit(*encoded_event(topic, data))
     else:
         raise TypeError("a message to a WebSocket is a str or bytes; `emit` sends other values as JSON")
+
+
+def _emit(topic: str, payload: bytes) -> None:
+    host = imports()
+    (host.events.emit if host.context.self() else host.tasks.publish)(topic, payload)

@@ -32,9 +32,16 @@ def running_on(state: "ObjectState | None", method: Callable[[], Any]) -> Any:
         _running = None
 
 
+def running() -> "ObjectState | None":
+    """Returns the state of the running method; None in a function and in a unit test."""
+    return _running
+
+
 def save_before_effect() -> None:
     """A write that exceeds a limit must fail before a call or request, because their effects stand if the method fails."""
     if _running:
+        if _running.is_workflow:
+            raise RuntimeError("each turn of the workflow would repeat this; make calls with flow.call, and HTTP requests in flow.task")
         _running.save()
 
 
@@ -177,6 +184,7 @@ class ObjectState:
         self._fields = _NotingFields(fields, self)
         self.instance = model.cls()
         self.is_written = False
+        self.is_workflow = False
         #: the attributes whose fields have their whole value
         self.stored: set[str] = set()
         #: the JSON of each attribute when it was loaded or saved last

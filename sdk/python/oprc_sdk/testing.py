@@ -11,10 +11,14 @@ import subprocess
 import time
 import urllib.parse
 import uuid
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Self, TypeVar, cast
 
+from . import json_text
 from .calls import Call, Methods
 from .errors import CallError
 from .names import letters
@@ -24,8 +28,22 @@ T = TypeVar("T")
 # Time for which a call is repeated while the server starts again, in seconds.
 _RETRY_TIME = 30.0
 _RETRY_PAUSE = 0.02
+# Time for which a test waits for an event or the end of a workflow, in seconds.
+_WAIT_TIME = 30
 # HTTP status of a call that the server cannot run yet, because it recovers from a crash.
 _UNAVAILABLE = 503
+
+
+@dataclass(frozen=True)
+class Event:
+    """What a method has emitted, or a task has published."""
+
+    topic: str
+    payload: Any
+    """Plain JSON, or `{"$base64": ...}` for other bytes."""
+    task: str | None = None
+    """The key of the task."""
+    attempt: int | None = None
 
 
 class TestServer:
@@ -49,7 +67,7 @@ class TestServer:
             self.close()
             raise RuntimeError("oprc test-server did not start; its messages say why")
         ready = json.loads(line)
-        self._signatures: dict[str, dict[str, str]] = {}
+        self._classes: dict[str, dict[str, dict[str, Any]]] = {}
         self.url: str = ready["url"]
         self._control_url: str = ready["control"]
 
@@ -64,21 +82,46 @@ class TestServer:
 
         Its methods raise `CallError` if they fail: with the code `function-error` and the error in `payload` if the method
         has raised a `MethodError`. The text of the `CallError` has this error, or the message of any other exception.
+        Calling a workflow returns a `Workflow` at once.
         """
         name = cls.__name__
         id = str(uuid.uuid4()) if id is None else id
-        return self._methods(cls, f"{name}/{id}.", f"{name}/objects/{urllib.parse.quote(id, safe='')}/invoke")
+        path = f"classes/{name}/objects/{urllib.parse.quote(id, safe='')}"
+        return self._methods(cls, f"{name}/{id}.", f"{path}/invoke", path)
 
     def functions(self, cls: type[T]) -> T:
         """Returns the functions of a class, which run without an object."""
-        return self._methods(cls, f"{cls.__name__}.", f"{cls.__name__}/functions")
+        return self._methods(cls, f"{cls.__name__}.", f"classes/{cls.__name__}/functions")
+
+    def events(self, target: Any) -> Iterator[Event]:
+        """Yields the events of a result of `object`, from its first one. Raises `TimeoutError` if the next does not come.
+
+        It has no end, so take what you expect: `next(events)`, or `itertools.islice(events, 3)`.
+        """
+        path = target._object_ref
+        with closing(http.client.HTTPConnection(urllib.parse.urlsplit(self.url).netloc, timeout=_WAIT_TIME)) as connection:
+            connection.request("GET", f"/api/v1/{path}/events?since=oldest")
+            response = connection.getresponse()
+            if response.status != 200:
+                raise RuntimeError(f"the events of {path}: {response.read().decode()}")
+            end = time.monotonic() + _WAIT_TIME
+            for line in response:
+                document = json.loads(line.removeprefix(b"data:")) if line.startswith(b"data:") else {}
+                task = document.get("task") or {}
+                for one in document.get("emitted", ()):
+                    yield Event(one["topic"], one["payload"], task.get("key"), task.get("attempt"))
+                    end = time.monotonic() + _WAIT_TIME
+                # An idle stream has comments, so the timeout of the connection does not end it.
+                if time.monotonic() >= end:
+                    raise TimeoutError(f"{path} has had no further event for {_WAIT_TIME} seconds")
+        raise RuntimeError(f"the server has ended the events of {path}; after a restart, call `events` again")
 
     def advance(self, time: timedelta) -> None:
         """Advances the clock, and waits until the messages, timers and schedules that are due have run."""
         self._control("advance", {"ms": round(time.total_seconds() * 1000)})
 
     def wait_until_idle(self) -> None:
-        """Waits until no message, timer or schedule is due."""
+        """Waits until no message, timer or schedule is due, no task runs, and all workflows wait."""
         self._control("wait-until-idle", {})
 
     def restart(self) -> None:
@@ -104,34 +147,33 @@ class TestServer:
         if status != 200:
             raise RuntimeError(f"{path}: {result.decode()}")
 
-    def _methods(self, cls: type[T], target: str, path: str) -> T:
+    def _methods(self, cls: type[T], target: str, path: str, object_path: str | None = None) -> T:
         def send(call: Call) -> Any:
-            status, body = self._send(target + call.method, f"{path}/{call.method}", call.payload)
-            if status < 300:
-                return call.result(body, is_json=True)
-            problem = json.loads(body)
-            if problem["code"] == "function-error":
-                raise call.failure(target + call.method, problem.get("error"))
-            error = CallError(target + call.method, problem["code"], problem["detail"])
-            if backtrace := problem.get("backtrace"):
-                error.add_note(str(backtrace))
-            raise error
+            callee = target + call.method
+            is_workflow = self._method(cls.__name__, call.method).get("workflow", False)
+            status, body = self._send(callee, f"{path}/{call.method}", call.payload, is_async=is_workflow)
+            if status >= 300:
+                raise _error(call, callee, json.loads(body))
+            return _Workflow(self, call, callee, json.loads(body)["id"]) if is_workflow else call.result(body, is_json=True)
 
-        return cast(T, Methods(cls, lambda name: self._signature(cls.__name__, name), send))
+        return cast(T, Methods(cls, lambda name: self._method(cls.__name__, name).get("signature"), send, object_path))
 
-    def _signature(self, class_name: str, name: str) -> str | None:
-        if class_name not in self._signatures:
-            methods = json.loads(self._send(class_name, class_name, None)[1]).get("methods", [])
-            self._signatures[class_name] = {letters(method["name"]): method["signature"] for method in methods}
-        return self._signatures[class_name].get(letters(name))
+    def _method(self, class_name: str, name: str) -> dict[str, Any]:
+        """Returns the document of a method; an empty one if the class has none with this name."""
+        if class_name not in self._classes:
+            methods = json.loads(self._send(class_name, f"classes/{class_name}", None)[1]).get("methods", [])
+            self._classes[class_name] = {letters(method["name"]): method for method in methods}
+        return self._classes[class_name].get(letters(name), {})
 
-    def _send(self, target: str, path: str, payload: bytes | None) -> tuple[int, bytes]:
+    def _send(self, target: str, path: str, payload: bytes | None, is_async: bool = False) -> tuple[int, bytes]:
         """Sends a call, or without `payload` a GET, until the server can answer it. The idempotency key makes a call take effect once."""
         headers = {"Accept": "application/json", "Idempotency-Key": str(uuid.uuid4())}
+        if is_async:
+            headers["Prefer"] = "respond-async"
         end = time.monotonic() + _RETRY_TIME
         while True:
             try:
-                status, body = _request(f"{self.url}/api/v1/classes/{path}", payload, headers)
+                status, body = _request(f"{self.url}/api/v1/{path}", payload, headers)
                 if status != _UNAVAILABLE or time.monotonic() >= end:
                     return status, body
             except (OSError, http.client.HTTPException) as error:
@@ -140,12 +182,54 @@ class TestServer:
             time.sleep(_RETRY_PAUSE)
 
 
+class _Workflow:
+    """Implements `oprc_sdk.Workflow` by the routes of asynchronous calls."""
+
+    def __init__(self, server: TestServer, call: Call, callee: str, id: str) -> None:
+        self._server, self._call, self._callee, self.id = server, call, callee, id
+
+    def result(self) -> Any:
+        body = self._document(f"?wait={_WAIT_TIME}s")
+        document = json.loads(body)
+        problem = document.get("problem")
+        if document["state"] not in ("done", "failed"):
+            reason = f"its last turn failed: {problem['detail']}" if problem else "send its signal, or advance the clock"
+            raise TimeoutError(f"{self._callee} has not ended in {_WAIT_TIME} seconds; {reason}")
+        if problem:
+            raise _error(self._call, self._callee, problem)
+        # Unlike `json.loads`, this keeps the digits of a `Decimal`.
+        result = json_text.parse(body).get("result")
+        is_bytes = isinstance(result, dict) and result.keys() == {"$base64"}
+        return self._call.result(json_text.write(result["$base64"] if is_bytes else result), is_json=True)
+
+    def state(self) -> str:
+        return cast(str, json.loads(self._document(""))["state"])
+
+    def cancel(self) -> None:
+        self._document("/cancel", b"")
+
+    def _document(self, suffix: str, payload: bytes | None = None) -> bytes:
+        status, body = self._server._send(self._callee, f"invocations/{self.id}{suffix}", payload)
+        if status >= 300:
+            raise _error(self._call, self._callee, json.loads(body))
+        return body
+
+
+def _error(call: Call, callee: str, problem: dict[str, Any]) -> CallError:
+    if problem["code"] == "function-error":
+        return call.failure(callee, problem.get("error"))
+    error = CallError(callee, problem["code"], problem["detail"])
+    if backtrace := problem.get("backtrace"):
+        error.add_note(str(backtrace))
+    return error
+
+
 def _request(url: str, body: bytes | None, headers: dict[str, str]) -> tuple[int, bytes]:
     """Sends JSON, never through a proxy. Returns the status and the body of the response."""
     parts = urllib.parse.urlsplit(url)
     connection = http.client.HTTPConnection(parts.netloc)
     try:
-        connection.request("GET" if body is None else "POST", parts.path, body, {"Content-Type": "application/json", **headers})
+        connection.request("GET" if body is None else "POST", url.partition(parts.netloc)[2], body, {"Content-Type": "application/json", **headers})
         response = connection.getresponse()
         return response.status, response.read()
     finally:

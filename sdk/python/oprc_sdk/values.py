@@ -14,6 +14,7 @@ import functools
 import json
 import math
 import re
+import sys
 import types
 import typing
 from collections.abc import Callable, Iterable
@@ -474,7 +475,7 @@ def is_cache(cls: type, name: str) -> bool:
     return isinstance(getattr(cls, name, None), functools.cached_property)
 
 
-def _is_tag(tree: Any) -> bool:
+def is_tag(tree: Any) -> bool:
     return isinstance(tree, dict) and isinstance(tree.get("$type"), str) and "$value" in tree
 
 
@@ -513,7 +514,7 @@ class _Union(Codec):
         # A `Decimal` takes an `int` too, so a branch that returns the very same value is preferred.
         exact = (result for result in results if len(results) > 1 and _is_same(result[0].decode(_as_parsed(result[1])), value))
         branch, tree = next(exact, results[0])
-        if self._tags[branch] or _is_tag(tree):
+        if self._tags[branch] or is_tag(tree):
             tree = {"$type": branch.name, "$value": tree}
         if sum(bool(other.forms() & branch.forms()) for other in self._tags) > 1:
             reader, read = self._read(_as_parsed(tree))
@@ -526,7 +527,7 @@ class _Union(Codec):
 
     def _read(self, tree: Any) -> tuple[Codec, Any]:
         """Returns the first branch that reads `tree`, and its value."""
-        if _is_tag(tree):
+        if is_tag(tree):
             branches, tree = [branch for branch in self._tags if branch.name == tree["$type"]], tree["$value"]
         elif _is_passed.get():
             return self._read_passed(tree)
@@ -561,6 +562,13 @@ class _Any(Codec):
 
     name = "any"
 
+    def __init__(self) -> None:
+        items = {cls: _Items(cls, self) for cls in (list, tuple, set, frozenset)}
+        self._by_type: dict[Any, Codec] = {**_SCALARS, **items, dict: _Map(self, self)}
+        tags = {codec.name: codec for codec in self._by_type.values()}
+        # With the tags that only TypeScript writes.
+        self._by_tag = tags | {"bigint": tags["integer"], "undefined": tags["null"], "object": tags["map"]}
+
     def fits(self, value: Any) -> bool:
         return True
 
@@ -568,32 +576,55 @@ class _Any(Codec):
         return {}
 
     def _encode(self, value: Any, depth: int) -> Any:
-        codec = _WITHOUT_TYPE.get(type(value))
+        codec = self._by_type.get(type(value))
         if codec is None:
             for general in _more_general(value):
                 return self._encode(general, depth)
             raise ValueMismatch(f"{shown(value)} cannot be {'passed' if _is_passed.get() else 'stored'} without a declared type that allows it")
         tree = codec.encode(value, depth - 1)
-        is_json = type(value) in (types.NoneType, bool, int, float, str, list) or (isinstance(tree, dict) and not _is_tag(tree))
+        is_json = type(value) in (types.NoneType, bool, int, float, str, list) or (isinstance(tree, dict) and not is_tag(tree))
         return tree if is_json else {"$type": codec.name, "$value": tree}
 
     def decode(self, tree: Any) -> Any:
-        if not _is_tag(tree):
-            return _WITHOUT_TYPE[float if isinstance(tree, Decimal) else type(tree)].decode(tree)
-        if tree["$type"] not in _BY_TAG:
+        if not is_tag(tree):
+            return self._by_type[float if isinstance(tree, Decimal) else type(tree)].decode(tree)
+        if tree["$type"] not in self._by_tag:
             raise ValueMismatch(f"a value with the tag {tree['$type']!r} needs a declared type")
-        return _BY_TAG[tree["$type"]].decode(tree["$value"])
+        return self._by_tag[tree["$type"]].decode(tree["$value"])
+
+
+class _SelfDescribing(_Any):
+    """The result of a step or the value of a signal. It can also have the project's classes, with tags such as `app:Parcel`.
+
+    Only code of the same class writes these values, so a caller cannot name a class.
+    """
+
+    def _encode(self, value: Any, depth: int) -> Any:
+        cls = type(value)
+        if not (dataclasses.is_dataclass(cls) or isinstance(value, enum.Enum) or hasattr(cls, "_fields")):
+            if cls not in self._by_type:
+                raise ValueMismatch(f"{shown(value)} cannot be recorded; use a dataclass, a list or a dict")
+            return super()._encode(value, depth)
+        tag = f"{cls.__module__}:{cls.__qualname__}"
+        return {"$type": tag, "$value": self._class_codec(tag).encode(value, depth)}
+
+    def decode(self, tree: Any) -> Any:
+        if is_tag(tree) and ":" in tree["$type"]:
+            return self._class_codec(tree["$type"]).decode(tree["$value"])
+        return super().decode(tree)
+
+    @staticmethod
+    def _class_codec(tag: str) -> Codec:
+        module, _, path = tag.partition(":")
+        try:
+            cls = functools.reduce(getattr, path.split("."), sys.modules[module])
+        except (KeyError, AttributeError):
+            raise ValueMismatch(f"the module {module} has no class {path}; define or import it at its top, under this name") from None
+        return codec_of(cls)
 
 
 ANY = _Any()
-_WITHOUT_TYPE: dict[Any, Codec] = {
-    **_SCALARS,
-    **{cls: _Items(cls, ANY) for cls in (list, tuple, set, frozenset)},
-    dict: _Map(ANY, ANY),
-}
-# With the tags that only TypeScript writes.
-_BY_TAG = {codec.name: codec for codec in _WITHOUT_TYPE.values()}
-_BY_TAG |= {"bigint": _BY_TAG["integer"], "undefined": _BY_TAG["null"], "object": _BY_TAG["map"]}
+SELF_DESCRIBING = _SelfDescribing()
 
 _ABSTRACT = {abc.Sequence: list, abc.MutableSequence: list, abc.Set: set, abc.MutableSet: set, abc.Mapping: dict, abc.MutableMapping: dict}
 _ABSTRACT |= dict.fromkeys([abc.Collection, abc.Iterable, abc.Iterator, abc.Generator], list)

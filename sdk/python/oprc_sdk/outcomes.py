@@ -1,0 +1,134 @@
+"""Outcomes that arrive in a later turn, and how an error keeps its class on the way."""
+
+import dataclasses
+import functools
+import json
+import typing
+from collections.abc import Callable, Iterator
+from typing import Any, Generic, Protocol, TypeVar
+
+from .errors import CallError, Cancelled, MethodError, SignalTimeout
+from .values import codec_of, is_tag
+
+T_co = TypeVar("T_co", covariant=True)
+
+
+class Outcome(Generic[T_co]):
+    """The reply to a task or request, and the only parameter of the method that gets it.
+
+    A unit test creates one as `Outcome("answer", "text")`, or with `error=CallError(...)`.
+    """
+
+    def __init__(self, key: str, value: T_co | None = None, *, error: CallError | None = None) -> None:
+        #: the key of the task or request
+        self.key = key
+        #: why there is no result, such as `Cancelled` or your own subclass of `MethodError`
+        self.error = error
+        self._value = value
+
+    @property
+    def ok(self) -> bool:
+        """Whether there is a result."""
+        return self.error is None
+
+    @property
+    def value(self) -> T_co:
+        """The result. Raises `error` if there is none."""
+        if self.error is not None:
+            raise self.error
+        return typing.cast(T_co, self._value)
+
+
+class Workflow(Protocol[T_co]):
+    """A workflow that a test has started."""
+
+    #: the id of its asynchronous call
+    id: str
+
+    def result(self) -> T_co:
+        """Waits for its end, without moving the clock. Raises `CallError` if it has failed."""
+
+    def state(self) -> str:
+        """Returns `pending`, `running` (also while it waits), `done` or `failed`."""
+
+    def cancel(self) -> None:
+        """Raises `Cancelled` in the workflow, at its current wait."""
+
+
+@dataclasses.dataclass
+class Failure:
+    """The record `failure` of the WIT package."""
+
+    code: str
+    detail: str
+    error: str | None
+
+
+class Reply:
+    """An `Outcome` as the host passes it. `passed_type` creates a dataclass with these members for each type of result."""
+
+    key: str
+    value: Any
+    failure: Failure | None
+    result_hint: typing.ClassVar[Any]
+
+    def outcome(self) -> Outcome[Any]:
+        if self.failure:
+            return Outcome(self.key, error=exception_of(self.key, self.failure))
+        # The record allows a missing value for any type.
+        return Outcome(self.key, codec_of(self.result_hint).decode(None) if self.value is None else self.value)
+
+
+def passed_type(hint: Any) -> Any:
+    """Returns the subclass of `Reply` for `Outcome[T]`, and any other annotation as it is."""
+    if (typing.get_origin(hint) or hint) is not Outcome:
+        return hint
+    result: Any = [*typing.get_args(hint), Any][0]
+    members: Any = [("key", str), ("value", typing.Optional[result]), ("failure", Failure | None)]
+    return dataclasses.make_dataclass("Outcome", members, bases=(Reply,), namespace={"result_hint": result})
+
+
+def tagged_payload(error: MethodError) -> Any:
+    """Returns the payload of an error. That of a subclass is tagged with its name."""
+    return error.payload if type(error) is MethodError else {"$type": type(error).__name__, "$value": error.payload}
+
+
+def method_error(tagged: Any) -> MethodError:
+    """The inverse of `tagged_payload`. The constructor of a subclass does not run, because it may take other arguments."""
+    classes = {cls for cls in _subclasses(MethodError) if cls.__name__ == tagged["$type"]} if is_tag(tagged) else set()
+    if len(classes) > 1:
+        raise TypeError(f"several subclasses of MethodError have the name {tagged['$type']}; rename one")
+    if not classes:
+        return MethodError(tagged)
+    cls = classes.pop()
+    error = cls.__new__(cls)
+    MethodError.__init__(error, tagged["$value"])
+    return error
+
+
+def returned_error(target: str, tagged: Any) -> CallError:
+    """Returns the exception for the error that a called method has returned. It also has the class that the method has raised."""
+    own = method_error(tagged)
+    payload = own.payload
+    detail = payload if isinstance(payload, str) else f"the method returned the error {json.dumps(tagged, ensure_ascii=False)}"
+    return _with_call_error(type(own))(target, "function-error", detail, payload)
+
+
+def exception_of(target: str, failure: Failure, returned: Callable[[str, Any], CallError] = returned_error) -> CallError:
+    """Returns the exception for a failure. `returned` converts the method's own error."""
+    if failure.code == "function-error":
+        return returned(target, json.loads(failure.error or "null"))
+    cls = {"cancelled": Cancelled, "timeout": SignalTimeout}.get(failure.code, CallError)
+    return cls(target, failure.code, failure.detail)
+
+
+@functools.cache
+def _with_call_error(cls: type) -> type[CallError]:
+    return CallError if cls is MethodError else type(cls.__name__, (CallError, cls), {"__module__": cls.__module__})
+
+
+def _subclasses(base: type[MethodError]) -> Iterator[type[MethodError]]:
+    for cls in base.__subclasses__():
+        if not issubclass(cls, CallError):
+            yield cls
+            yield from _subclasses(cls)

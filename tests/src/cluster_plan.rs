@@ -85,6 +85,14 @@ impl Plan {
         }
     }
 
+    /// With four times the default lease. It is for tests that an unplanned election on a busy machine would fail.
+    pub fn long_lease(self) -> Self {
+        Self {
+            lease: Some(DEFAULT_LEASE * 4),
+            ..self
+        }
+    }
+
     /// With a number of logs that the partitions share, as in a cluster that has grown. It is for tests that need several leaders.
     pub fn logs(self, count: &'static str) -> Self {
         Self {

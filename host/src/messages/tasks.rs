@@ -42,6 +42,8 @@ pub(super) async fn run_attempt(
     mut call: MethodCall<'_>,
 ) -> Result<Outcome, Problem> {
     let partition = turns.locator.partition(group)?;
+    // A hibernating leader would not notice that it has lost its majority.
+    let _awake = partition.keep_awake();
     let job = ready.message.job().map(|job| partition.job(job));
     let job = job.transpose()?.flatten();
     let job = job

@@ -2,6 +2,7 @@
 //! user namespaces), or they take minutes, as those of overload and of buggy classes do.
 
 mod accidents;
+mod answer_streams;
 mod backup_s3;
 mod bank;
 mod caller_influence;

@@ -149,6 +149,8 @@ async fn run(cli: Cli) -> Result<(), Failure> {
         Command::DeadLetters(args) => commands::dead_letters::run(args).await,
         Command::Locks(args) => commands::object_locks::run(args).await,
         Command::Timers(args) => commands::timers::run(args).await,
+        Command::Tasks(args) => commands::jobs::tasks(args).await,
+        Command::Workflows(args) => commands::jobs::workflows(args).await,
         Command::Calls(args) => commands::call_listings::run(args).await,
         Command::Status(args) => commands::status::run(args).await,
         Command::Doctor(args) => doctor::run(args, cli.common.config).await,

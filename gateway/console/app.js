@@ -5,6 +5,7 @@ import { audit } from './audit.js';
 import { classPage, classes } from './classes.js';
 import { failure, h } from './dom.js';
 import { failures } from './failures.js';
+import { workflowPage } from './jobs.js';
 import { keys } from './keys.js';
 import { object } from './object.js';
 import { overview } from './overview.js';
@@ -21,8 +22,9 @@ const SECTIONS = new Map([['', overview], ['classes', classes], ['failures', fai
 
 /** The content of the page with this address, such as `#/classes/Counter/objects/alice`. */
 function load(address, page) {
-  const [section = '', name, part, id] = address.split('/').slice(1).map(decodeURIComponent);
+  const [section = '', name, part, id, below, workflow] = address.split('/').slice(1).map(decodeURIComponent);
   markSection(section);
+  if (section === 'classes' && below === 'workflows' && workflow) return workflowPage({ ...page, name, id, workflow });
   if (section === 'classes' && part === 'objects' && id) return object({ ...page, name, id });
   if (section === 'classes' && name) return classPage({ ...page, name, part });
   if (!SECTIONS.has(section)) throw new Error('The console has no such page.');

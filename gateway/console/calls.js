@@ -2,8 +2,9 @@
 
 import { get, parse, path, send } from './api.js';
 import { badge, button, confirmed, count, failure, h, link, notify, pages, refresh, sequential, time } from './dom.js';
+import { jobItem } from './jobs.js';
 
-/** Calls that the page of an object shows of its mailbox, and of its inbox. */
+/** Items that the page of an object shows of each listing. */
 const WAITING_MAX = 10;
 /** Calls cause no event while they wait, so the page of an object reads them this often. */
 const REFRESH_MS = 2000;
@@ -12,7 +13,7 @@ const TONES = { running: 'good', done: 'good', failed: 'bad' };
 /** The messages and asynchronous calls that wait for a class. */
 export async function inbox({ name, signal, reload }) {
   const load = (cursor) => get(path(['classes', name, 'inbox'], { cursor }), signal);
-  const row = (call) => callItem(call, reload, call.object && [link(call.object, 'classes', name, 'objects', call.object), '.']);
+  const row = (call) => callItem(name, call, reload, call.object && [link(call.object, 'classes', name, 'objects', call.object), '.']);
   return [
     h('p', {}, 'Messages and asynchronous calls that are not finished. Timers are on the pages of their objects.'),
     await pages(load, row, { empty: 'No message or asynchronous call waits for this class.' }),
@@ -20,26 +21,32 @@ export async function inbox({ name, signal, reload }) {
   ];
 }
 
-/** The first calls in the mailbox and the inbox of the object with this path. Nothing is shown while there are none. */
+/** The first workflows, tasks and waiting calls of the object with this path. Nothing is shown while there are none. */
 export function waitingCalls(names, signal) {
   const element = h('div', { id: 'waiting', hidden: true });
+  const [, name] = names;
   let shown;
-  const section = (title, explanation, { items, next }) => items.length > 0 && [
+  const section = (title, explanation, { items, next }, kind) => items.length > 0 && [
     h('h2', {}, `${title} `, h('small', {}, explanation)),
-    h('ul', { class: 'list' }, items.map((call) => callItem(call, read))),
+    h('ul', { class: 'list' }, items.map((item) => (kind ? jobItem(name, kind, item, read) : callItem(name, item, read)))),
     next && h('p', { class: 'empty' }, `These are the first ${items.length}.`),
   ];
   const read = sequential(async () => {
     const load = (listing) => get(path([...names, listing], { limit: WAITING_MAX }), signal);
-    const [mailbox, messages] = await Promise.all([load('mailbox'), load('inbox')]);
+    const listings = await Promise.all(['workflows', 'tasks', 'mailbox', 'inbox'].map(load));
+    const [workflows, tasks, mailbox, messages] = listings;
+    // Workflows have their own section. They stay in a partial inbox, which would otherwise look empty.
+    if (!messages.next) messages.items = messages.items.filter((call) => !call.job);
     // new elements would take the focus from a button
-    const current = JSON.stringify([mailbox, messages]);
+    const current = JSON.stringify(listings);
     if (current === shown) return;
     shown = current;
     element.replaceChildren(h('div', {},
+      section('Workflows', 'methods that run in several turns', workflows, 'workflow'),
+      section('Tasks', 'functions that run beside the object', tasks, 'task'),
       section('Mailbox', 'calls that run or wait for their turn', mailbox),
       section('Inbox', 'messages and asynchronous calls that are not finished', messages)));
-    element.hidden = !mailbox.items.length && !messages.items.length;
+    element.hidden = listings.every(({ items }) => !items.length);
   });
   read().catch(() => {}); // the next read shows the failure
   return [element, refresh(signal, REFRESH_MS, read)];
@@ -63,17 +70,19 @@ export function storedOutcomes(names, signal) {
   return element;
 }
 
-/** A call that waits or runs. `changed` runs after it was cancelled. `receiver` precedes the method. */
-function callItem(call, changed, receiver) {
-  const { id, invocation, method, attempts, since_ms: since } = call;
+/** A call of the class `name` that waits or runs. `changed` runs after it was cancelled. `receiver` precedes the method. */
+function callItem(name, call, changed, receiver) {
+  const { id, invocation, method, job, attempts, since_ms: since } = call;
   const cancel = async () => {
-    if (!(await confirmed(`Cancel the call ${invocation} of ${method}? It fails and takes no effect.`, 'Cancel the call'))) return;
-    const { problem } = parse(await (await send('POST', path(['invocations', id, 'cancel']))).text());
-    notify(problem?.code === 'conflict' ? 'The call is cancelled.' : 'The call had finished before.');
+    const effect = job ? 'Its workflow runs on while it compensates.' : 'It fails and takes no effect.';
+    if (!(await confirmed(`Cancel the call ${invocation} of ${method}? ${effect}`, 'Cancel the call'))) return;
+    const { problem, workflow } = parse(await (await send('POST', path(['invocations', id, 'cancel']))).text());
+    notify(workflow || problem?.code === 'conflict' ? 'The call is cancelled.' : 'The call had finished before.');
     await changed();
   };
   return h('li', {},
-    h('strong', {}, receiver, method ?? 'write of fields'), state(call),
+    h('strong', {}, receiver, method ?? 'write of fields'),
+    job ? link(`unfinished ${job}`, 'classes', name, `${job}s`) : state(call),
     attempts > 0 && h('span', {}, count(attempts, 'failed attempt')),
     origin(call), time(since), h('code', {}, invocation),
     id && ['pending', 'running'].includes(call.state) && button('Cancel', cancel, { 'aria-label': `Cancel ${invocation}` }));

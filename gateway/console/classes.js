@@ -6,6 +6,7 @@ import { deployForm } from './deploy.js';
 import { badge, button, confirmed, facts, h, link, notify, pages, time } from './dom.js';
 import { deadLetters, objectLocks } from './failures.js';
 import { indexes } from './indexes.js';
+import { jobs } from './jobs.js';
 import { failedCalls, logs } from './logs.js';
 import { methodForms } from './methods.js';
 import { objects } from './objects.js';
@@ -31,6 +32,8 @@ const PARTS = [
   ['failed-calls', 'Failed calls', failedCalls],
   ['versions', 'Versions', versions],
   ['settings', 'Settings', settings],
+  ['tasks', 'Tasks', jobs('task')],
+  ['workflows', 'Workflows', jobs('workflow')],
   ['inbox', 'Inbox', inbox],
   ['dead-letters', 'Dead letters', deadLetters],
   ['locks', 'Durable turns', objectLocks],

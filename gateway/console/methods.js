@@ -1,7 +1,7 @@
 // Forms that call the methods of a class.
 
-import { parse, path, send } from './api.js';
-import { badge, block, exclusively, failure, h, json } from './dom.js';
+import { ApiError, get, parse, path, send } from './api.js';
+import { badge, block, button, exclusively, failure, h, json, link } from './dom.js';
 import { InvalidInput, input, jsonInput } from './form.js';
 import { abbreviateJson, parseType } from './types.js';
 
@@ -11,14 +11,16 @@ import { abbreviateJson, parseType } from './types.js';
  */
 export function methodForms(document, object, called) {
   const forms = document.methods.map((method) => {
-    const badges = [method.readonly && badge('read-only'), method.atomic && badge('atomic')];
+    const badges = [method.readonly && badge('read-only'), method.atomic && badge('atomic'), method.task && badge('task'), method.workflow && badge('workflow')];
     const summary = h('summary', {}, h('code', {}, signature(method)), ' ', badges);
     const inputs = method.params.map(({ name, type }) => ({ name, ...input(parseType(type), name) }));
     const read = () => ({
       method: method.name,
       body: inputs.length ? Object.fromEntries(inputs.map(({ name, read }) => [name, read()])) : undefined,
     });
-    const form = callForm(document.class, object, called, inputs.map(({ element }) => element), read);
+    const form = method.task
+      ? h('p', { class: 'doc empty' }, 'Only a method of this class can start a task.')
+      : callForm(document.class, object, called, inputs.map(({ element }) => element), read);
     return h('details', { name: 'method', class: 'method' }, summary, method.doc && h('p', { class: 'doc' }, method.doc), form);
   });
   return h('div', { class: 'methods' }, forms, document.generic && anyMethod(document.class, object, called));
@@ -51,7 +53,8 @@ function callForm(name, object, called, inputs, read) {
       const started = performance.now();
       const response = await send('POST', path(['classes', name, ...target]), { body });
       const ms = performance.now() - started;
-      answer.replaceChildren(h('div', { class: 'answer good' }, await result(response), details(response, ms)));
+      const content = response.status === 202 ? await workflowState(name, id, response.headers.get('location')) : await result(response);
+      answer.replaceChildren(h('div', { class: 'answer good' }, content, details(response, ms)));
       called(id);
     } catch (error) {
       if (!(error instanceof InvalidInput)) answer.replaceChildren(failure(error));
@@ -62,6 +65,19 @@ function callForm(name, object, called, inputs, read) {
     exclusively(submit, call);
   };
   return h('form', { onsubmit }, inputs, submit, answer);
+}
+
+/** The outcome of the workflow whose call is at `location`, or a link to its steps while it has none. Throws its failure. */
+async function workflowState(name, id, location) {
+  const { workflow, problem, result: value } = await get(`${location}?wait=300ms`);
+  if (!workflow && problem) throw new ApiError(problem.status, problem);
+  if (!workflow) return value === undefined ? h('p', {}, 'No result') : json(value);
+  const element = h('div', { class: 'row' }, 'The workflow runs.',
+    link('Timeline', 'classes', name, 'objects', id, 'workflows', workflow),
+    button('Check for its result', () => workflowState(name, id, location).then(
+      (next) => element.replaceWith(next),
+      (error) => element.parentElement.replaceWith(failure(error)))));
+  return element;
 }
 
 /** The result of a call, which is JSON, bytes or nothing. */

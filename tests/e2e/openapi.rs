@@ -254,6 +254,22 @@ async fn class_management(class: &Class) -> Vec<Reply> {
         http.get(at("/locks/o")).send().await.expect(404),
         post("/locks/o/retry?latest=true").send().await.expect(404),
         post("/locks/o/release").send().await.expect(404),
+        http.get(at("/tasks")).send().await.expect(200),
+        http.get(at("/workflows")).send().await.expect(200),
+        http.get(at("/objects/o/tasks")).send().await.expect(200),
+        http.get(at("/objects/o/workflows"))
+            .send()
+            .await
+            .expect(200),
+        http.get(at("/objects/o/workflows/w"))
+            .send()
+            .await
+            .expect(404),
+        post("/objects/o/tasks/t/cancel").send().await.expect(404),
+        post("/objects/o/workflows/w/cancel")
+            .send()
+            .await
+            .expect(404),
     ]
 }
 

@@ -19,6 +19,7 @@ use super::deployment::{ClassArgs, DeployArgs, PromoteArgs, RollbackArgs};
 use super::dev::DevArgs;
 use super::doctor::DoctorArgs;
 use super::invoke::{InvocationArgs, InvokeArgs};
+use super::jobs::{TasksArgs, WorkflowsArgs};
 use super::logs::LogsArgs;
 use super::object_locks::LocksArgs;
 use super::objects::{GetArgs, LsArgs, RmArgs, SetArgs};
@@ -178,6 +179,10 @@ pub(crate) enum Command {
     Locks(LocksArgs),
     /// List or cancel the timers of an object
     Timers(TimersArgs),
+    /// List or cancel unfinished tasks
+    Tasks(TasksArgs),
+    /// List or cancel unfinished workflows, or show the steps of one
+    Workflows(WorkflowsArgs),
     /// List the calls and messages that wait for an object or a class, or the stored outcomes of an object
     Calls(CallsArgs),
     /// Show nodes, partitions, leaders and replication lag
@@ -261,6 +266,8 @@ impl Command {
             Self::DeadLetters(args) => Some(&args.client),
             Self::Locks(args) => Some(&args.client),
             Self::Timers(args) => Some(&args.client),
+            Self::Tasks(args) => Some(&args.client),
+            Self::Workflows(args) => Some(&args.client),
             Self::Calls(args) => Some(&args.client),
             Self::Key(args) => args.action.client(),
             Self::Backup(args) => args.action.client(),

@@ -35,7 +35,7 @@ pub(crate) struct InvokeArgs {
     /// Deadline of the call, such as 5s or 500ms
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub(crate) timeout: Option<Duration>,
-    /// Return at once and print the id of the call, for `oprc invocation`
+    /// Return at once and print the id of the call, for `oprc invocation`. The call of a workflow always does
     #[arg(long = "async", conflicts_with = "consistency")]
     pub(crate) asynchronous: bool,
     /// Consistency of a read-only method's reads [default: that of the gateway]
@@ -65,6 +65,6 @@ pub(crate) struct InvocationArgs {
 /// Actions of `oprc invocation`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum InvocationAction {
-    /// Let the call fail, unless it has finished, so that those behind it can run
+    /// Let the call fail, unless it has finished, so that those behind it can run. A workflow compensates, and decides its outcome itself
     Cancel,
 }

@@ -26,6 +26,7 @@ mod documented_tests;
 mod download;
 mod gateway_limits;
 mod invoke;
+mod jobs;
 mod jwt;
 mod limit_values;
 mod logs;
@@ -67,6 +68,7 @@ pub(crate) use dev::DevArgs;
 pub(crate) use doctor::DoctorArgs;
 pub(crate) use download::DownloadArgs;
 pub(crate) use invoke::{InvocationAction, InvocationArgs, InvokeArgs};
+pub(crate) use jobs::{TaskAction, TasksArgs, WorkflowAction, WorkflowsArgs};
 #[cfg(test)]
 pub(crate) use jwt::JwtArgs;
 pub(crate) use logs::LogsArgs;

@@ -15,6 +15,7 @@ pub(crate) struct ClassInterface {
     pub(crate) version: u64,
     #[serde(default, deserialize_with = "comment")]
     pub(super) doc: String,
+    #[serde(deserialize_with = "without_tasks")]
     pub(crate) methods: Vec<Method>,
 }
 
@@ -27,6 +28,11 @@ pub(crate) struct Method {
     #[serde(deserialize_with = "optional_wit_type")]
     result: Option<WitType>,
     pub(super) readonly: bool,
+    #[serde(default)]
+    task: bool,
+    /// A call returns a handle, which waits for the result.
+    #[serde(default)]
+    pub(super) workflow: bool,
     #[serde(default, deserialize_with = "comment")]
     pub(super) doc: String,
 }
@@ -64,6 +70,12 @@ impl Method {
             .rposition(|param| !param.ty.is_option())
             .map_or(0, |last| last + 1)
     }
+}
+
+/// Clients cannot call tasks.
+fn without_tasks<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Method>, D::Error> {
+    let methods = Vec::<Method>::deserialize(deserializer)?;
+    Ok(methods.into_iter().filter(|method| !method.task).collect())
 }
 
 /// Makes documentation one line that continues a comment: it is empty, or begins with a space.

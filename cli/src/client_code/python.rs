@@ -22,13 +22,16 @@ const GLOBAL_NAMES: &[&str] = &[
     "ConnectionRefusedError",
     "Exception",
     "False",
+    "Generic",
     "Literal",
     "None",
     "OSError",
     "True",
     "TypeError",
+    "TypeVar",
     "TypedDict",
     "ValueError",
+    "WorkflowCall",
 ];
 
 const KEYWORDS: &[&str] = &[
@@ -163,7 +166,12 @@ fn method_text(method: &Method, name: &str, types: &NamedTypes) -> String {
                 .map(|rule| format!("{part}={rule}")),
         );
     }
-    let keyword = if method.value().is_some() {
+    let mut value = optional_hint(method.value(), types);
+    if method.workflow {
+        arguments.push("workflow=True".to_owned());
+        value = format!("WorkflowCall[{value}]");
+    }
+    let keyword = if method.value().is_some() || method.workflow {
         "return "
     } else {
         ""
@@ -172,9 +180,8 @@ fn method_text(method: &Method, name: &str, types: &NamedTypes) -> String {
         .error()
         .map(|ty| format!(" Its own error has the type `{}`.", hint(ty, types)));
     format!(
-        "    def {name}({}) -> {}:\n        \"\"\"Calls `{}`.{doc}{}\"\"\"\n        {keyword}self._call({})\n",
+        "    def {name}({}) -> {value}:\n        \"\"\"Calls `{}`.{doc}{}\"\"\"\n        {keyword}self._call({})\n",
         params.join(", "),
-        optional_hint(method.value(), types),
         method.name,
         error.unwrap_or_default(),
         arguments.join(", "),

@@ -36,6 +36,7 @@ const GLOBAL_NAMES: &[&str] = &[
     "Duration",
     "Err",
     "Instant",
+    "InvocationDocument",
     "Nested",
     "None",
     "Ok",
@@ -50,9 +51,16 @@ const GLOBAL_NAMES: &[&str] = &[
     "String",
     "Vec",
     "WitResult",
+    "WorkflowCall",
 ];
 
-const METHOD_NAMES: &[&str] = &["call_method", "send_once", "with_idempotency_key"];
+const METHOD_NAMES: &[&str] = &[
+    "call_method",
+    "send_once",
+    "send_retrying",
+    "start_workflow",
+    "with_idempotency_key",
+];
 
 const KEYWORDS: &[&str] = &[
     "abstract", "as", "async", "await", "become", "box", "break", "const", "continue", "crate",
@@ -182,18 +190,23 @@ fn method_text(method: &Method, name: &str, types: &NamedTypes) -> String {
         params.push(format!("{name}: {ty}"));
         arguments.push(format!("(\"{}\", serde_json::json!({name}))", param.name));
     }
+    let (wit_name, arguments) = (&method.name, arguments.join(", "));
+    let mut value = optional_type_text(method.value(), types);
+    let call = if method.workflow {
+        value = format!("WorkflowCall<{value}>");
+        format!("start_workflow(\"{wit_name}\", [{arguments}])")
+    } else {
+        let readonly = method.readonly;
+        format!("call_method(\"{wit_name}\", [{arguments}], {readonly})")
+    };
     let error = method
         .error()
         .map(|ty| format!(" Its own error has the type `{}`.", type_text(ty, types)));
     format!(
-        "    /// Calls `{wit_name}`.{doc}{}\n    pub async fn {name}({}) -> Result<{}, CallError> {{\n        \
-         self.call_method(\"{wit_name}\", [{}], {}).await\n    }}\n",
+        "    /// Calls `{wit_name}`.{doc}{}\n    pub async fn {name}({}) -> Result<{value}, CallError> {{\n        \
+         self.{call}.await\n    }}\n",
         error.unwrap_or_default(),
         params.join(", "),
-        optional_type_text(method.value(), types),
-        arguments.join(", "),
-        method.readonly,
-        wit_name = method.name,
         doc = (TEMPLATE.escape)(&method.doc),
     )
 }

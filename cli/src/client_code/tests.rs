@@ -207,6 +207,23 @@ async fn retries_have_the_same_idempotency_key() {
 }
 
 #[tokio::test]
+async fn result_of_a_workflow_is_awaited_through_failed_attempts() {
+    let retried = r#"{ "id": "w", "state": "pending", "problem": { "code": "trap" } }"#;
+    let (client, _) = serve(vec![
+        (StatusCode::ACCEPTED, r#"{ "id": "w", "state": "pending" }"#),
+        (StatusCode::OK, retried),
+        UNAVAILABLE,
+        (
+            StatusCode::OK,
+            r#"{ "id": "w", "state": "done", "result": 7 }"#,
+        ),
+    ])
+    .await;
+    let workflow = client.object("alice").ship().await.unwrap();
+    assert_eq!(workflow.result().await.unwrap(), 7);
+}
+
+#[tokio::test]
 async fn function_that_may_have_run_is_not_repeated() {
     let (client, keys) = serve(vec![UNAVAILABLE]).await;
     let error = client.functions().reset().await.unwrap_err();

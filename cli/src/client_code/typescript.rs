@@ -42,6 +42,7 @@ const GLOBAL_NAMES: &[&str] = &[
     "RequestInit",
     "Response",
     "Uint8Array",
+    "WorkflowCall",
 ];
 
 /// An object with a method `then` would be a promise.
@@ -213,6 +214,7 @@ fn method_text(method: &Method, name: &str, types: &NamedTypes) -> String {
     if method.readonly {
         rules.push("readonly: true".to_owned());
     }
+    rules.extend(method.workflow.then(|| "workflow: true".to_owned()));
     for (part, ty) in [("result", method.value()), ("error", method.error())] {
         rules.extend(
             ty.and_then(|ty| json_rule(ty, true))
@@ -229,9 +231,12 @@ fn method_text(method: &Method, name: &str, types: &NamedTypes) -> String {
     } else {
         format!("{{ {} }}", arguments.join(", "))
     };
-    let value = method
+    let mut value = method
         .value()
         .map_or_else(|| "void".to_owned(), |ty| type_text(ty, types));
+    if method.workflow {
+        value = format!("WorkflowCall<{value}>");
+    }
     let error = method
         .error()
         .map(|ty| format!(" Its own error has the type `{}`.", type_text(ty, types)));

@@ -30,6 +30,7 @@ struct Invocation<'a> {
     #[serde(borrow)]
     problem: Option<&'a RawValue>,
     attempts: Option<u32>,
+    workflow: Option<String>,
 }
 
 /// Prints the id of an accepted call.
@@ -51,6 +52,9 @@ pub(crate) async fn run(args: InvocationArgs) -> Result<(), Failure> {
             .send(client.request(Method::POST, &["invocations", &args.id, "cancel"]))
             .await?;
         let invocation: Invocation<'_> = client.parse_borrowed(text(&client, &response)?)?;
+        if invocation.workflow.is_some() && args.client.output == Format::Table {
+            message::print("note: the workflow is cancelled; it runs on while it compensates");
+        }
         return match args.client.output {
             Format::Json => output::json_text(&response.body),
             Format::Table => output::line(invocation.state),
@@ -80,6 +84,9 @@ fn show(format: Format, response: &Response, invocation: &Invocation<'_>) -> Res
         Format::Json => output::json_text(&response.body)?,
         Format::Table => {
             output::line(invocation.state)?;
+            if let Some(id) = &invocation.workflow {
+                message::print(&format!("its steps: oprc workflows show CLASS/ID {id}"));
+            }
             if let Some(result) = invocation.result {
                 output::json_text(result.get().as_bytes())?;
             }

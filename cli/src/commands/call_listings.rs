@@ -18,6 +18,7 @@ struct Call {
     method: Option<String>,
     caller: Option<String>,
     sender: Option<Sender>,
+    job: Option<String>,
     state: String,
     code: Option<String>,
     since_ms: Option<u64>,
@@ -84,9 +85,10 @@ fn table(calls: Vec<Call>) -> String {
             Some(object) => format!("{class}/{object}"),
             None => class,
         });
-        let state = match call.code {
-            Some(code) => format!("{} ({code})", call.state),
-            None => call.state,
+        let state = match (call.code, call.job) {
+            (Some(code), _) => format!("{} ({code})", call.state),
+            (None, Some(job)) => format!("see `oprc {job}s ls`"),
+            (None, None) => call.state,
         };
         let columns = [
             Some(call.invocation),

@@ -2,8 +2,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
+use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::{async_invocation, input_file};
@@ -12,7 +12,7 @@ use crate::client::{Client, JSON, OCTETS};
 use crate::consistency::Consistency;
 use crate::failure::Failure;
 use crate::object_address::Source;
-use crate::output;
+use crate::{message, output};
 
 pub(crate) async fn run(args: InvokeArgs) -> Result<(), Failure> {
     let client = Client::new(&args.client)?;
@@ -58,7 +58,10 @@ pub(crate) async fn run(args: InvokeArgs) -> Result<(), Failure> {
     }
     let response = client.send(request).await;
     let response = response.map_err(|failure| failure.of_object(args.address.object.as_ref()))?;
-    if args.asynchronous {
+    if response.status == StatusCode::ACCEPTED {
+        if !args.asynchronous && args.client.output == Format::Table {
+            message::print("started a workflow; for its result: oprc invocation --wait 1m ID");
+        }
         return async_invocation::show_id(&client, args.client.output, &response);
     }
     output::note_staleness(args.client.output, args.consistency, &response);

@@ -19,11 +19,16 @@ pub(crate) struct Methods {
 }
 
 #[derive(Debug, Deserialize)]
+#[allow(clippy::struct_excessive_bools, reason = "the members of the JSON")]
 struct Method {
     signature: String,
     readonly: bool,
     #[serde(default)]
     atomic: bool,
+    #[serde(default)]
+    task: bool,
+    #[serde(default)]
+    workflow: bool,
     #[serde(default)]
     doc: String,
 }
@@ -50,6 +55,8 @@ impl Methods {
 
     fn table_with(&self, doc: impl Fn(&Method) -> &str) -> String {
         let access = |method: &Method| match (method.readonly, method.atomic) {
+            _ if method.task => "task".to_owned(),
+            _ if method.workflow => "workflow".to_owned(),
             (true, _) => "read-only".to_owned(),
             (false, true) => "atomic".to_owned(),
             (false, false) => "read-write".to_owned(),

@@ -21,6 +21,7 @@ pub(crate) mod dev;
 pub(crate) mod get;
 pub(crate) mod input_file;
 pub(crate) mod invoke;
+pub(crate) mod jobs;
 pub(crate) mod logs;
 pub(crate) mod ls;
 pub(crate) mod method_table;

@@ -15,6 +15,14 @@ pub(crate) fn expiry(at_ms: u64) -> String {
     }
 }
 
+/// The time from `from_ms` to `to_ms`, such as `40ms` or `3m`.
+pub(crate) fn between(from_ms: u64, to_ms: u64) -> String {
+    match to_ms.saturating_sub(from_ms) {
+        ms @ ..2_000 => format!("{ms}ms"),
+        ms => short(ms / 1_000),
+    }
+}
+
 /// A time in the largest unit that gives at least 2.
 fn short(seconds: u64) -> String {
     let units = [(86_400, 'd'), (3_600, 'h'), (60, 'm')];

@@ -23,11 +23,15 @@ pub(crate) enum ListingKind {
     Timer = 8,
     /// Objects that a query has found. The cursor has a position in an index in place of a name.
     Query = 9,
-    /// This and the next three have a partition and a position there in place of a name.
+    /// This and the following ones have a partition and a position there in place of a name.
     ClassInbox = 10,
     ObjectInbox = 11,
     Mailbox = 12,
     Outcome = 13,
+    ClassTask = 14,
+    ObjectTask = 15,
+    ClassWorkflow = 16,
+    ObjectWorkflow = 17,
 }
 
 /// Returns the cursor for the items after `last`.

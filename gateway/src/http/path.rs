@@ -99,6 +99,13 @@ impl Segment for FieldKey {
     }
 }
 
+/// The key of a task. That of a step begins with the id of its workflow, so it can be longer than a [`FieldKey`].
+impl Segment for String {
+    fn from_text(text: &str) -> Result<Self> {
+        Ok(unescape(text).into_owned())
+    }
+}
+
 impl Segment for NodeId {
     fn from_text(text: &str) -> Result<Self> {
         // `from_str_radix` alone would accept a plus sign and any number of zeros

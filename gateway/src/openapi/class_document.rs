@@ -1,7 +1,8 @@
 //! The document of a class. Each method has two paths: one for calls on an object, and one for calls as a function. Their operations are
 //! those of the gateway's document, with schemas that are derived from the WIT types of the component.
+//! A workflow has only the first path, and a task has none.
 
-use oprc_types::catalog::{Class, Method};
+use oprc_types::catalog::{Class, Method, MethodKind};
 use oprc_types::error::Code;
 use oprc_types::wit_types::{WitType, abbreviate_json};
 use serde_json::{Map, Value, json};
@@ -54,6 +55,9 @@ pub(super) fn class_document(gateway: &Value, class: &Class) -> Value {
         }
         if let Some((method, types)) = method.zip(types) {
             types.add_to(&mut operation, method);
+            if class.settings.kind_of(&method.name) == MethodKind::Workflow {
+                make_asynchronous(&mut operation);
+            }
         }
         if let Some(method) = method {
             add_doc(&mut operation, &method.doc);
@@ -70,9 +74,15 @@ pub(super) fn class_document(gateway: &Value, class: &Class) -> Value {
         add(FUNCTION_ROUTE, "post", "call", None, None);
     }
     for method in &class.methods {
+        let kind = class.settings.kind_of(&method.name);
+        if kind == MethodKind::Task {
+            continue;
+        }
         let types = MethodTypes::new(method, &mut schemas);
         add(METHOD_ROUTE, "post", "invoke", Some(method), Some(&types));
-        add(FUNCTION_ROUTE, "post", "call", Some(method), Some(&types));
+        if kind == MethodKind::Plain {
+            add(FUNCTION_ROUTE, "post", "call", Some(method), Some(&types));
+        }
         if method.readonly {
             add(METHOD_ROUTE, "get", "read", Some(method), None);
         }
@@ -93,6 +103,15 @@ pub(super) fn class_document(gateway: &Value, class: &Class) -> Value {
     document["paths"] = paths;
     document["components"]["schemas"] = schemas.into();
     document
+}
+
+/// Leaves 202 as the only successful response of a workflow.
+fn make_asynchronous(operation: &mut Value) {
+    let text = "Starts a workflow. Read its result from the URL in `Location`.";
+    add_doc(operation, text);
+    if let Some(responses) = operation["responses"].as_object_mut() {
+        responses.retain(|status, _| status != "200" && status != "204");
+    }
 }
 
 /// Puts documentation from the source of the class before the description of `item`.

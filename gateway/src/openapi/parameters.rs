@@ -34,6 +34,8 @@ pub(super) fn in_path(name: &str) -> Value {
             FIELD_KEY_PATTERN,
             "The timer's name, as in the guest's call of `send`.",
         ),
+        "task" => (".+", "The task's key. Write a slash as %2F."),
+        "workflow" => (FIELD_KEY_PATTERN, "The workflow's id."),
         "name" => (NAME_PATTERN, "The key's name."),
         "invocation" => (
             "^[A-Za-z0-9_-]+$",

@@ -14,7 +14,7 @@ use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
 use utoipa_axum::routes;
 
 use self::table::{AppState, Table};
-use crate::admin::backlog::{calls, dead_letters, object_locks};
+use crate::admin::backlog::{calls, dead_letters, jobs, object_locks};
 use crate::admin::classes::{catalog, config, statistics, suspension};
 use crate::admin::cluster::{archive, backup, hosts, resize, status, verify};
 use crate::admin::deploy::{self, versions};
@@ -164,8 +164,15 @@ fn backlog(table: Table) -> Table {
         .route("list calls", READ, routes!(calls::inbox))
         .route("list calls", READ, routes!(calls::mailbox))
         .route("list calls", READ, routes!(calls::outcomes))
+        .route("list tasks", READ, routes!(jobs::tasks))
+        .route("cancel task", Admin, routes!(jobs::cancel_task))
+        .route("list workflows", READ, routes!(jobs::workflows))
+        .route("read workflow", READ, routes!(jobs::show))
+        .route("cancel workflow", Admin, routes!(jobs::cancel_workflow))
         .group("classes", Load::Admin)
         .route("list calls", READ, routes!(calls::class_inbox))
+        .route("list tasks", READ, routes!(jobs::class_tasks))
+        .route("list workflows", READ, routes!(jobs::class_workflows))
         .route("purge inbox", Admin, routes!(calls::purge_inbox))
         .route("list dead letters", READ, routes!(dead_letters::list))
         .route("change dead letters", Admin, routes!(dead_letters::retry))

@@ -24,6 +24,7 @@ use super::checks::known_class;
 use crate::components::class_registry::{LoadedClass, find_class};
 use crate::invocations::{InvocationKey, RunningInvocations, cancelled};
 use crate::turn::TurnExecutor;
+use crate::turn::guest_run::check_kind;
 use crate::turn::idempotency::{IdempotencyKey, TurnOutcome, client_retention_ms, key_mismatch};
 
 /// The `Retry-After` of an invocation that a full queue rejects.
@@ -74,6 +75,8 @@ pub(crate) async fn submit(
     let mut message = message(&invoke, &key, location.key.class);
     if object.is_some() && loaded.class.settings.kind_of(method.as_str()) == MethodKind::Workflow {
         message.set_kind(MessageKind::Workflow);
+    } else {
+        check_kind(&loaded, method.as_str(), MethodKind::Plain)?;
     }
     match partition
         .enqueue_invocation(message, PENDING_ASYNC_CALLS_MAX, PENDING_ASYNC_BYTES_MAX)

@@ -41,7 +41,7 @@ impl GuestRunner {
         context: CallContext,
         access: A,
     ) -> (Result<CallOutput, Problem>, A) {
-        if let Err(problem) = check_kind(class, &context) {
+        if let Err(problem) = check_kind(class, context.method.as_str(), context.kind) {
             return (Err(problem), access);
         }
         let component = Arc::clone(&class.component);
@@ -106,12 +106,13 @@ impl GuestRunner {
 }
 
 /// Checks that tasks and workflows run as such, and that nothing else does.
-fn check_kind(class: &LoadedClass, call: &CallContext) -> Result<(), Problem> {
+pub(crate) fn check_kind(
+    class: &LoadedClass,
+    method: &str,
+    asked: MethodKind,
+) -> Result<(), Problem> {
     let restore = "deploy code in which it is one, and retry its dead letter if it has one";
-    let (what, hint) = match (
-        call.kind,
-        class.class.settings.kind_of(call.method.as_str()),
-    ) {
+    let (what, hint) = match (asked, class.class.settings.kind_of(method)) {
         (asked, declared) if asked == declared => return Ok(()),
         (MethodKind::Task, _) => ("no longer a task", restore),
         (MethodKind::Workflow, _) => ("no longer a workflow", restore),
@@ -121,7 +122,7 @@ fn check_kind(class: &LoadedClass, call: &CallContext) -> Result<(), Problem> {
             "start it on an object, with an asynchronous call or a message",
         ),
     };
-    Err(Problem::not_run(Code::Invalid, format!("`{}` is {what}", call.method)).hint(hint))
+    Err(Problem::not_run(Code::Invalid, format!("`{method}` is {what}")).hint(hint))
 }
 
 /// The guest sees the span of its own run: what it calls elsewhere belongs below that.

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use oprc_odgm::OutgoingMessage;
-use oprc_telemetry::trace::{KeyValue, Span};
+use oprc_odgm::{MessageKind, OutgoingMessage};
+use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 
 /// The span name of a method's or function's run.
 pub(crate) fn run_name(class: &str, method: &str) -> Cow<'static, str> {
@@ -38,7 +38,16 @@ pub(crate) fn partition(group: u64) -> KeyValue {
 pub(super) fn mark_messages(messages: &mut [OutgoingMessage]) {
     let sender = Span::current().traceparent().unwrap_or_default();
     for outgoing in messages {
-        outgoing.message.traceparent.clone_from(&sender);
-        outgoing.message.delayed = outgoing.due_ms > 0;
+        let message = &mut outgoing.message;
+        if outgoing.due_ms > 0 && message.kind() == MessageKind::Workflow {
+            // Each run of a delayed message begins a trace. That of a workflow begins here, so that all its turns share it.
+            let name = || format!("timer {}/{}", message.class, message.method).into();
+            let root = Span::current().linked_span(SpanKind::Producer, name);
+            message.traceparent = root.traceparent().unwrap_or_default();
+            root.end();
+        } else {
+            message.traceparent.clone_from(&sender);
+            message.delayed = outgoing.due_ms > 0;
+        }
     }
 }

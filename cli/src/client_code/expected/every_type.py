@@ -20,7 +20,9 @@ import urllib.error
 import urllib.parse
 import urllib.request
 import uuid
-from typing import Any, Literal, TypedDict
+from typing import Any, Generic, Literal, TypedDict, TypeVar
+
+_T = TypeVar("_T")
 
 # Error codes after which the same call can succeed.
 _TEMPORARY = {"call-timeout", "deadline", "no-quorum", "overloaded", "unavailable"}
@@ -144,17 +146,27 @@ class EveryType:
         """Calls `set-picture`. Its own error has the type `bytes`."""
         self._call("set-picture", {"picture": picture, "is-public": is_public}, error="bytes")
 
+    def ship(self) -> WorkflowCall[int]:
+        """Calls `ship`."""
+        return self._call("ship", {}, workflow=True)
+
     def _call(
-        self, method: str, arguments: dict[str, Any], readonly: bool = False, result: Any = None, error: Any = None
+        self, method: str, arguments: dict[str, Any], readonly: bool = False, result: Any = None, error: Any = None,
+        workflow: bool = False,
     ) -> Any:
-        """Calls a method until it has an outcome or the time is over. `result` and `error` say where bytes are."""
+        """Calls a method. `result` and `error` say where bytes are."""
+        body = json.dumps(arguments, allow_nan=False, default=_base64_text).encode()
+        value = self._request("POST", f"classes/Every-type/{self._target}/{method}", body, readonly, error)
+        return WorkflowCall(self, value["id"], result, error) if workflow else _with_bytes(value, result)
+
+    def _request(self, verb: str, path: str, body: bytes | None = None, readonly: bool = False, error: Any = None) -> Any:
+        """Sends a request until it has an outcome or the time is over."""
         headers = {
             "Accept": "application/json",
             "Content-Type": "application/json",
             "Idempotency-Key": self._idempotency_key or str(uuid.uuid4()),
         }
-        url = f"{self._client._url}/api/v1/classes/Every-type/{self._target}/{method}"
-        body = json.dumps(arguments, allow_nan=False, default=_base64_text).encode()
+        url = f"{self._client._url}/api/v1/{path}"
         is_repeatable = readonly or self._target != "functions"
         end = time.monotonic() + self._timeout
         pause = 0.1
@@ -162,11 +174,11 @@ class EveryType:
         while True:
             left = max(end - time.monotonic(), 0.001)
             headers["X-Request-Timeout-Ms"] = str(min(max(int(left * 1000), 1), 120_000))
-            request = urllib.request.Request(url, body, headers, method="POST")
+            request = urllib.request.Request(url, body, headers, method=verb)
             if self._client._api_key is not None:
                 request.add_unredirected_header("Authorization", f"Bearer {self._client._api_key}")
             try:
-                return _with_bytes(_send(request, left + 1), result)
+                return _send(request, left + 1)
             except CallError as failure:
                 if failure._can_retry:
                     failure.may_have_taken_effect |= is_uncertain
@@ -178,6 +190,27 @@ class EveryType:
                     raise
             time.sleep(wait)
             pause = min(pause * 2, 2.0)
+
+
+class WorkflowCall(Generic[_T]):
+    """A workflow that was started. `id` is that of its asynchronous call."""
+
+    def __init__(self, target: EveryType, id: str, result: Any, error: Any) -> None:
+        self._target, self.id, self._result, self._error = target, id, result, error
+
+    def result(self) -> _T:
+        """Waits for its end, without a time limit. Raises `CallError` if it has failed; its finished steps stand."""
+        while True:
+            call = self._target._request("GET", f"invocations/{self.id}?wait=5s")
+            if call["state"] in ("done", "failed"):
+                break
+        if problem := call.get("problem"):
+            raise CallError(problem["code"], problem["detail"], True, _with_bytes(problem.get("error"), self._error))
+        return _with_bytes(call.get("result"), self._result)
+
+    def cancel(self) -> None:
+        """Cancels it. It runs on while it compensates, and decides its result itself."""
+        self._target._request("POST", f"invocations/{self.id}/cancel")
 
 
 def _send(request: urllib.request.Request, timeout: float) -> Any:

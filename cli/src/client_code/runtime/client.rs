@@ -76,6 +76,45 @@ struct ProblemDocument {
     error: Option<serde_json::Value>,
 }
 
+/// The state of an asynchronous call.
+#[derive(Deserialize)]
+struct InvocationDocument {
+    id: String,
+    state: String,
+    #[serde(default)]
+    result: serde_json::Value,
+    problem: Option<ProblemDocument>,
+}
+
+/// A workflow that was started.
+#[derive(Debug, Clone)]
+pub struct WorkflowCall<T> {
+    /// The id of its asynchronous call.
+    pub id: String,
+    target: MyClass,
+    result: std::marker::PhantomData<fn() -> T>,
+}
+
+impl<T: DeserializeOwned> WorkflowCall<T> {
+    /// Waits for its end, without a time limit. If it has failed, its finished steps stand.
+    pub async fn result(&self) -> Result<T, CallError> {
+        let path = format!("{}?wait=5s", self.id);
+        loop {
+            let call: InvocationDocument = self.target.send_retrying(&path, None, true).await?;
+            if call.state == "done" || call.state == "failed" {
+                let unexpected = |error: serde_json::Error| CallError::new("unexpected-response", error.to_string(), true, None);
+                let Some(problem) = call.problem else { return serde_json::from_value(call.result).map_err(unexpected) };
+                return Err(CallError { error: problem.error, ..CallError::new(&problem.code, problem.detail, true, None) });
+            }
+        }
+    }
+
+    /// Cancels it. It runs on while it compensates, and decides its result itself.
+    pub async fn cancel(&self) -> Result<(), CallError> {
+        self.target.send_retrying::<InvocationDocument>(&format!("{}/cancel", self.id), Some(""), false).await.map(drop)
+    }
+}
+
 /// Bytes, which are base64 text in JSON.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Bytes(pub Vec<u8>);
@@ -128,7 +167,7 @@ impl fmt::Debug for MyClassClient {
 
 impl MyClassClient {
     pub fn new(url: &str) -> Self {
-        let url = format!("{}/api/v1/classes/class-name", url.trim_end_matches('/'));
+        let url = format!("{}/api/v1", url.trim_end_matches('/'));
         Self { http: reqwest::Client::new(), url, api_key: None, timeout: Duration::from_secs(10) }
     }
 
@@ -149,12 +188,12 @@ impl MyClassClient {
     /// The methods of an object.
     pub fn object(&self, id: &str) -> MyClass {
         let id: String = id.bytes().map(path_character).collect();
-        self.target(format!("{}/objects/{id}/invoke", self.url), true)
+        self.target(format!("{}/classes/class-name/objects/{id}/invoke", self.url), true)
     }
 
     /// The functions of the class. They have no object, so a call is only retried if it did not run.
     pub fn functions(&self) -> MyClass {
-        self.target(format!("{}/functions", self.url), false)
+        self.target(format!("{}/classes/class-name/functions", self.url), false)
     }
 
     fn target(&self, url: String, is_object: bool) -> MyClass {
@@ -180,7 +219,16 @@ impl MyClass {
 
     // methods
 
-    /// Calls a method until it has an outcome or the time is over.
+    async fn start_workflow<T, const N: usize>(
+        &self,
+        method: &str,
+        arguments: [(&str, serde_json::Value); N],
+    ) -> Result<WorkflowCall<T>, CallError> {
+        let call: InvocationDocument = self.call_method(method, arguments, false).await?;
+        let target = self.client.target(format!("{}/invocations", self.client.url), true);
+        Ok(WorkflowCall { id: call.id, target, result: std::marker::PhantomData })
+    }
+
     async fn call_method<T: DeserializeOwned, const N: usize>(
         &self,
         method: &str,
@@ -189,16 +237,21 @@ impl MyClass {
     ) -> Result<T, CallError> {
         let arguments = arguments.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
         let body = serde_json::Value::Object(arguments).to_string();
+        self.send_retrying(method, Some(&body), is_readonly).await
+    }
+
+    /// Sends a request until it has an outcome or the time is over: a POST, or a GET if there is no body.
+    async fn send_retrying<T: DeserializeOwned>(&self, path: &str, body: Option<&str>, is_readonly: bool) -> Result<T, CallError> {
         let key = self.idempotency_key.clone().unwrap_or_else(|| format!("{:016x}{:016x}", random(), random()));
         let end = Instant::now() + self.client.timeout;
         let mut pause = Duration::from_millis(100);
         let mut is_uncertain = false;
         loop {
             let left = end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
-            let mut failure = match self.send_once(method, &key, body.clone(), left).await {
+            let mut failure = match self.send_once(path, &key, body, left).await {
                 Ok(result) => {
                     let unexpected = |error: serde_json::Error| {
-                        CallError::new("unexpected-response", format!("result of {method}: {error}"), true, None)
+                        CallError::new("unexpected-response", format!("result of {path}: {error}"), true, None)
                     };
                     return serde_json::from_slice(&result).map_err(unexpected);
                 }
@@ -218,9 +271,10 @@ impl MyClass {
     }
 
     /// Sends a request once. Returns the JSON text of the result.
-    async fn send_once(&self, method: &str, key: &str, body: String, left: Duration) -> Result<Vec<u8>, CallError> {
-        let url = format!("{}/{method}", self.url);
-        let mut request = self.client.http.post(&url).timeout(left + Duration::from_secs(1));
+    async fn send_once(&self, path: &str, key: &str, body: Option<&str>, left: Duration) -> Result<Vec<u8>, CallError> {
+        let url = format!("{}/{path}", self.url);
+        let verb = if body.is_some() { reqwest::Method::POST } else { reqwest::Method::GET };
+        let mut request = self.client.http.request(verb, &url).timeout(left + Duration::from_secs(1));
         if let Some(api_key) = &self.client.api_key {
             request = request.bearer_auth(api_key);
         }
@@ -229,7 +283,7 @@ impl MyClass {
             .header("Content-Type", "application/json")
             .header("Idempotency-Key", key)
             .header("X-Request-Timeout-Ms", left.as_millis().clamp(1, 120_000).to_string())
-            .body(body);
+            .body(body.unwrap_or_default().to_owned());
         let unreachable = |error: reqwest::Error| {
             let is_useless = error.is_builder();
             let was_sent = !is_useless && !error.is_connect();

@@ -45,6 +45,16 @@ export interface CallOptions {
   idempotencyKey?: string;
 }
 
+/** A workflow that was started. */
+export interface WorkflowCall<T> {
+  /** The id of its asynchronous call. */
+  readonly id: string;
+  /** Waits for its end, without a time limit. Throws a `CallError` if it has failed; its finished steps stand. */
+  result(): Promise<T>;
+  /** Cancels it. It runs on while it compensates, and decides its result itself. */
+  cancel(): Promise<void>;
+}
+
 // types
 
 /** A client of one server. */
@@ -79,16 +89,30 @@ export class MyClass {
 
   // methods
 
-  /** Calls a method until it has an outcome or the time is over. */
+  /** Calls a method, or starts a workflow. */
   async #call(method: string, args: object, rules: CallRules = {}): Promise<any> {
-    const { url, isObject, apiKey, timeoutMs = 10_000, idempotencyKey = randomKey() } = this.#target;
+    const { url } = this.#target;
+    const value = await this.#request("POST", `${url}/${method}`, toJson(args), rules);
+    if (!rules.workflow) return fromJson(value, rules.result);
+    const location = `${url.slice(0, url.lastIndexOf("/api/v1/"))}/api/v1/invocations/${value.id}`;
+    const result = async () => {
+      let call = value;
+      while (call.state !== "done" && call.state !== "failed") call = await this.#request("GET", `${location}?wait=5s`);
+      if (!call.problem) return fromJson(call.result ?? null, rules.result);
+      throw new CallError(call.problem.code, call.problem.detail, true, fromJson(call.problem.error, rules.error));
+    };
+    return { id: value.id, result, cancel: async () => void (await this.#request("POST", `${location}/cancel`)) };
+  }
+
+  /** Sends a request until it has an outcome or the time is over. */
+  async #request(method: string, url: string, body: string | null = null, rules: CallRules = {}): Promise<any> {
+    const { isObject, apiKey, timeoutMs = 10_000, idempotencyKey = randomKey() } = this.#target;
     const headers: { [name: string]: string } = {
       "Accept": "application/json",
       "Content-Type": "application/json",
       "Idempotency-Key": idempotencyKey,
     };
     if (apiKey !== undefined) headers["Authorization"] = `Bearer ${apiKey}`;
-    const body = toJson(args);
     const isRepeatable = isObject || rules.readonly === true;
     const end = Date.now() + timeoutMs;
     let isUncertain = false;
@@ -96,9 +120,9 @@ export class MyClass {
       const left = Math.max(end - Date.now(), 1);
       headers["X-Request-Timeout-Ms"] = String(Math.min(Math.ceil(left), 120_000));
       const signal = AbortSignal.timeout(left + 1_000);
-      const request = { method: "POST", headers, body, signal };
-      const { value, failure, retryAfterMs } = await send(`${url}/${method}`, request);
-      if (failure === undefined) return fromJson(value, rules.result);
+      const request = { method, headers, body, signal };
+      const { value, failure, retryAfterMs } = await send(url, request);
+      if (failure === undefined) return value;
       if (retryAfterMs !== undefined) failure.mayHaveTakenEffect ||= isUncertain;
       isUncertain = failure.mayHaveTakenEffect;
       const wait = Math.max(pause * (0.5 + Math.random() / 2), retryAfterMs ?? 0);
@@ -119,6 +143,7 @@ interface CallTarget extends ClientOptions, CallOptions {
 
 interface CallRules {
   readonly?: boolean;
+  workflow?: boolean;
   result?: JsonRule;
   error?: JsonRule;
 }

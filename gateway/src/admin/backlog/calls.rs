@@ -36,6 +36,8 @@ pub(crate) struct ListedCallDocument {
     object: Option<String>,
     /// Null for a write, and for a stored outcome.
     method: Option<String>,
+    /// `task` or `workflow` for a message in the inbox that runs one. It stays there until that has ended.
+    job: Option<&'static str>,
     /// The authenticated client, if it is known.
     caller: Option<String>,
     /// The sender of a message, or the caller of a nested call. Null for a stored outcome.
@@ -75,6 +77,7 @@ impl ListedCallDocument {
             id: id_to_cancel(class, reader, &call),
             caller: caller.map(str::to_owned),
             state: call.state().as_str(),
+            job: call.job.map(|_| call.job().as_str()),
             object: call.object,
             method: call.method,
             sender: call.sender.map(|sender| CallSenderDocument {

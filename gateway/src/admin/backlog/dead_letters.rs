@@ -29,9 +29,9 @@ use crate::http::{Json, Listing, ListingKind, PageParams, Path, Query, other_lis
 /// The id of a dead letter in the cluster: the group of its partition and its id there. As text
 /// `GROUP-INDEX-NTH`, in hexadecimal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct GlobalDeadLetterId {
-    group: u64,
-    local: DeadLetterId,
+pub(super) struct GlobalDeadLetterId {
+    pub(super) group: u64,
+    pub(super) local: DeadLetterId,
 }
 
 impl GlobalDeadLetterId {
@@ -43,7 +43,7 @@ impl GlobalDeadLetterId {
         Some(Self { group, local }).filter(|id| id.text() == text)
     }
 
-    fn text(self) -> String {
+    pub(super) fn text(self) -> String {
         let DeadLetterId { index, position } = self.local;
         format!("{:x}-{index:x}-{position:x}", self.group)
     }

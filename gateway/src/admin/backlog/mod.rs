@@ -1,7 +1,9 @@
-//! The work of a class that is not finished: calls that wait, turns that hold their objects, and messages that have failed.
+//! The work of a class that is not finished: calls that wait, tasks, workflows, turns that hold their objects, and messages that have failed.
 
 pub(crate) mod calls;
 pub(crate) mod dead_letters;
+pub(crate) mod job_documents;
+pub(crate) mod jobs;
 pub(crate) mod object_locks;
 mod pager;
 mod turn_effects;

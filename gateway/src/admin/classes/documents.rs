@@ -2,7 +2,8 @@
 
 use oprc_types::access::ClassPatterns;
 use oprc_types::catalog::{
-    CatalogView, Class, ClassLimits, Colocation, InstancePolicy, Method, Param, Schedule,
+    CatalogView, Class, ClassLimits, Colocation, InstancePolicy, Method, MethodKind, Param,
+    Schedule,
 };
 use oprc_types::clock::now_ms;
 use oprc_types::limits::LIMIT_SETTINGS;
@@ -274,6 +275,7 @@ impl<'a> From<&'a Schedule> for ScheduleDocument<'a> {
 /// A method with its WIT types.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Method)]
+#[allow(clippy::struct_excessive_bools, reason = "the members of the JSON")]
 pub(crate) struct MethodDocument<'a> {
     name: &'a str,
     /// The documentation in the source; absent if the component declares none.
@@ -287,6 +289,12 @@ pub(crate) struct MethodDocument<'a> {
     readonly: bool,
     /// The method commits together with everything that it calls.
     atomic: bool,
+    /// Only a method of the class can start it. Absent unless it is true.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    task: bool,
+    /// Each call is asynchronous, and needs an object. Absent unless it is true.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    workflow: bool,
 }
 
 /// A parameter of a method.
@@ -310,6 +318,8 @@ pub(crate) fn methods<'a>(class: &'a Class) -> Vec<MethodDocument<'a>> {
         result: Some(method.result.as_str()).filter(|result| !result.is_empty()),
         readonly: method.readonly,
         atomic: class.settings.is_atomic(&method.name),
+        task: class.settings.kind_of(&method.name) == MethodKind::Task,
+        workflow: class.settings.kind_of(&method.name) == MethodKind::Workflow,
     };
     class.methods.iter().map(document).collect()
 }

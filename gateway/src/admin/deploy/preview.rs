@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oprc_types::access::ClassPatterns;
 use oprc_types::catalog::{
-    Class, Colocation, ConfigValue, InstancePolicy, MissedRuns, Schedule, SocketMethods,
-    StuckTurnPolicy, Trigger,
+    Class, Colocation, ConfigValue, InstancePolicy, MethodKind, MissedRuns, Schedule,
+    SocketMethods, StuckTurnPolicy, Trigger,
 };
 use oprc_types::limits::LIMIT_SETTINGS;
 use serde::Serialize;
@@ -66,6 +66,9 @@ fn settings(class: &Class) -> Settings {
         let mut text = method.signature();
         text.extend(method.readonly.then_some(", read-only"));
         text.extend(settings.is_atomic(&method.name).then_some(", atomic"));
+        let kind = settings.kind_of(&method.name);
+        text.extend((kind == MethodKind::Task).then_some(", task"));
+        text.extend((kind == MethodKind::Workflow).then_some(", workflow"));
         texts.insert(format!("method {}", method.name), text);
     }
     if let Some(state) = &class.state {

@@ -91,6 +91,7 @@ pub(crate) async fn read(
 /// Cancel an asynchronous call
 ///
 /// The call fails with `conflict` and takes no effect, and the calls that wait behind it run. A call that has finished does not change.
+/// A workflow stays `running` until its code has handled the cancellation, and decides its outcome itself.
 /// Administrators can cancel the calls of others.
 #[utoipa::path(post, path = "/api/v1/invocations/{invocation}/cancel", operation_id = "cancelInvocation",
     responses((status = 200, description = "The state afterwards.", body = InvocationDocument)))]
@@ -241,6 +242,9 @@ pub(crate) struct InvocationDocument {
     /// The number of failed attempts of a pending call, or of one that failed because it used them up.
     #[serde(skip_serializing_if = "Option::is_none")]
     attempts: Option<u32>,
+    /// The id of the workflow that the call runs, until the call has finished. The response that accepts the call can lack it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    workflow: Option<String>,
 }
 
 /// JSON results as they are; other bytes as `{"$base64": "..."}`, like field values.
@@ -261,6 +265,7 @@ impl InvocationDocument {
             result: invoked.and_then(ResultDocument::new),
             problem: invocation.problem.as_ref().and_then(problem_document),
             attempts: Some(invocation.attempts).filter(|attempts| *attempts > 0),
+            workflow: invocation.workflow.clone(),
         }
     }
 }

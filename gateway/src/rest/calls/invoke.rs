@@ -4,6 +4,7 @@ use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use oprc_types::access::Action;
+use oprc_types::error::Code;
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::json::parse_document;
 use oprc_types::wire::{Consistency, Invoked, PayloadForm};
@@ -45,7 +46,7 @@ impl IntoParams for GuestHeaders {
 /// Call a method of an object
 ///
 /// The body contains the arguments: an object by parameter name, or an array by position. Without arguments the body is optional. If the
-/// only parameter is a `list<u8>`, the body may also be raw bytes.
+/// only parameter is a `list<u8>`, the body may also be raw bytes. The call of a workflow is always asynchronous.
 #[utoipa::path(post, path = "/api/v1/classes/{class}/objects/{id}/invoke/{method}", operation_id = "invokeMethod",
     params(ConsistencyParam, IdempotencyKey, Prefer, GuestHeaders),
     request_body(content((Option<Value> = JSON), (Option<Octets> = OCTETS))),
@@ -218,26 +219,24 @@ async fn run(
         headers: guest_headers(headers)?,
         protocol: Protocol::Rest,
     };
-    if prefers_async(headers) {
-        if consistency.is_some_and(|consistency| consistency != Consistency::Lease) {
-            let error = ApiError::invalid("an asynchronous call has no consistency");
-            return Err(
-                error.hint("omit the parameter consistency, or the header Prefer: respond-async")
-            );
+    let is_workflow = || address.is_workflow(&context.state.catalog());
+    if !prefers_async(headers) && !is_workflow() {
+        match request.run(consistency).await {
+            Ok(invoked) => return respond(invoked, request.id),
+            // The host has rejected the call, and the gateway has learnt of the workflow meanwhile.
+            Err(error) if error.problem().kind() == Code::Invalid && is_workflow() => {}
+            Err(error) => {
+                let MethodAddress { class, object, .. } = address;
+                return Err(Box::pin(logs::add_output(context, class, object, error)).await);
+            }
         }
-        // boxed, like the error below, to keep the future of the common call small
-        return Box::pin(asynchronous::respond_accepted(request)).await;
     }
-    match request.run(consistency).await {
-        Ok(invoked) => respond(invoked, request.id),
-        Err(error) => Err(Box::pin(logs::add_output(
-            context,
-            address.class,
-            address.object,
-            error,
-        ))
-        .await),
+    if consistency.is_some_and(|consistency| consistency != Consistency::Lease) {
+        let error = ApiError::invalid("an asynchronous call has no consistency");
+        return Err(error.hint("omit the parameter consistency"));
     }
+    // boxed, like the error above, to keep the future of the common call small
+    Box::pin(asynchronous::respond_accepted(request)).await
 }
 
 /// 200 with the result as the body, or 204 for a method without a result.

@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 use oprc_mesh::cluster_client::{ClusterRequest, Idempotency, Target};
 use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{CatalogView, Class};
+use oprc_types::catalog::{CatalogView, Class, MethodKind};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Answer, Consistency, Header, Invoke, Invoked, Op, PayloadForm};
@@ -60,6 +60,17 @@ impl MethodAddress<'_> {
             catalog.check_public(self.class, self.object, method)?;
         }
         Ok(name)
+    }
+
+    /// Whether the call starts a workflow, as far as `catalog` knows.
+    pub(super) fn is_workflow(&self, catalog: &CatalogView) -> bool {
+        let class = catalog.class(self.class.as_str());
+        class.zip(self.object).is_some_and(|(class, object)| {
+            let settings = &class.serving(CallTarget::Object(object)).settings;
+            let name = || catalog.exported_name(self.class, self.object, self.method);
+            !settings.workflows.is_empty()
+                && settings.kind_of(name().as_str()) == MethodKind::Workflow
+        })
     }
 
     /// The methods of `[class.socket]` trust the id of the connection in their arguments, and clients can learn the ids of others.

@@ -10,9 +10,11 @@
  * Its public methods can be called. The doc comment of a method describes it to callers. There, the tag `@readonly` marks a method
  * that only reads, and `@atomic` one that commits together with the objects that it calls.
  *
+ * Work that takes long is a {@link task}, or a workflow: a method whose first parameter is a {@link Flow}.
+ *
  * To change the stored shape, declare `static stateVersion = 2` and `static upgradeState(from: number, state: StoredState)`.
  *
- * A unit test creates the class with `new` and calls its methods. Messages, timers and events then have no effect, and
+ * A unit test creates the class with `new` and calls its methods. Messages, timers, tasks, signals and events then have no effect, and
  * calls of other objects throw. `oprc-sdk/testing` runs tests with a server.
  *
  * @module
@@ -108,17 +110,32 @@ export type Stored<T> = T extends Date | Uint8Array
             ? { [K in keyof T]: Stored<T[K]> }
             : T;
 
-/** The methods of `T`, called on another object. */
+/** Whether a method with the parameters `A` is a workflow. The second condition is for `any`. */
+export type IsWorkflow<A> = A extends [infer First extends Flow, ...unknown[]] ? (unknown extends First ? false : true) : false;
+
+/** The arguments that a caller passes for the parameters `A`: all but the flow. */
+export type Passed<A extends unknown[]> = IsWorkflow<A> extends true ? (A extends [unknown, ...infer Rest] ? Rest : never) : A;
+
+/** The methods of `T`, called on another object. A method cannot wait for a workflow. */
 export type Remote<T> = {
   [K in keyof T as T[K] extends (...args: never) => unknown ? K : never]: T[K] extends (...args: infer A) => infer R
-    ? (...args: A) => Awaited<R>
+    ? IsWorkflow<A> extends true
+      ? never
+      : (...args: A) => Awaited<R>
     : never;
 };
 
 /** The methods of `T`, called later. */
 export type Later<T> = {
   [K in keyof T as T[K] extends (...args: never) => unknown ? K : never]: T[K] extends (...args: infer A) => unknown
-    ? (...args: A) => void
+    ? (...args: Passed<A>) => void
+    : never;
+};
+
+/** The methods of `T`, called as a step of a workflow. */
+export type Steps<T> = {
+  [K in keyof T as T[K] extends (...args: never) => unknown ? K : never]: T[K] extends (...args: infer A) => infer R
+    ? (...args: Passed<A>) => Step<Awaited<R>>
     : never;
 };
 
@@ -191,6 +208,114 @@ export function find<T>(className: string, query?: Query<keyof T & string>): Pag
  * `message<Stock>("Stock", "apple", { delay: 60_000 }).release(3)`.
  */
 export function message<T>(className: string, id: string, due?: Due): Later<T>;
+/** Sends a message to this object. That is how a method starts a workflow: `message<Order>().checkout(items)`. */
+export function message<T>(): Later<T>;
+
+/**
+ * Sends a message that gets exactly one reply: `request<Stock>("Stock", "apple", { reply: "reserved" }).reserve(3)`. The public method
+ * `reply` of this object gets the {@link Outcome} with this `key`, which by default is the exported name of the called method.
+ */
+export function request<T>(className: string, id: string, options: { reply: string; key?: string }): Later<T>;
+
+/** The only parameter of a method that gets the reply to a task or request. Leave the method out of `allow.methods` in the manifest. */
+export type Outcome<T = unknown> = Success<T> | Failure;
+
+export interface Success<T> {
+  ok: true;
+  /** The key of the task or request. */
+  key: string;
+  value: T;
+}
+
+export interface Failure {
+  ok: false;
+  /** The key of the task or request. */
+  key: string;
+  /** `function-error` for a {@link MethodError}, `cancelled`, or the problem of the last attempt, such as `trap`. */
+  code: string;
+  /** A description for people. */
+  detail: string;
+  /** The payload of the {@link MethodError}. */
+  error?: unknown;
+}
+
+/**
+ * Starts a static method of this class as a task, if this method succeeds: `task(Chat.generate, { reply: "answered" })(messages)`.
+ * It can run for minutes, while the object answers other calls. After any exception but a {@link MethodError}, it runs again.
+ */
+export function task<A extends unknown[]>(method: (...args: A) => unknown, options?: TaskOptions): (...args: A) => void;
+
+export type TaskOptions = {
+  /** Names the task within this object. An unfinished task with this key is cancelled. By default it is unique. */
+  key?: string;
+  /** The public method of this object that gets the {@link Outcome}, exactly once. */
+  reply?: string;
+};
+
+/** Cancels a task of this object, if it is unfinished when this method commits. Its reply tells whether it was. */
+export function cancelTask(key: string): void;
+
+/** In a task: sends a value to the event streams and WebSockets of its object at once. It is encoded as by {@link emit}. */
+export function publish(topic: string, value: unknown): void;
+
+/** A step that a workflow can wait for. It is rejected with a {@link StepError}. */
+export interface Step<T> extends Promise<T> {
+  /** Its name. */
+  readonly step: string;
+}
+
+/** Why a step has no result. Its `code` can also be `cancelled`, or `timeout` for a signal. If it is not caught, the workflow fails. */
+export class StepError extends CallError {
+  /** The name of the step. */
+  readonly step: string;
+}
+
+/**
+ * The first parameter of a workflow: a method that can wait for days, while its object answers other calls.
+ *
+ * After each wait, the method runs again from its beginning, and the steps that have ended return their recorded results. So each
+ * step needs a name of its own. `Promise.all` waits for several. The changes of a workflow are stored also if it throws a `MethodError`.
+ */
+export interface Flow {
+  /** The id of this workflow, for {@link signal} and {@link cancelWorkflow}. */
+  readonly id: string;
+
+  /**
+   * Runs `body` once, and records its result or its {@link MethodError}. Before its last wait, a workflow can change state, emit and
+   * send only here. Also read state, the time and random numbers here. The result cannot contain instances of your own classes.
+   */
+  step<T>(name: string, body: () => T extends PromiseLike<unknown> ? never : T): T;
+
+  /** Calls a method or workflow of any object, exactly once: `await flow.call<Stock>("reserve", "Stock", "apple").take(3)`. */
+  call<T>(name: string, className: string, id: string): Steps<T>;
+
+  /** Runs a static method of this class as a {@link task}. */
+  task<A extends unknown[], R>(name: string, method: (...args: A) => R, ...args: NoInfer<A>): Step<Awaited<R>>;
+
+  /** Waits for some milliseconds, or until a time. */
+  sleep(name: string, until: number | Date): Step<void>;
+
+  /**
+   * Takes the oldest {@link signal} with this name, or fails after `timeout` milliseconds. `step` is the name of the step, by default
+   * that of the signal. `T` is not checked.
+   */
+  signal<T = unknown>(name: string, options?: { timeout?: number; step?: string }): Step<T>;
+
+  /** Waits for the step that ends first. The others are given up: a task is cancelled, no signal is taken, and a call goes on. */
+  race<S extends Step<unknown>[]>(...steps: S): Promise<{ step: string; value: Awaited<S[number]> }>;
+}
+
+/**
+ * Sends a signal to all workflows of this object, or to the one with the id `workflow`. Each keeps it until it waits for it. The value
+ * cannot contain instances of your own classes.
+ */
+export function signal(name: string, value?: unknown, options?: { workflow?: string }): void;
+
+/** Cancels a workflow of this object: the steps that it waits for fail with `cancelled`, and it can compensate. */
+export function cancelWorkflow(id: string): void;
+
+/** Cancels all workflows of this object. */
+export function cancelWorkflows(): void;
 
 /**
  * Sets a timer, a message to this object: `timer<Order>("expiry", { delay: 60_000 }).expire()`. It replaces the timer with
@@ -229,8 +354,10 @@ export function config(name: string): string | undefined;
 
 /** The current call. */
 export const context: {
-  /** The class and the id of this object; undefined in a function. */
+  /** The class and the id of this object; undefined in a function or task. */
   readonly self: { class: string; id: string } | undefined;
+  /** In a task: the object that has started it, its key, and the number of this attempt, from 1. */
+  readonly task: { owner: { class: string; id: string }; key: string; attempt: number } | undefined;
   /** The id of the call, which is the same in each retry. */
   readonly invocationId: string;
   /** The authenticated caller, such as `key:shop`. */

@@ -1,9 +1,26 @@
-/** The methods of `T` on a test server. */
+import type { IsWorkflow, Passed } from "./index.js";
+
+/** The methods of `T` on a test server. A workflow returns as soon as it is accepted. */
 export type Tested<T> = {
   [K in keyof T as T[K] extends (...args: never) => unknown ? K : never]: T[K] extends (...args: infer A) => infer R
-    ? (...args: A) => Promise<Awaited<R>>
+    ? (...args: Passed<A>) => Promise<IsWorkflow<A> extends true ? WorkflowHandle<Awaited<R>> : Awaited<R>>
     : never;
 };
+
+/** A workflow that a test has started. */
+export interface WorkflowHandle<R> {
+  /** The id of its asynchronous call. */
+  readonly id: string;
+  /** Waits for its end, for up to 30 seconds. Throws a `CallError` if it has failed. */
+  result(): Promise<R>;
+  /** A workflow that waits is `running`. */
+  state(): Promise<"pending" | "running" | "done" | "failed">;
+  /** Lets the steps that it waits for fail with `cancelled`. */
+  cancel(): Promise<void>;
+}
+
+/** What a method has emitted, or a `task` has published. */
+export type Emitted = { topic: string; payload: unknown; task?: { key: string; attempt: number } };
 
 /** Where a test can let the server crash. */
 export type CrashPoint =
@@ -44,13 +61,16 @@ export class TestServer {
   /** The functions of a class, which run without an object. */
   functions<T>(className: string): Tested<T>;
 
+  /** What an object has emitted and published, from the beginning. It waits for more until the loop is left. */
+  events(className: string, id: string): AsyncGenerator<Emitted, void>;
+
   /** Names your own classes whose instances are arguments or results: `server.useClasses({ Money })`. */
   useClasses(classes: Record<string, Function>): void;
 
   /** Advances the clock by some milliseconds, and waits until the messages, timers and schedules that are due have run. */
   advance(ms: number): Promise<void>;
 
-  /** Waits until no message, timer or schedule is due. */
+  /** Waits until no message, timer or schedule is due, and no task runs. A workflow that waits does not count. */
   waitUntilIdle(): Promise<void>;
 
   /** Kills the server and starts it again. The objects keep their state. */

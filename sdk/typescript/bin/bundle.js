@@ -132,13 +132,15 @@ function sourceTable({ sources, mappings }) {
 }
 
 /** Returns the `code` of the bundle, its source `table`, and whether it `usesPromises`. */
-export async function bundle(entry, classes) {
+export async function bundle(entry, classes, hasWorkflows) {
   const draft = Object.entries((await pass({ entry, classes, prelude: [] }, false)).modules);
   const codeOf = (isWanted) => draft.flatMap(([id, { code }]) => (isWanted(id) ? code : [])).join(";\n");
   // the modules of the SDK import what they need
   const code = codeOf((id) => !isSdk(id) || id.startsWith(GENERATED));
   rejectMissingGlobals(codeOf(isOwn), code);
   const words = wordsOf(code);
+  // the SDK runs a workflow with promises, also one that is not `async`
+  if (hasWorkflows) words.add("Promise");
   const { modules, usesPromises } = globalsFor(words);
   const prelude = modules.map((path) => `import * as globals from ${JSON.stringify(path)}; Object.assign(globalThis, globals);`);
   prelude.push(...intlModules(code, codeOf(isOwn)));

@@ -43,8 +43,8 @@ function assembleWit(wit, folder, usesPromises) {
  *
  * Most of the time goes into compiling the engine. `isDevelopment` chooses its variant that is a third smaller, and runs more slowly.
  */
-export async function buildComponent({ entry, classes, wit, isDevelopment }) {
-  const { code, table, usesPromises } = await bundle(entry, classes);
+export async function buildComponent({ entry, classes, wit, hasWorkflows, isDevelopment }) {
+  const { code, table, usesPromises } = await bundle(entry, classes, hasWorkflows);
   const witPath = mkdtempSync(join(tmpdir(), "oprc-sdk-"));
   try {
     assembleWit(wit, witPath, usesPromises);

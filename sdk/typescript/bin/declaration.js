@@ -5,10 +5,11 @@ import { AMBIGUOUS, ANY_CLASS } from "../src/declaration.js";
 import { kebab, letters } from "../src/names.js";
 import { cacheCompiledCode, createProgram, ts } from "./compiler.js";
 import { Deriver, hasTag, UnsupportedType } from "./schema.js";
+import { outcomeValue, sdkCalls, takesFlow } from "./sdk_uses.js";
 
 const TYPES = "the types of JSON, undefined, bigint, Date, Uint8Array, Map, Set, and your own classes";
 /** The functions of the SDK whose first argument names a class, and whose type argument has its methods. */
-const CALLING = ["remote", "functions", "message"];
+const CALLING = ["remote", "functions", "message", "request", "call"];
 
 /**
  * Reads the classes with these `names` from the module `source`. `worldFunctions` are the exports of a hand-written world in camel case;
@@ -27,26 +28,29 @@ export function readDeclaration(source, names, worldFunctions) {
   const [mistake] = files.flatMap((file) => program.getSyntacticDiagnostics(file));
   if (mistake) throw new Error(`${place(mistake.file, mistake.start)}: ${ts.flattenDiagnosticMessageText(mistake.messageText, "\n")}`);
 
-  const reader = new Reader(program.getTypeChecker());
+  const reader = new Reader(program.getTypeChecker(), files);
   const found = reader.findClasses(file, names);
   // The states come first, so that a change of a method cannot change the name under which a class of values is stored.
   const states = found.map(({ name, type }) => reader.state(name, type));
-  const declared = found.map(({ name, exportName, type }, index) => {
-    return [name, { exportName, doc: reader.doc(type.symbol), state: states[index], methods: reader.methods(name, type, worldFunctions) }];
+  const declared = found.map(({ name, exportName, type, statics }, index) => {
+    const methods = reader.methods(name, type, statics, worldFunctions);
+    return [name, { exportName, doc: reader.doc(type.symbol), state: states[index], methods }];
   });
   const classes = Object.fromEntries(declared);
-  const callees = reader.callees(files, (name) => Object.hasOwn(classes, name));
+  const callees = reader.callees((name) => Object.hasOwn(classes, name));
   cacheCompiledCode();
   return { classes, callees, valueClasses: [...reader.valueClasses.values()], notes: reader.notes };
 }
 
 class Reader {
   #checker;
+  #calls;
   valueClasses = new Map();
   notes = [];
 
-  constructor(checker) {
+  constructor(checker, files) {
     this.#checker = checker;
+    this.#calls = sdkCalls(checker, files);
   }
 
   /** A name stands for the export with this name. One name can instead stand for the default export, or for the only class. */
@@ -54,8 +58,9 @@ class Reader {
     const checker = this.#checker;
     const module = checker.getSymbolAtLocation(file);
     const exported = (module ? checker.getExportsOfModule(module) : []).flatMap((symbol) => {
-      const [constructor] = checker.getTypeOfSymbol(symbol).getConstructSignatures();
-      return constructor ? [{ exportName: symbol.name, type: constructor.getReturnType() }] : [];
+      const statics = checker.getTypeOfSymbol(symbol);
+      const [constructor] = statics.getConstructSignatures();
+      return constructor ? [{ exportName: symbol.name, type: constructor.getReturnType(), statics }] : [];
     });
     const byDefault = exported.find((it) => it.exportName === "default");
     const defaultName = byDefault?.type.symbol?.valueDeclaration?.name?.text ?? "Main";
@@ -83,17 +88,27 @@ class Reader {
     }
   }
 
-  methods(className, type, worldFunctions) {
-    const marks = (member) => ({ doc: this.doc(member), readonly: hasTag(member, "readonly"), atomic: hasTag(member, "atomic") });
+  methods(className, type, statics, worldFunctions) {
+    // Other static methods are helpers, whose types need not be ones that can be passed.
+    const tasks = statics.getProperties().filter((it) => this.#isCallable(it) && (hasTag(it, "task") || this.#starts(it).length > 0));
+    const marks = (member) => ({
+      doc: this.doc(member),
+      readonly: hasTag(member, "readonly"),
+      atomic: hasTag(member, "atomic"),
+      task: tasks.includes(member),
+      workflow: takesFlow(this.#checker, this.#firstSignature(member)),
+    });
     if (worldFunctions) {
       const method = (name) => {
-        const member = type.getProperty(name);
+        const member = type.getProperty(name) ?? tasks.find((task) => task.name === name);
         if (!member || !this.#isCallable(member)) throw new Error(`the world exports ${name}, but the class has no such method`);
+        if (this.#replyValue(member)) throw new Error(`${name} takes an Outcome; with wit/world.wit, it takes the record that is declared there`);
         return [name, marks(member)];
       };
       return Object.fromEntries(worldFunctions.map(method));
     }
-    const members = this.#publicMethods(type);
+    for (const task of tasks) this.#checkReplies(className, type, task);
+    const members = [...this.#publicMethods(type), ...tasks];
     if (members.length === 0) throw new Error(`the class ${className} has no public methods`);
     checkClashes(`in ${className}, the methods`, members.map((member) => member.name));
     const method = (member) => {
@@ -113,18 +128,14 @@ class Reader {
   }
 
   /** Finds calls such as `remote<Stock>("Stock", id)`, for the classes that are not `isOwn`. */
-  callees(files, isOwn) {
+  callees(isOwn) {
     const callees = Object.create(null);
-    const visit = (node) => {
-      if (ts.isCallExpression(node) && node.typeArguments && node.arguments.length > 0 && this.#isCalling(node.expression)) {
-        const nameType = this.#checker.getTypeAtLocation(node.arguments[0]);
-        const name = nameType.isStringLiteral() ? nameType.value : ANY_CLASS;
-        const type = this.#checker.getTypeFromTypeNode(node.typeArguments[0]);
-        if (!isOwn(name)) this.#addCallee((callees[name] ??= Object.create(null)), type);
-      }
-      ts.forEachChild(node, visit);
-    };
-    files.forEach(visit);
+    for (const { args, typeArgument } of this.#calls.filter(({ name }) => CALLING.includes(name))) {
+      if (!typeArgument || args.length === 0) continue;
+      const nameType = this.#checker.getTypeAtLocation(args[0]);
+      const name = nameType.isStringLiteral() ? nameType.value : ANY_CLASS;
+      if (!isOwn(name)) this.#addCallee((callees[name] ??= Object.create(null)), this.#checker.getTypeFromTypeNode(typeArgument));
+    }
     return callees;
   }
 
@@ -132,10 +143,35 @@ class Reader {
     return ts.displayPartsToString(symbol?.getDocumentationComment(this.#checker)) || undefined;
   }
 
-  #isCalling(expression) {
-    const symbol = this.#checker.getSymbolAtLocation(expression);
-    const target = symbol?.flags & ts.SymbolFlags.Alias ? this.#checker.getAliasedSymbol(symbol) : symbol;
-    return CALLING.includes(target?.name) && ["Remote", "Later"].includes(target.valueDeclaration?.type?.typeName?.text);
+  /** The calls of `task` and `flow.task` that name a static method. */
+  #starts(member) {
+    const { symbol } = this.#checker.getTypeOfSymbol(member);
+    return this.#calls.filter(({ name, args }) => name === "task" && args[0] && this.#checker.getTypeAtLocation(args[0]).symbol === symbol);
+  }
+
+  /** The compiler cannot check `reply`, because the type of a static method does not lead to its class. */
+  #checkReplies(className, type, task) {
+    const checker = this.#checker;
+    const result = checker.getAwaitedType(this.#firstSignature(task).getReturnType());
+    for (const { isStep, args, node } of this.#starts(task)) {
+      const reply = args[1]?.properties?.find((option) => option.name?.text === "reply")?.initializer;
+      // An inherited task may be started by another class.
+      if (isStep || !reply || !ts.isStringLiteralLike(reply) || task.valueDeclaration?.parent !== type.symbol.valueDeclaration) continue;
+      const method = this.#publicMethods(type).find(({ name }) => name === reply.text);
+      const value = method && this.#replyValue(method);
+      if (value && checker.isTypeAssignableTo(result, value)) continue;
+      const wanted = `${reply.text}(outcome: Outcome<${checker.typeToString(result)}>)`;
+      throw new Error(`${place(node.getSourceFile(), node.getStart())}: ${className} needs the public method ${wanted} for this reply`);
+    }
+  }
+
+  /** `T` if a method takes an `Outcome<T>`. */
+  #replyValue(member) {
+    return outcomeValue(this.#checker, this.#firstSignature(member).parameters[0]);
+  }
+
+  #firstSignature(member) {
+    return this.#checker.getTypeOfSymbol(member).getCallSignatures()[0];
   }
 
   #addCallee(known, type) {
@@ -167,12 +203,17 @@ class Reader {
     if (overloads.length > 1 && !implementation) throw new UnsupportedType("its arguments", "it has several signatures");
     const signature = implementation ? checker.getSignatureFromDeclaration(implementation) : overloads[0];
     const deriver = new Deriver(checker, this.valueClasses);
+    const passed = signature.parameters.slice(takesFlow(checker, signature) ? 1 : 0);
     // The compiler calls a destructured parameter `__0`.
-    const paramNames = signature.parameters.map(({ name }, index) => (/^[_$]+\d*$/.test(name) ? `arg${index + 1}` : name));
-    const params = signature.parameters.map((param, index) => {
+    const paramNames = passed.map(({ name }, index) => (/^[_$]+\d*$/.test(name) ? `arg${index + 1}` : name));
+    const params = passed.map((param, index) => {
       const node = param.valueDeclaration;
       const isRest = Boolean(node?.dotDotDotToken);
-      const schema = deriver.value(checker.getTypeOfSymbol(param), `the parameter ${paramNames[index]}`);
+      const path = `the parameter ${paramNames[index]}`;
+      const replied = outcomeValue(checker, param);
+      // It is `json` in WIT. The host would reject a record with further members, and the reply would not arrive.
+      if (replied) return { schema: {}, outcome: deriver.value(replied, path) };
+      const schema = deriver.value(checker.getTypeOfSymbol(param), path);
       return { schema, isRest, isOptional: isRest || Boolean(node?.questionToken ?? node?.initializer) };
     });
     const returned = checker.getAwaitedType(signature.getReturnType()) ?? signature.getReturnType();

@@ -49,7 +49,9 @@ async function compile(wit, source, names, world) {
     }
     for (const folder of [wit, BUILD_FOLDER]) writeFile(join(folder, "world.wit"), printWorld(classes));
   }
-  return { classes, bytes: await buildComponent({ entry: entry(source, { classes, callees }), classes: valueClasses, wit, isDevelopment }) };
+  const hasWorkflows = Object.values(classes).some(({ methods }) => Object.values(methods).some((method) => method.workflow));
+  const bytes = await buildComponent({ entry: entry(source, { classes, callees }), classes: valueClasses, wit, hasWorkflows, isDevelopment });
+  return { classes, bytes };
 }
 
 /** Runs the compiler of the project, which prints the errors. */
@@ -82,7 +84,9 @@ function entry(source, declaration) {
 
 /** The content of the section `oprc:classes`, from which the host takes the interface, the comments and the marks of each class. */
 function describeClasses(classes, world) {
-  const method = ([name, { signature, doc, readonly, atomic }]) => [world?.get(name) ?? signature.name, { doc, readonly, atomic }];
+  const method = ([name, { signature, doc, readonly, atomic, task, workflow }]) => {
+    return [world?.get(name) ?? signature.name, { doc, readonly, atomic, task, workflow }];
+  };
   const described = Object.entries(classes).map(([name, { doc, methods }]) => {
     const exported = world ? undefined : `local:guest/${interfaceName(name)}`;
     return [name, { interface: exported, doc, methods: Object.fromEntries(Object.entries(methods).map(method)) }];

@@ -9,15 +9,18 @@ import { fromJson, parseSignature, toJson } from "./wit.js";
 
 /** Empty in a unit test. */
 let project = new Declaration();
+/** The constructors of its classes, by name. */
+let constructors = {};
 
-export function setDeclaration(declaration) {
+export function setDeclaration(declaration, classes) {
   project = declaration;
+  constructors = classes;
 }
 
 /** The name that a class has in the project. The only class of a component can be deployed under any name. */
 function declaredName(className) {
   const names = Object.keys(project.classes);
-  return names.length === 1 && className === host("context").self()?.class ? names[0] : className;
+  return names.length === 1 && className === (host("context").self() ?? host("tasks").current()?.owner)?.class ? names[0] : className;
 }
 
 /** An object whose methods pass their names and their arguments to `call`. */
@@ -68,7 +71,7 @@ export class Call {
 }
 
 /** The methods of a class, which pass a {@link Call} to `send`. */
-function methodsOf(className, send) {
+export function methodsOf(className, send) {
   return methods((name, args) => {
     const signature = host("objects").signature(className, name) ?? host("objects").signature(className, kebab(name));
     const declared = declaredName(className);
@@ -106,13 +109,63 @@ export function functions(className) {
   return methodsOf(className, (call) => result(className, call, invoke));
 }
 
+/** The object of the running method, which needs one for `what`. */
+function ownObject(what) {
+  const self = host("context").self();
+  if (!self) throw new Error(`a function without an object has no ${what}`);
+  return self;
+}
+
 export function message(className, id, due) {
-  return send({ class: className, id }, due);
+  return send(arguments.length === 0 ? ownObject("messages") : { class: className, id }, due);
+}
+
+export function request(className, id, { reply, key }) {
+  const to = { class: className, id };
+  return methodsOf(className, (call) => host("messages").request(to, call.method, call.payload, replyName(reply), key ?? call.method));
+}
+
+/** The exported name of this object's method for a reply. With another parameter, it would fail only when the reply arrives. */
+function replyName(name) {
+  const className = declaredName(ownObject("replies").class);
+  const exported = own(project.classes, className)?.methods;
+  const method = own(exported, name);
+  // the methods of a hand-written world have no `types`
+  const params = method?.types?.params;
+  const takesReply = params ? params.length === 1 && params[0].outcome : method;
+  if (exported && !takesReply) {
+    throw new TypeError(`${className}.${name} cannot get a reply: it must be a public method whose only parameter is an Outcome`);
+  }
+  return kebab(name);
+}
+
+/** The {@link Call} of a static method of this object's class. */
+export function taskCall(method, args) {
+  const self = ownObject("tasks");
+  const className = declaredName(self.class);
+  const exported = own(project.classes, className)?.methods;
+  const name = exported ? Object.keys(exported).find((name) => exported[name].task && constructors[className][name] === method) : method.name;
+  if (name === undefined) {
+    const remedy = "it must be a static method of that class; if it is one, mark it with /** @task */";
+    throw new TypeError(`${method?.name || "the function"} is no task of ${className}: ${remedy}`);
+  }
+  return new Call(project, className, name, exported?.[name].signature ? undefined : host("objects").signature(self.class, name), args);
+}
+
+export function task(method, { key, reply } = {}) {
+  return (...args) => {
+    const call = taskCall(method, args);
+    noteWrite();
+    host("tasks").start(call.method, call.payload, key, reply && replyName(reply));
+  };
+}
+
+export function cancelTask(key) {
+  host("tasks").cancel(key);
 }
 
 export function timer(key, due) {
-  const self = host("context").self();
-  if (!self) throw new Error("a function without an object has no timers");
+  const self = ownObject("timers");
   noteWrite();
   return send(self, due, key);
 }
@@ -127,13 +180,14 @@ export function expire(field, delay) {
 }
 
 /** QuickJS would wrap a negative number to a time in the far future. NaN throws. */
-const milliseconds = (time) => BigInt(Math.ceil(Math.min(Math.max(time, 0), Number.MAX_SAFE_INTEGER)));
+export const milliseconds = (time) => BigInt(Math.ceil(Math.min(Math.max(time, 0), Number.MAX_SAFE_INTEGER)));
 
-function send(to, { delay, at } = {}, key) {
-  const due = at
-    ? { tag: "at", val: milliseconds(at.getTime()) }
-    : delay === undefined || delay <= 0
-      ? { tag: "now" }
-      : { tag: "delay", val: milliseconds(delay) };
+export function dueOf({ delay, at } = {}) {
+  if (at) return { tag: "at", val: milliseconds(at.getTime()) };
+  return delay === undefined || delay <= 0 ? { tag: "now" } : { tag: "delay", val: milliseconds(delay) };
+}
+
+function send(to, when, key) {
+  const due = dueOf(when);
   return methodsOf(to.class, (call) => host("messages").send(to, call.method, call.payload, { due, key }));
 }

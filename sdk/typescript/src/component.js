@@ -1,9 +1,11 @@
-import { complete } from "oprc-sdk:mode";
+import { complete, wait } from "oprc-sdk:mode";
 import * as context from "oprc:odgm/context@0.1.0";
 import * as events from "oprc:odgm/events@0.1.0";
 import * as fields from "oprc:odgm/fields@0.1.0";
 import * as messages from "oprc:odgm/messages@0.1.0";
 import * as objects from "oprc:odgm/objects@0.1.0";
+import * as tasks from "oprc:odgm/tasks@0.1.0";
+import * as workflows from "oprc:odgm/workflows@0.1.0";
 import * as config from "wasi:config/store@0.2.0-rc.1";
 
 import { setDeclaration } from "./calls.js";
@@ -13,7 +15,7 @@ import { run, upgrade } from "./run.js";
 import { fail } from "./runtime/failure.js";
 import { StateModel } from "./state.js";
 
-setHost({ config, context, events, fields, messages, objects, runtime: { complete, fail } });
+setHost({ config, context, events, fields, messages, objects, tasks, workflows, runtime: { complete, fail, wait } });
 
 /** The classes of stored values, by their names in the schema. The build adds each one where it is declared. */
 export const classes = {};
@@ -24,7 +26,7 @@ export const classes = {};
  */
 export function connect(constructors, declared) {
   const declaration = new Declaration(declared, classes);
-  setDeclaration(declaration);
+  setDeclaration(declaration, constructors);
   const names = Object.keys(constructors);
   const models = new Map(names.map((name) => [name, new StateModel(constructors[name], declared.classes[name].state, classes)]));
   // the only class of a component can be deployed under any name
@@ -35,7 +37,8 @@ export function connect(constructors, declared) {
     method(className, name) {
       const model = models.get(className);
       const signature = declaration.exported(className, name);
-      return (...args) => run(model, name, args, signature);
+      const marks = declared.classes[className].methods[name];
+      return (...args) => run(model, name, args, signature, marks);
     },
     state: { describe: (name) => modelOf(name).describe(), upgrade: (from) => upgrade(modelOf(context.self().class), from) },
   };

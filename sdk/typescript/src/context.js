@@ -6,6 +6,9 @@ export const context = {
   get self() {
     return host("context").self() ?? undefined;
   },
+  get task() {
+    return host("tasks").current() ?? undefined;
+  },
   get invocationId() {
     return host("context").invocationId();
   },
@@ -27,12 +30,19 @@ export function config(name) {
   return host("config").get(name) ?? undefined;
 }
 
-export function emit(topic, value) {
-  if (!(value instanceof Uint8Array)) {
-    return host("events").emit(topic, toBytes(stringify(named(`the event ${topic}`, () => plain(value)))));
-  }
+/** The topic and the payload of an event. */
+function eventOf(topic, value) {
+  if (!(value instanceof Uint8Array)) return [topic, toBytes(stringify(named(`the event ${topic}`, () => plain(value))))];
   // Bytes that happen to be UTF-8 would reach a WebSocket as a text.
-  host("events").emit(topic.replace(/^socket(?=\/|$)/, "socket-binary"), value);
+  return [topic.replace(/^socket(?=\/|$)/, "socket-binary"), value];
+}
+
+export function emit(topic, value) {
+  host("events").emit(...eventOf(topic, value));
+}
+
+export function publish(topic, value) {
+  host("tasks").publish(...eventOf(topic, value));
 }
 
 function sendMessage(topic, data) {

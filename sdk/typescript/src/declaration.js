@@ -8,6 +8,7 @@
 //   keepsNull    in an option: `null` is a value, and only `undefined` is none
 //   optional     in a record: the members that are left out if they are none
 import { shown, ValueError } from "./errors.js";
+import { outcomeConverter } from "./outcome.js";
 import { ANY, Codec, own, resolved } from "./values.js";
 import { ANY_ERROR } from "./wit.js";
 
@@ -67,7 +68,11 @@ export class Declaration {
   join(signature, types) {
     if (!types) return signature;
     const scope = { definitions: types.$defs, codec: Codec.forPassing(types.$defs, this.constructors) };
-    const param = ([name, type], index) => [name, joined(type, types.params[index]?.schema, scope, types.params[index]?.isOptional)];
+    const param = ([name, type], index) => {
+      const { schema, isOptional, outcome } = types.params[index] ?? {};
+      if (outcome) return [name, { ...type, convert: outcomeConverter(Codec.forReplies(types.$defs, this.constructors), outcome) }];
+      return [name, joined(type, schema, scope, isOptional)];
+    };
     return {
       ...signature,
       params: signature.params.map(param),

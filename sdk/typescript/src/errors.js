@@ -17,6 +17,15 @@ export class CallError extends Error {
   }
 }
 
+/** Why a step of a workflow has no result. */
+export class StepError extends CallError {
+  constructor(step, code, detail, payload) {
+    super(`the step ${step}`, code, detail, payload);
+    this.name = "StepError";
+    this.step = step;
+  }
+}
+
 /** A value cannot be stored, read or passed as it is. The message begins with the path to it. */
 export class ValueError extends TypeError {
   #reason;

@@ -1,5 +1,5 @@
 /**
- * The interfaces of the package `oprc:odgm`, and those of WASI. In a unit test, messages, events and the expiry of fields
+ * The interfaces of the package `oprc:odgm`, and those of WASI. In a unit test, messages, events, tasks, signals and the expiry of fields
  * have no effect, calls of other objects fail, and the configuration is the environment of the process.
  */
 let imports = {
@@ -14,8 +14,10 @@ let imports = {
   },
   events: { emit() {} },
   fields: { expire() {} },
-  messages: { send() {}, cancel: () => false },
+  messages: { send() {}, request() {}, cancel: () => false },
   objects: { invoke: unavailable, call: unavailable, find: unavailable, signature: () => undefined },
+  tasks: { start() {}, cancel() {}, current: () => undefined, publish() {} },
+  workflows: { signal() {}, cancel() {} },
 };
 
 function unavailable() {
@@ -27,11 +29,16 @@ export function setHost(interfaces) {
 }
 
 /** The build runs the top level of all modules, and each instance starts from a snapshot of the result. */
-export const phase = { isBuild: false };
+export const phase = { isBuild: false, isWorkflow: false };
 
 /** Throws during the build, because `what` needs a call. */
 export function requireCall(what) {
   if (phase.isBuild) throw new Error(`use ${what} in a method: the top level of a module runs only once, during the build`);
+}
+
+/** Ends the turn of a workflow that uses `what`. It does not throw, because the workflow could take that for the failure of a step. */
+export function forbidInWorkflow(what, remedy) {
+  if (phase.isWorkflow) imports.runtime.fail(new Error(`a workflow cannot use ${what}, which each of its turns would repeat; use ${remedy}`));
 }
 
 /** Returns an interface, such as `fields`. */

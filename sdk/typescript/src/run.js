@@ -1,19 +1,23 @@
 import { MethodError, named, shown, ValueError } from "./errors.js";
-import { host } from "./host.js";
+import { host, phase } from "./host.js";
 import { ObjectState, setRunning } from "./state.js";
 import { argumentsFromEngine, parseSignature, toEngine } from "./wit.js";
+import { runWorkflow } from "./workflow.js";
 
 /** Runs a method on the state of the current object, and stores what it has changed. Returns a promise if the exports are `async`. */
-export function run(model, name, args, signature = parseSignature(host("context").signature())) {
+export function run(model, name, args, signature = parseSignature(host("context").signature()), { task, workflow } = {}) {
   const { ok, err, canFail } = signature;
   const checked = (what, type, value) => type && named(`the ${what} of ${name}`, () => toEngine(type, value));
   let state;
   const method = () => {
+    phase.isWorkflow = Boolean(workflow);
+    if (task) return model.Class[name](...checkedArguments(signature, args));
     // a function runs without an object
     state = host("context").self() ? new ObjectState(model, host("fields")) : undefined;
     const instance = state?.instance ?? new model.Class();
     setRunning(state);
-    return instance[name](...checkedArguments(signature, args));
+    const values = checkedArguments(signature, args);
+    return workflow ? runWorkflow((flow) => instance[name](flow, ...values)) : instance[name](...values);
   };
   const onResult = ending((value) => {
     const result = checked("result", ok, value);

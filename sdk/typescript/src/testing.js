@@ -3,6 +3,7 @@ import { randomUUID } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
+import { Readable } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Call, methods } from "./calls.js";
@@ -16,6 +17,8 @@ const RETRY_MS = 30_000;
 const RETRY_PAUSE_MS = 20;
 /** HTTP status of a call that the server cannot run yet, because it recovers from a crash. */
 const UNAVAILABLE = 503;
+/** Time for which a test waits for the end of a workflow. */
+const RESULT_WAIT = "30s";
 
 let shared;
 
@@ -32,6 +35,22 @@ function failure(callee, call, { code, detail, error, backtrace }) {
     return new CallError(callee, code, typeof error === "string" ? error : stringify(error), call.error(error));
   }
   return new CallError(callee, code, detail, undefined, backtrace);
+}
+
+/** `id` is that of the asynchronous call. `send` returns the text of a response. */
+function workflowHandle(callee, call, id, send) {
+  const path = `invocations/${id}`;
+  return {
+    id,
+    state: async () => parse(await send(path)).state,
+    cancel: async () => void (await send(`${path}/cancel`, { method: "POST" })),
+    async result() {
+      const { state, result, problem } = parse(await send(`${path}?wait=${RESULT_WAIT}`));
+      if (problem) throw failure(callee, call, problem);
+      if (state !== "done") throw new Error(`${callee} has not ended in ${RESULT_WAIT}: advance the clock, or send the signal that it waits for`);
+      return result === undefined ? undefined : call.result(stringify(call.returnsBytes ? (result.$base64 ?? result) : result));
+    },
+  };
 }
 
 export class TestServer {
@@ -74,6 +93,22 @@ export class TestServer {
     return this.#methods(className, className, `${className}/functions`);
   }
 
+  async *events(className, id) {
+    const response = await fetch(`${this.url}/api/v1/classes/${className}/objects/${encodeURIComponent(id)}/events?since=oldest`);
+    if (!response.ok) throw new Error(`the events of ${className}/${id}: ${await response.text()}`);
+    const input = Readable.fromWeb(response.body);
+    try {
+      for await (const line of createInterface({ input })) {
+        if (!line.startsWith("data:")) continue;
+        const { emitted, task } = parse(line.slice("data:".length));
+        if (!emitted) throw new Error(`the events of ${className}/${id} are incomplete: ${line}`);
+        yield* emitted.map((event) => (task ? { ...event, task } : event));
+      }
+    } finally {
+      input.destroy();
+    }
+  }
+
   useClasses(classes) {
     Object.assign(this.#declaration.constructors, classes);
   }
@@ -111,29 +146,35 @@ export class TestServer {
 
   #methods(className, target, path) {
     return methods(async (name, args) => {
-      const call = new Call(this.#declaration, className, name, await this.#signature(className, name), args);
+      const { signature, workflow } = (await this.#describe(className, name)) ?? {};
+      const call = new Call(this.#declaration, className, name, signature, args);
       const callee = `${target}.${call.method}`;
-      const { isOk, text } = await this.#send(callee, `${path}/${call.method}`, call.payload);
-      if (isOk) return call.result(text);
-      throw failure(callee, call, parse(text));
+      const send = async (path, options) => {
+        const { isOk, text } = await this.#send(callee, path, options);
+        if (!isOk) throw failure(callee, call, parse(text));
+        return text;
+      };
+      const headers = workflow ? { Prefer: "respond-async" } : {};
+      const text = await send(`classes/${path}/${call.method}`, { method: "POST", headers, body: call.payload });
+      return workflow ? workflowHandle(callee, call, parse(text).id, send) : call.result(text);
     });
   }
 
-  /** The signature of a method in WIT; undefined if the class has none of this name. */
-  async #signature(className, name) {
+  /** The server's description of a method; undefined if the class has none of this name. */
+  async #describe(className, name) {
     // one request for each class, so that calls leave in the order in which they were made
-    if (!this.#described.has(className)) this.#described.set(className, this.#send(className, className));
+    if (!this.#described.has(className)) this.#described.set(className, this.#send(className, `classes/${className}`));
     const { methods = [] } = JSON.parse((await this.#described.get(className)).text);
-    return methods.find((method) => letters(method.name) === letters(name))?.signature;
+    return methods.find((method) => letters(method.name) === letters(name));
   }
 
-  /** Sends a call, or without `body` a GET, until the server can answer it. The idempotency key makes a call take effect once. */
-  async #send(target, path, body) {
-    const headers = { Accept: "application/json", "Content-Type": "application/json", "Idempotency-Key": randomUUID() };
+  /** Sends a request until the server can answer it. The idempotency key makes a call take effect once. */
+  async #send(target, path, options = {}) {
+    const headers = { Accept: "application/json", "Content-Type": "application/json", "Idempotency-Key": randomUUID(), ...options.headers };
     const end = Date.now() + RETRY_MS;
     for (;;) {
       try {
-        const response = await fetch(`${this.url}/api/v1/classes/${path}`, body ? { method: "POST", headers, body } : {});
+        const response = await fetch(`${this.url}/api/v1/${path}`, { ...options, headers });
         const text = await response.text();
         if (response.status !== UNAVAILABLE || Date.now() >= end) return { isOk: response.ok, text };
       } catch (error) {

@@ -4,6 +4,7 @@
 // for, in a union and in `any`, the value is tagged: `{"$type": "date-time", "$value": "2026-12-24T18:00:00.000Z"}`.
 import { shown, ValueError } from "./errors.js";
 import { ABSENT, DEPTH_MAX, fromBase64, isPlainObject, mapItems, mapMembers, parse, stringify, toBase64, toNumber } from "./json.js";
+import { camel } from "./names.js";
 
 export const ANY = {};
 /** The types that a value of the type `any` can have in a tag. */
@@ -35,11 +36,19 @@ export class Codec {
   #definitions;
   #classes;
   #omitsUndefined = false;
+  #readsRecords = false;
 
   /** A codec for arguments and results. Like `JSON.stringify`, it leaves out an undeclared member that is undefined. */
   static forPassing(definitions, classes) {
     const codec = new Codec(definitions, classes);
     codec.#omitsUndefined = true;
+    return codec;
+  }
+
+  /** A codec for the results in replies, whose signatures are not known. It also reads the JSON of a record of WIT. */
+  static forReplies(definitions, classes) {
+    const codec = Codec.forPassing(definitions, classes);
+    codec.#readsRecords = true;
     return codec;
   }
 
@@ -114,10 +123,19 @@ export class Codec {
         return new Map(mapItems(Array.isArray(json) ? json : Object.entries(json), entry));
       }
       case "object":
-        return this.#decodeObject(schema, json, initial);
+        return this.#decodeObject(schema, this.#readsRecords ? this.#fromRecord(schema, json) : json, initial);
       default:
         return json;
     }
+  }
+
+  /** A record has `unit-price` for the member `unitPrice`, and `null` for an optional member that is absent. */
+  #fromRecord({ properties, required }, json) {
+    const isRenamed = (name) => name.includes("-") && !own(properties, name) && own(properties, camel(name));
+    const isOptional = (name) => own(properties, name) && !required.includes(name);
+    const isAbsent = ([name, member]) => member === null && isOptional(name) && this.decode(properties[name], null) === undefined;
+    const members = Object.entries(json).map(([name, member]) => [isRenamed(name) ? camel(name) : name, member]);
+    return Object.fromEntries(members.filter((member) => !isAbsent(member)));
   }
 
   #decodeObject(schema, json, initial) {

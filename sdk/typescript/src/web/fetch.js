@@ -2,7 +2,7 @@
 import { send } from "wasi:http/client@0.3.0";
 import * as http from "wasi:http/types@0.3.0";
 
-import { requireCall } from "../host.js";
+import { forbidInWorkflow, requireCall } from "../host.js";
 import { notAvailable } from "../runtime/missing.js";
 import { requests } from "../runtime/with_promises.js";
 import { saveBeforeEffect } from "../state.js";
@@ -25,6 +25,7 @@ const { Future, Stream } = globalThis.wit;
 
 export function fetch(input, options) {
   requireCall("fetch()");
+  forbidInWorkflow("fetch()", "flow.task");
   const response = follow(input, options);
   const forget = () => requests.delete(ended);
   const ended = response.then(forget, forget);

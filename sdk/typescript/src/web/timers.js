@@ -1,7 +1,7 @@
 // Timers inside of one call. The host waits only for the earliest one, so they run in the order of their times.
 import { wait } from "oprc-sdk:mode";
 
-import { requireCall } from "../host.js";
+import { forbidInWorkflow, requireCall } from "../host.js";
 import { callOrFail } from "../runtime/failure.js";
 
 /** The timers that are set, the earliest first. */
@@ -16,6 +16,7 @@ class Timeout {
 
   constructor(callback, delay, args, repeats) {
     requireCall("timers");
+    forbidInWorkflow("a timer", "flow.sleep");
     if (typeof callback !== "function") throw new TypeError("the callback of a timer must be a function");
     Object.assign(this, { callback, delay: Math.max(delay | 0, 0), args, repeats });
     schedule(this);

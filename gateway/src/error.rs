@@ -377,16 +377,10 @@ const fn default_hint(code: Code) -> &'static str {
             "build a WebAssembly component that imports only interfaces of the platform"
         }
         Code::Overloaded => "retry after the time in Retry-After, with fewer concurrent requests",
-        Code::Trap => "see member backtrace for where the function failed; nothing was written",
-        Code::CpuLimit => {
-            "reduce the function's computation, or raise cpu_ms in the manifest; nothing was written"
-        }
-        Code::MemoryLimit => {
-            "use less memory, or raise memory_mib in the manifest; nothing was written"
-        }
-        Code::WriteLimit => {
-            "write less per call, or raise the limit in the manifest; nothing was written"
-        }
+        Code::Trap => "see member backtrace for where the function failed",
+        Code::CpuLimit => "reduce the function's computation, or raise cpu_ms in the manifest",
+        Code::MemoryLimit => "use less memory, or raise memory_mib in the manifest",
+        Code::WriteLimit => "write less per call, or raise the limit in the manifest",
         Code::NoQuorum | Code::NotLeader => {
             "retry when a majority of the partition's hosts is available"
         }
@@ -397,7 +391,7 @@ const fn default_hint(code: Code) -> &'static str {
             "allow more time with X-Request-Timeout-Ms, and read the state before you retry"
         }
         Code::WallLimit => {
-            "reduce the time that the function waits, or raise wall_ms in the manifest; nothing was written"
+            "reduce the time that the function waits, or raise wall_ms in the manifest"
         }
         Code::CallTimeout => {
             "retry with the same Idempotency-Key; check why the called method did not answer in time"

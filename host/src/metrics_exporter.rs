@@ -96,6 +96,8 @@ impl HostMetrics {
         )?;
         let help = "Limit on the memory of all running guests.";
         out.gauge("oprc_host_guest_memory_limit_bytes", help, usage.memory.max)?;
+        let help = "Memory of all running tasks.";
+        out.gauge("oprc_host_task_memory_used_bytes", help, usage.task_bytes)?;
         let help = "Memory of the loaded components.";
         out.gauge("oprc_host_code_memory_used_bytes", help, usage.code_bytes)?;
         let help = "Limit on the memory of the loaded components.";

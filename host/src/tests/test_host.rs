@@ -82,6 +82,7 @@ impl TestHost {
         .await
         .unwrap();
         let mut config = RuntimeConfig::new(dir.path(), compiler_in_this_process());
+        config.turns_max = 256; // the hosts of all tests share one address space
         change(&mut config);
         let runtime = Runtime::new(&config).unwrap();
         let digest = upload(&runtime, component).await.unwrap();

@@ -13,17 +13,22 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::{Header, Invoke, Invoked};
 use oprc_wasm::logs::{GuestLogContext, GuestLogs};
-use oprc_wasm::{CallContext, CallOutput, HttpRequest, ObjectAccess, ScheduledCall, TaskContext};
+use oprc_wasm::{
+    CallContext, CallOutput, HttpRequest, ObjectAccess, ScheduledCall, TaskContext, is_slow_request,
+};
 use uuid::Uuid;
 
 use super::problems::{checked, final_failure, is_unfinished};
 use super::request::{MethodCall, TurnSource};
+use super::standing_effects::with_effects;
 use super::transaction::function_access::FunctionAccess;
 use super::transaction::object_client::ObjectClient;
 use crate::components::class_registry::LoadedClass;
 
 /// A timeout before this time uses no attempt, because a failover can cause it.
 const SLOW_RUN_MIN: Duration = Duration::from_millis(250);
+/// The pause of a task that has found no slot or no memory. Other tasks keep them for long, and each run costs two log entries.
+const TASK_OVERLOADED_PAUSE_MS: u64 = 5_000;
 
 /// Runs guests of this host.
 pub(crate) struct GuestRunner {
@@ -225,6 +230,15 @@ pub(crate) async fn run_function(
         .await;
     let effects = access.effects();
     let output = checked(call.invoke, effects, result).map_err(|problem| {
+        let mut problem = with_effects(
+            problem,
+            &access.listed_effects(),
+            call.invoke.is_from_outside,
+        );
+        // A message to a function is the way to have a request retried with its key, also a slow one. Calls would get new ids.
+        if is_trusted_message && effects.calls == 0 && is_slow_request(&problem) {
+            problem.counts_as_attempt = false;
+        }
         let is_retry_unsafe = repeats_effects && effects.any() && is_unfinished(&problem);
         match (call.source.delivery(), is_retry_unsafe) {
             (Some(_), false) => problem, // the host runs it again
@@ -256,14 +270,19 @@ pub(crate) async fn run_task(
     let mut context = call_context(class, call);
     context.limits.wall_ms = context.limits.task_wall_ms;
     context.limits.cpu_ms = context.limits.task_cpu_ms;
+    context.attempts = 0; // all attempts give the same call the same id
     let (result, access) = guests.call(class, context, access).await;
     result.map_err(|problem| {
+        let problem = with_effects(problem, &access.listed_effects(), false);
         // Each run repeats the requests of the task. So a run that has sent some uses an attempt, whatever has ended it.
         if access.effects().requests > 0 && is_unfinished(&problem) {
             return Problem {
                 counts_as_attempt: true,
                 ..Problem::new(Code::CallTimeout, problem.detail)
             };
+        }
+        if problem.kind() == Code::Overloaded {
+            return problem.retry_after_ms(TASK_OVERLOADED_PAUSE_MS);
         }
         problem
     })
@@ -326,7 +345,10 @@ pub(crate) async fn run_http_handler(
         .check_method(&class.name, &context.method)?;
     let access = FunctionAccess::new(guests.objects.clone(), false);
     let component = Arc::clone(&class.component);
+    let is_from_outside = !context.caller.is_empty(); // with authentication, any caller may be a visitor
     let run = |context| async move { component.serve(context, access, request).await };
     let (result, access) = guests.schedule(context, run).await;
-    result.map_err(|problem| final_failure(access.effects(), problem))
+    result
+        .map_err(|problem| final_failure(access.effects(), problem))
+        .map_err(|problem| with_effects(problem, &access.listed_effects(), is_from_outside))
 }

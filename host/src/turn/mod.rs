@@ -34,6 +34,7 @@ pub(crate) mod retry_policy;
 mod run_outcome;
 mod snapshot;
 pub(crate) mod span_attributes;
+mod standing_effects;
 pub(crate) mod transaction;
 mod triggers;
 mod turn_queue;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::NESTED_RESULT_BYTES_MAX;
 use oprc_types::wire::Invoke;
-use oprc_wasm::{CallOutput, is_queue_timeout};
+use oprc_wasm::{CallOutput, is_queue_timeout, is_slow_request};
 use tokio::time::Instant;
 
 /// Whether a run that failed with `problem` has no outcome.
@@ -82,11 +82,15 @@ fn undecided_if_late(effects: ExternalEffects, problem: Problem) -> Problem {
         _ if effects.any() && is_queue_timeout(&problem) => {
             Problem::new(Code::CallTimeout, problem.detail)
         }
+        _ if effects.requests > 0 && is_slow_request(&problem) => problem,
         Code::WallLimit | Code::Deadline if effects.any() => {
-            let detail = format!("{}; it had called others, or sent requests", problem.detail);
+            let hint = match problem.hint.as_str() {
+                "" => String::new(),
+                hint => format!("{hint}; retry only with the same Idempotency-Key"),
+            };
             Problem {
                 counts_as_attempt: problem.counts_as_attempt || effects.calls == 0,
-                ..Problem::new(Code::CallTimeout, detail)
+                ..Problem::new(Code::CallTimeout, problem.detail).hint(hint)
             }
         }
         _ => problem,

@@ -3,6 +3,7 @@
 //! | A run ends with | Then |
 //! | --- | --- |
 //! | a failure of its own | it uses an attempt, and runs again after a [`backoff`] |
+//! | a [slow request](is_slow_request) | it does not run again |
 //! | a timeout in a nested call | it runs again with the same call ids, until the [deadline](is_past_deadline) |
 //! | a failure of the cluster, or overload | it runs again; only an unfinished turn has the deadline for that |
 //!
@@ -15,6 +16,7 @@ use oprc_types::catalog::{ClassLimits, ClassSettings, StuckTurnPolicy};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::{MESSAGE_ATTEMPTS_DEFAULT, NESTED_CALL_RETENTION_MS};
 use oprc_types::wire::TurnEffects;
+use oprc_wasm::is_slow_request;
 use tokio::time::Instant;
 
 use super::problems::is_transient;
@@ -173,7 +175,7 @@ pub(crate) fn decide_retry(
         }
         // another attempt would repeat nested calls that took effect
         Code::NondeterministicReplay => Some(dead()),
-        _ if policy.is_last_attempt(attempts) => Some(dead()),
+        _ if policy.is_last_attempt(attempts) || is_slow_request(problem) => Some(dead()),
         _ => Some(retry(SettleAction::Retry, backoff_ms(attempts))),
     }
 }

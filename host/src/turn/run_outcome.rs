@@ -14,6 +14,7 @@ use super::problems::{checked, is_outcome, is_undecided, is_unfinished};
 use super::request::{MethodCall, TurnRequest};
 use super::retry_policy::RetryPolicy;
 use super::snapshot::TurnSnapshot;
+use super::standing_effects::{after_commit, allow_retry, with_effects};
 use super::transaction::external_access::RunMode;
 use super::transaction::turn_transaction::TurnTransaction;
 use super::write_set::{WriteSet, WriteSetBuilder};
@@ -80,6 +81,14 @@ impl RunOutcome {
         }
 
         // Does the failure of a guest leave its turn unfinished?
+        let pauses = RetryPolicy::of_replays(&class.class.settings).pauses;
+        if let Err(problem) = &mut result
+            && pauses
+            && has_effects
+            && !state.is_replay()
+        {
+            problem.counts_as_attempt = false; // only a replay can pause, so a slow request does not end this turn
+        }
         let cause = result
             .as_ref()
             .err()
@@ -100,7 +109,7 @@ impl RunOutcome {
             let stays_locked = match cause {
                 ReplayCause::Interrupted => is_unfinished(problem),
                 ReplayCause::Slow => true,
-                ReplayCause::Stuck => RetryPolicy::of_replays(&class.class.settings).pauses,
+                ReplayCause::Stuck => pauses,
             };
             if stays_locked && state.lock().is_some() {
                 return Self::Unfinished(problem.clone(), cause);
@@ -108,11 +117,21 @@ impl RunOutcome {
         }
 
         // What does it commit?
+        let standing = || {
+            turn.filter(|_| has_effects)
+                .map(|turn| turn.journal.effects().read())
+        };
+        let explain = |problem| match standing() {
+            Some(effects) => with_effects(problem, &effects, call.invoke.is_from_outside),
+            None => problem,
+        };
+        result = result.map_err(explain);
         let snapshot = run.snapshot;
         let builder = WriteSetBuilder::new(&class.class, &snapshot, call.source);
         let mut write_set = match builder.of_method(call, run.changes, &result) {
             Ok(write_set) => (!write_set.is_empty()).then_some(write_set),
             Err(problem) => {
+                let problem = explain(problem);
                 // The end of a lock must settle the message. Otherwise it runs again as a new turn, and repeats its effects.
                 let failed = state.lock().map(|_| builder.of_failure(call, &problem));
                 result = Err(problem);
@@ -121,15 +140,18 @@ impl RunOutcome {
         };
         let reply = result.map(|output| StoredResult::Invoked(reply(class, output)));
         let failure = reply.as_ref().err();
-        if let (Some(turn), Some(lock)) = (turn, state.lock()) {
+        if let Some(lock) = state.lock() {
             let write_set = write_set.get_or_insert_with(WriteSet::unchanged);
-            write_set.unlock(lock, failure.filter(|_| has_effects));
-            // The host has ended the turn, not its guest: it is stuck, its class was purged, or one of its messages is refused.
-            if let Some(problem) = failure
-                && has_effects
-                && (is_stuck || matches!(problem.kind(), Code::Conflict | Code::Denied))
-            {
-                write_set.add_dead_letter(&snapshot, call, problem, turn.journal.effects().read());
+            match failure.and_then(|problem| Some((problem, standing()?))) {
+                // The host has ended the turn, not its guest: it is stuck, its class was purged, or one of its messages is refused.
+                Some((problem, effects))
+                    if is_stuck || matches!(problem.kind(), Code::Conflict | Code::Denied) =>
+                {
+                    write_set.unlock(lock, failure);
+                    write_set.add_dead_letter(&snapshot, call, problem, effects);
+                }
+                Some((_, effects)) if !allow_retry(&effects) => write_set.unlock(lock, failure),
+                _ => write_set.unlock(lock, None),
             }
         }
 
@@ -181,6 +203,7 @@ impl RunOutcome {
                         Ok(CallOutput::NONE),
                     ),
                     TurnEnd::Finished(result) => {
+                        let result = result.map_err(after_commit);
                         (builder.of_finished(call, changes, &result)?, result)
                     }
                 })

@@ -271,7 +271,8 @@ impl WriteSet {
             && let SettleAction::Retry | SettleAction::Postpone = settle.action()
         {
             settle.set_action(SettleAction::Dead);
-            settle.problem = Some(shortened_problem(problem));
+            let hint = "the message was not retried, because that would repeat its effects: check them first, or use a workflow";
+            settle.problem = Some(shortened_problem(problem).hint(hint));
         }
     }
 

@@ -21,8 +21,8 @@ use std::sync::{Arc, OnceLock};
 use oprc_odgm::{BeginLock, Commit, CommitReply, LockChange, NewInputs, Rejection};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::TurnAge;
-use oprc_wasm::CallContext;
 use oprc_wasm::journal::Journal;
+use oprc_wasm::{CallContext, is_slow_request};
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
@@ -113,7 +113,9 @@ impl TurnState {
         let is_last = matches!(self, Self::Replaying { is_last_attempt, .. } if is_last_attempt);
         match failure.kind() {
             Code::NondeterministicReplay => ReplayCause::Stuck,
-            Code::WallLimit if is_last => ReplayCause::Stuck,
+            Code::WallLimit if is_last || (self.has_effects() && is_slow_request(failure)) => {
+                ReplayCause::Stuck
+            }
             Code::WallLimit => ReplayCause::Slow,
             _ => ReplayCause::Interrupted,
         }

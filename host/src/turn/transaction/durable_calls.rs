@@ -263,7 +263,7 @@ fn cancellation_outcome(
     }
 }
 
-fn state_of(outcome: &CallOutcome) -> EffectState {
+pub(super) fn state_of(outcome: &CallOutcome) -> EffectState {
     match outcome {
         CallOutcome::Returned(_) => EffectState::Done,
         CallOutcome::Failed(_) => EffectState::Failed,

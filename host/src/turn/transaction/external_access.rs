@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::catalog::MethodKind;
 use oprc_types::error::Problem;
+use oprc_wasm::journal::EffectList;
 use oprc_wasm::{
     CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse, OutgoingContext,
     OutputGateCheck, RequestEffect,
@@ -18,7 +19,7 @@ use oprc_wasm::{
 use tokio::time::Instant;
 
 use super::atomic_calls;
-use super::durable_calls::DurableCall;
+use super::durable_calls::{DurableCall, state_of};
 use super::nested_calls::{CallPlan, CallingRun, arguments_digest, send};
 use super::object_client::ObjectClient;
 use crate::turn::atomic::transaction_scope::TransactionScope;
@@ -84,6 +85,8 @@ pub(crate) struct ExternalAccess {
     arguments_digest: OnceLock<u128>,
     /// Created at its first use, because few runs send HTTP requests.
     requests: OnceLock<Arc<AtomicU64>>,
+    /// The effects of a run without a journal.
+    list: OnceLock<Arc<EffectList>>,
 }
 
 impl ExternalAccess {
@@ -95,6 +98,7 @@ impl ExternalAccess {
             calls: 0,
             arguments_digest: OnceLock::new(),
             requests: OnceLock::new(),
+            list: OnceLock::new(),
         }
     }
 
@@ -107,6 +111,14 @@ impl ExternalAccess {
         ExternalEffects {
             calls: self.calls,
             requests: requests.map_or(0, |sent| sent.load(Ordering::Relaxed)),
+        }
+    }
+
+    /// The calls and requests that may have changed something.
+    pub(super) fn effect_list(&self) -> &Arc<EffectList> {
+        match self.mode.turn() {
+            Some(turn) => turn.journal.effects(),
+            None => self.list.get_or_init(Arc::default),
         }
     }
 
@@ -144,7 +156,17 @@ impl ExternalAccess {
             // a run would skip the calls that it shares with an earlier one, and make the others.
             let digest = self.arguments_digest.get_or_init(|| arguments_digest(call));
             outgoing.salt_id(&digest.to_le_bytes());
+            if call.kind == MethodKind::Task {
+                outgoing.bind_id_to_callee();
+            }
         }
+        let listed = match (&plan, &self.mode) {
+            (Ok(CallPlan::Send(outgoing)), RunMode::Plain) if !outgoing.reads_only() => Some(
+                self.effect_list()
+                    .begin(&outgoing.callee.to_string(), &outgoing.invoke.invocation),
+            ),
+            _ => None,
+        };
         Box::pin(async move {
             let outcome = match (plan?, durable, scope) {
                 (plan, Some(durable), _) => durable.run(plan).await,
@@ -154,6 +176,9 @@ impl ExternalAccess {
                 }
                 (CallPlan::Send(outgoing), ..) => send(client, outgoing, until).await,
             };
+            if let (Some(listed), Ok(outcome)) = (listed, &outcome) {
+                listed.set_state(state_of(outcome));
+            }
             failpoint("after-call");
             outcome
         })
@@ -194,6 +219,7 @@ impl ExternalAccess {
         OutgoingContext {
             permission,
             requests_sent: self.requests.get_or_init(Arc::default).clone(),
+            effects: self.effect_list().clone(),
             key_salt: key_salt.unwrap_or_default(),
             may_be_replayed,
             gate,

@@ -8,7 +8,10 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
-use oprc_types::wire::{Answer, Consistency, FieldPage, ListFields, Op, WriteMode, WriteObject};
+use oprc_types::wire::{
+    Answer, Consistency, EffectState, FieldPage, ListFields, Op, TurnEffects, WriteMode,
+    WriteObject,
+};
 use oprc_wasm::{
     BucketWrite, CallContext, CallOutcome, Callee, InstanceReuse, KeyRange, ObjectAccess,
     ObjectRead, OutgoingContext, TaskContext, journal,
@@ -57,6 +60,11 @@ impl FunctionAccess {
         let mut effects = self.external.effects();
         effects.requests += self.writes;
         effects
+    }
+
+    /// Those of its effects that may have changed something.
+    pub(crate) fn listed_effects(&self) -> TurnEffects {
+        self.external.effect_list().read()
     }
 
     /// Checks a write to a bucket before it is sent.
@@ -132,8 +140,9 @@ impl ObjectAccess for FunctionAccess {
         self.writes += 1; // before the write leaves: the run may be dropped while it waits
         let client = self.external.client.clone();
         let (class, class_id) = (call.class.clone(), call.class_id);
+        let subject = format!("the write to {class}/{}", write.object);
+        let listed = self.external.effect_list().begin(&subject, "");
         Box::pin(async move {
-            let subject = format!("the write to {class}/{}", write.object);
             let only_deletes = write.fields.iter().all(|field| field.value.is_none());
             let op = Op::WriteObject(WriteObject {
                 class: class.as_str().to_owned(),
@@ -164,7 +173,10 @@ impl ObjectAccess for FunctionAccess {
                 }
             };
             match receive_until(send, until).await {
-                Ok(Answer::Written(_)) => Ok(true),
+                Ok(Answer::Written(_)) => {
+                    listed.set_state(EffectState::Done);
+                    Ok(true)
+                }
                 Ok(_) => Err(unexpected_answer()),
                 Err(problem) if problem.kind() == Code::VersionMismatch => Ok(false),
                 Err(problem) if problem.kind() == Code::NotFound && only_deletes => Ok(true),

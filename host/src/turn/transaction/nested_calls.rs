@@ -24,6 +24,7 @@ use crate::components::class_registry::find_class;
 use crate::turn::idempotency::fingerprint;
 use crate::turn::problems::is_outcome;
 use crate::turn::request::payload_form;
+use crate::turn::standing_effects::NESTED_ID_PREFIX;
 
 /// The pause before an overloaded callee is called again.
 pub(super) const OVERLOADED_PAUSE: Duration = Duration::from_millis(20);
@@ -67,6 +68,12 @@ impl OutgoingCall {
     /// Whether it calls a read-only method.
     pub(super) fn reads_only(&self) -> bool {
         self.callee.object.is_some() && self.invoke.readonly == Some(true)
+    }
+
+    /// Makes the id depend on the callee and the arguments. Then a run that calls something else at this position makes a new call.
+    pub(super) fn bind_id_to_callee(&mut self) {
+        let digest = fingerprint(&[self.callee.to_string().as_bytes(), &self.callee.payload]);
+        self.salt_id(&digest);
     }
 
     /// Makes the id of the call depend on `salt` too.
@@ -228,7 +235,7 @@ impl CallingRun<'_> {
 
 /// An id that depends on these parts. A client cannot choose it, because a client's key has no space.
 fn nested_id(parts: &[&[u8]]) -> String {
-    format!("nested {:032x}", short_hash(parts))
+    format!("{NESTED_ID_PREFIX}{:032x}", short_hash(parts))
 }
 
 /// Identifies the arguments of a function, and by its id those of the functions that wait for it. Headers are left out, because

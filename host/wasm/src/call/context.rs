@@ -137,6 +137,15 @@ impl CallContext {
         wall + REPLAY_EXTRA_MIN.max(wall / 4)
     }
 
+    /// Returns what precedes `wall_ms` and `cpu_ms` in the manifest's keys for this run.
+    pub(crate) fn limit_prefix(&self) -> &'static str {
+        if self.kind == MethodKind::Task {
+            "task_"
+        } else {
+            ""
+        }
+    }
+
     /// Returns the id that the ids of nested calls and the keys of HTTP requests are derived from.
     pub fn effects_id(&self) -> &str {
         self.run_id.as_deref().unwrap_or(&self.invocation)

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::context::CallContext;
 use super::jobs::{TaskContext, WorkflowSteps};
 use super::messages::{Callee, GuestMessage};
-use crate::journal::{Answer, Journal};
+use crate::journal::{Answer, EffectList, Journal};
 
 /// The grid as one run of a guest sees it: its own object with the run's buffered writes, other objects, messages and HTTP.
 ///
@@ -132,6 +132,7 @@ pub trait ObjectAccess: Any + Send {
         OutgoingContext {
             permission: EffectPermission::ReadOnlyMethod,
             requests_sent: Arc::default(),
+            effects: Arc::default(),
             key_salt: Bytes::new(),
             may_be_replayed: false,
             gate: Box::new(|_, _| no_access()),
@@ -260,6 +261,8 @@ pub struct OutgoingContext {
     pub permission: EffectPermission,
     /// Number of requests that the run has sent.
     pub requests_sent: Arc<AtomicU64>,
+    /// Lists the requests that may change something.
+    pub effects: Arc<EffectList>,
     /// Distinguishes the turn's idempotency keys from those of other turns with its invocation id. Can be empty.
     pub key_salt: Bytes,
     /// An earlier run may have sent this run's requests, with the same keys.

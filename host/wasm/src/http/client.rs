@@ -5,7 +5,7 @@
 //! connects only to addresses that it checked, so a second DNS answer cannot lead elsewhere. The guest follows redirects
 //! itself, under the same checks. Proxy settings in the environment are ignored.
 //!
-//! Each request has its own connection, which ends with the request, and at the latest with its turn's `wall_ms`.
+//! Each request has its own connection, which ends with the request, and at the latest just after its turn's `wall_ms`.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -29,13 +29,17 @@ use super::connect::{DnsResolver, TlsClient, connect};
 use super::exchange::{ResponseHead, Timeouts, exchange};
 use crate::limits::ClassPool;
 
+/// Concurrent requests of all tasks of a host. Three quarters can be of one class, which is more than it can have tasks.
+const TASK_REQUESTS_MAX: usize = 2_048;
+
 /// The HTTP client of this host. Clones share the request limit, the resolver and the TLS configuration.
 #[derive(Clone)]
 pub(crate) struct HttpClient(Arc<Shared>);
 
 struct Shared {
-    /// One slot for each request of this host.
+    /// One slot for each request of a turn.
     slots: ClassPool,
+    task_slots: ClassPool,
     resolver: DnsResolver,
     tls: TlsClient,
     /// The idempotency keys of requests that have no response yet. The token of a key is cancelled when its lock is dropped.
@@ -47,6 +51,7 @@ pub(super) struct PreparedRequest {
     pub(super) request: Request<WasiBody>,
     /// The class that the request counts for.
     pub(super) class: ClassName,
+    pub(super) is_task: bool,
     /// The origin. The manifest of the class allows it.
     pub(super) destination: Destination,
     /// The egress rules of the class, which decide on the addresses.
@@ -63,6 +68,7 @@ impl HttpClient {
     pub(crate) fn new() -> Self {
         Self(Arc::new(Shared {
             slots: ClassPool::new(HTTP_REQUESTS_PER_HOST_MAX),
+            task_slots: ClassPool::with_factor(TASK_REQUESTS_MAX, 3),
             resolver: DnsResolver::new(),
             tls: TlsClient::default(),
             locked_keys: Mutex::default(),
@@ -103,12 +109,17 @@ impl HttpClient {
         let PreparedRequest {
             request,
             class,
+            is_task,
             destination,
             egress,
             timeouts,
             ..
         } = prepared;
-        let slot = self.0.slots.take(&class);
+        let slot = if is_task {
+            self.0.task_slots.take(&class)
+        } else {
+            self.0.slots.take(&class)
+        };
         let slot = slot.map_err(|_| Error::ConnectionLimitReached)?;
         let deadline = timeouts.deadline(timeouts.connect);
         let stream = connect(&destination, &egress, &self.0.resolver, &class, deadline).await?;
@@ -258,6 +269,7 @@ mod tests {
         let prepared = PreparedRequest {
             request,
             class: class("A"),
+            is_task: false,
             destination,
             egress: Arc::new(egress),
             timeouts,

@@ -9,6 +9,7 @@ mod client;
 mod connect;
 mod exchange;
 mod limited_stream;
+mod open_requests;
 mod outgoing_handler;
 mod recording;
 #[cfg(test)]
@@ -16,5 +17,6 @@ mod response_tests;
 mod turn_state;
 
 pub(crate) use client::HttpClient;
+pub(crate) use open_requests::OpenRequest;
 pub(crate) use outgoing_handler::{OutgoingRequests, headers_bytes};
 pub(super) use turn_state::{AsyncRequests, HttpState};

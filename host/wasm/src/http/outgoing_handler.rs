@@ -4,16 +4,19 @@
 //! and the others are sent again. The host gives each request the same `Idempotency-Key` in every run, so that the server can
 //! detect the repetition. If such a request fails, the guest must not conclude that the server has not got it.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use futures::TryFutureExt as _;
 use futures::future::OptionFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
 use hyper::header::{CONTENT_LENGTH, HeaderMap, HeaderName, HeaderValue};
 use hyper::http::uri::{PathAndQuery, Scheme as UriScheme};
 use hyper::{Method, Request, Uri};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_telemetry::trace::TRACEPARENT;
+use oprc_types::catalog::MethodKind;
 use oprc_types::egress::{Destination, Scheme};
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::{
@@ -27,10 +30,11 @@ use wasmtime_wasi_http::{Error, RequestOptions, WasiBody, WasiHttpHooks};
 
 use super::client::{HttpClient, PreparedRequest};
 use super::exchange::{REQUEST_TOO_LARGE, ResponseHead, Timeouts};
+use super::open_requests::OpenRequests;
 use super::recording::{BodySink, Recording, fail_run, replay};
 use crate::call::{CallContext, EffectPermission, ObjectAccess, OutgoingContext, RequestEffect};
 use crate::error::busy;
-use crate::journal::{Journal, NextRequest, PendingEffect, hash_parts};
+use crate::journal::{EffectList, Journal, NextRequest, PendingEffect, hash_parts};
 
 /// The header that identifies a repeated request.
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -38,6 +42,8 @@ const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub(super) const BODY_CHUNK_BYTES: usize = 64 * 1024;
 /// Length of a method's name.
 const METHOD_BYTES_MAX: usize = 64;
+/// A request times out this long after its run. So the run ends with an error that names the limit, and the guest sees none.
+const TIMEOUT_DELAY: Duration = Duration::from_millis(500);
 
 /// The HTTP requests of one turn.
 pub(crate) struct OutgoingRequests {
@@ -58,6 +64,9 @@ pub(crate) struct OutgoingRequests {
     misuse: Option<Problem>,
     /// The common part of the turn's idempotency keys. Computed at its first use.
     key_hash: Option<Sha256>,
+    /// How many keys a task has used for each hash of a target.
+    task_keys: HashMap<u64, u64>,
+    pub(crate) open: OpenRequests,
 }
 
 /// The future that [`WasiHttpHooks::send_request`] returns.
@@ -85,6 +94,8 @@ impl OutgoingRequests {
             permits: Arc::new(Semaphore::new(HTTP_REQUESTS_PER_TURN_MAX)),
             misuse: None,
             key_hash: None,
+            task_keys: HashMap::new(),
+            open: OpenRequests::default(),
         }
     }
 
@@ -116,20 +127,36 @@ impl OutgoingRequests {
         }
         self.check_method(request.method())?;
         check_size(&request)?;
-        let number = self.context.requests_sent.fetch_add(1, Ordering::Relaxed);
+        let mut number = self.context.requests_sent.fetch_add(1, Ordering::Relaxed);
+        let is_task = self.call.kind == MethodKind::Task;
+        if is_task && !request.method().is_safe() {
+            number = self.number_in_task(&target(&destination, &request));
+        }
         self.add_headers(&mut request, number);
-        let may_run_again = self.journal.is_some() || self.context.may_be_replayed;
+        // A request with a locked key outlives its run, but a cancelled task must close its connections.
+        let may_run_again = self.journal.is_some() || (self.context.may_be_replayed && !is_task);
         let repeatable_key =
             (may_run_again && !request.method().is_safe()).then(|| self.idempotency_key(number));
         *request.uri_mut() = origin_form(request.uri())?;
         Ok(PreparedRequest {
             request,
             class: self.call.class.clone(),
+            is_task,
             destination,
             egress: self.call.egress.clone(),
-            timeouts: Timeouts::from_options(options, self.turn_end),
+            timeouts: Timeouts::from_options(options, self.turn_end + TIMEOUT_DELAY),
             repeatable_key,
         })
+    }
+
+    /// Returns the number for the key of a task's next request to `target`. Attempts can take different paths, so it does not
+    /// depend on requests to other targets.
+    fn number_in_task(&mut self, target: &str) -> u64 {
+        let hash = Sha256::digest(target);
+        let first = u64::from_le_bytes(hash.first_chunk().copied().unwrap_or_default());
+        let count = self.task_keys.entry(first).or_default();
+        *count += 1;
+        first.wrapping_add(*count)
     }
 
     /// Takes the permit of the next request.
@@ -152,8 +179,9 @@ impl OutgoingRequests {
         };
         let permit = self.permit();
         let may_change = effect == RequestEffect::Changes && permit.is_ok();
-        let journal = self.journal.as_ref().filter(|_| may_change);
-        let listed = journal.map(|journal| list_effect(&prepared, journal));
+        let target = target(&prepared.destination, &prepared.request);
+        let listed = may_change.then(|| list_effect(&target, &prepared, &self.context.effects));
+        let open = self.open.clone();
         let gate = (self.context.gate)(effect, self.turn_end);
         let client = self.client.clone();
         let may_be_resent = effect == RequestEffect::Changes && self.context.may_be_replayed;
@@ -166,6 +194,7 @@ impl OutgoingRequests {
             // does with this error.
             gate.await
                 .map_err(|problem| Error::InternalError(Some(problem.detail)))?;
+            let open = open.add(target, may_change);
             let response = match lock {
                 Some(lock) => lock.send(prepared, permit).await,
                 None => client.send(prepared, permit).await,
@@ -185,7 +214,9 @@ impl OutgoingRequests {
             {
                 listed.set_state(EffectState::Done);
             }
-            response
+            let (head, connection) = response?;
+            let connection = Box::into_pin(connection).inspect(move |_| drop(open));
+            Ok::<ResponseHead, Error>((head, Box::new(connection)))
         };
         response.map_err(move |error| {
             if may_be_resent {
@@ -303,14 +334,22 @@ impl Drop for OutgoingRequests {
     }
 }
 
-/// Lists a request as an effect of its turn. The query is left out, because it may contain credentials.
-fn list_effect(prepared: &PreparedRequest, journal: &Journal) -> PendingEffect {
-    let Destination { scheme, host, port } = &prepared.destination;
-    let (method, path) = (prepared.request.method(), prepared.request.uri().path());
-    let target = format!("{method} {}://{host}:{port}{path}", scheme.as_str());
+/// Names a request. The query is left out, because it may contain credentials.
+fn target(destination: &Destination, request: &Request<WasiBody>) -> String {
+    let Destination { scheme, host, port } = destination;
+    let (method, path) = (request.method(), request.uri().path());
+    format!("{method} {}://{host}:{port}{path}", scheme.as_str())
+}
+
+/// Lists a request as an effect of its run.
+fn list_effect(
+    target: &str,
+    prepared: &PreparedRequest,
+    effects: &Arc<EffectList>,
+) -> PendingEffect {
     let key = prepared.request.headers().get(IDEMPOTENCY_KEY);
     let key = String::from_utf8_lossy(key.map_or(&[], HeaderValue::as_bytes));
-    journal.effects().begin(&target, &key)
+    effects.begin(target, &key)
 }
 
 /// Replaces an error that implies an unsent request, for a request that an earlier run may have sent.

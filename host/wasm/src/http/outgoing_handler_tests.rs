@@ -21,7 +21,7 @@ fn requests(origins: &[&str], readonly: bool) -> OutgoingRequests {
         HttpClient::new(),
         call,
         &access,
-        Instant::now() + std::time::Duration::from_secs(9),
+        Instant::now() + Duration::from_secs(9),
     )
 }
 
@@ -35,6 +35,24 @@ fn request(method: &str, uri: &str) -> Request<WasiBody> {
 }
 
 const ORIGIN: &[&str] = &["https://api.example.com"];
+
+#[test]
+fn key_of_a_task_does_not_depend_on_requests_to_other_targets() {
+    let last_key = |paths: &[&str]| {
+        let mut requests = requests(ORIGIN, false);
+        Arc::make_mut(&mut requests.call).kind = MethodKind::Task;
+        let mut key = None;
+        for path in paths {
+            let request = request("POST", &format!("{}/{path}", ORIGIN[0]));
+            let prepared = requests.prepare(request, None).unwrap();
+            key = Some(prepared.request.headers()[IDEMPOTENCY_KEY].clone());
+        }
+        key
+    };
+    assert_eq!(last_key(&["pay"]), last_key(&["ask", "ask", "pay"]));
+    assert_ne!(last_key(&["pay"]), last_key(&["pay", "pay"]));
+    assert_ne!(last_key(&["pay"]), last_key(&["ask"]));
+}
 
 #[test]
 fn request_outside_the_allowed_origins_is_denied() {

@@ -42,7 +42,7 @@ impl<'s> EventLoop<'s> {
         let data = self.store.data();
         let order = data.event_order.clone();
         let execution_time = Arc::clone(&data.execution_time);
-        let cpu_ms = data.call.limits.cpu_ms;
+        let call = Arc::clone(&data.call);
         let mut running = pin!(self.store.run_concurrent(async move |accessor| {
             let mut work = work(accessor);
             // the engine polls this first in each round of the loop
@@ -57,7 +57,7 @@ impl<'s> EventLoop<'s> {
             if poll.is_ready() {
                 return poll;
             }
-            execution_time.check(cpu_ms)?;
+            execution_time.check(&call)?;
             if let Some(order) = &order {
                 order.deliver_next(cx.waker())?;
             }

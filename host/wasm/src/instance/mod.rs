@@ -11,10 +11,10 @@ pub(crate) use event_loop::EventLoop;
 #[cfg(test)]
 pub(crate) use idle::{IDLE_INSTANCES_MAX, IDLE_TIME_MAX};
 pub(crate) use idle::{IdleInstance, IdleInstances, InstanceKey};
-pub use run::is_queue_timeout;
 pub(crate) use run::{
     InstanceRun, RunResources, RunResult, check_request, check_result_size, payload_bytes_max,
 };
+pub use run::{is_queue_timeout, is_slow_request};
 #[cfg(test)]
 pub(crate) use store_data::HANDLES_MAX;
 pub(crate) use store_data::{FreshInstanceNeeded, StoreData, arguments_bytes_max};

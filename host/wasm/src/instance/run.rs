@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use oprc_types::catalog::MethodKind;
 use oprc_types::error::{Code, Problem};
 use tokio::time::Instant;
 use wasmtime::component::Instance;
@@ -13,7 +14,8 @@ use super::stdio;
 use super::store_data::{StoreData, begin_call, new_store};
 use super::trap::to_problem;
 use crate::call::{CallContext, ObjectAccess};
-use crate::http::HttpClient;
+use crate::http::{HttpClient, OpenRequest};
+use crate::journal::without_secrets;
 use crate::limits::{
     CallPermit, CallPermits, EpochTicker, ExecutionTime, TickerGuard, queued_time,
 };
@@ -87,13 +89,19 @@ impl<'p> InstanceRun<'p> {
             (Some(misuse), _) => Err(misuse),
             (None, Some(Ok(value))) => Ok(value),
             (None, Some(Err(error))) => Err(limit_error_size(to_problem(&error, data), &data.call)),
-            (None, None) => Err(timeout_problem(
-                &data.call,
-                data.deadline,
-                data.pending_callee.as_deref(),
-                data.has_waited(),
-                queued_time(),
-            )),
+            (None, None) => {
+                let problem = timeout_problem(
+                    &data.call,
+                    data.deadline,
+                    data.pending_callee.as_deref(),
+                    data.has_waited(),
+                    queued_time(),
+                );
+                Err(match data.open_request() {
+                    Some(request) => name_request(problem, &request, &data.call),
+                    None => problem,
+                })
+            }
         };
         let memory_bytes = data.memory.bytes();
         let StoreData { access, call, .. } = self.store.into_data();
@@ -173,9 +181,10 @@ fn timeout_problem(
     has_waited: bool,
     queued: Duration,
 ) -> Problem {
+    let (prefix, wall_ms) = (call.limit_prefix(), call.limits.wall_ms);
     if let Some(callee) = pending_callee {
         let limit = if wall_deadline <= call.deadline {
-            format!("wall_ms = {}", call.limits.wall_ms)
+            format!("{prefix}wall_ms = {wall_ms}")
         } else {
             "the caller's deadline".to_owned()
         };
@@ -198,15 +207,42 @@ fn timeout_problem(
             return Problem::not_run(Code::Overloaded, QUEUE_TIMEOUT)
                 .retry_after_ms(RETRY_AFTER_MS);
         }
-        let detail = format!("the function took longer than {} ms", call.limits.wall_ms);
-        Problem::new(Code::WallLimit, detail)
-            .hint("raise wall_ms in the manifest, or do less in one call")
+        let detail = format!("the function took longer than {prefix}wall_ms = {wall_ms}");
+        Problem::new(Code::WallLimit, detail).hint(format!(
+            "raise {prefix}wall_ms in the manifest, or do less in one call"
+        ))
     } else {
         Problem::new(
             Code::Deadline,
             "the caller's deadline passed while the function ran",
         )
     }
+}
+
+/// Adds the request that a late run has waited for to its problem.
+fn name_request(mut problem: Problem, request: &OpenRequest, call: &CallContext) -> Problem {
+    let remedy = match problem.kind() {
+        Code::WallLimit => "raise wall_ms in the manifest",
+        Code::Deadline => "give the call a later deadline",
+        _ => return problem,
+    };
+    let target = without_secrets(&request.target);
+    problem.detail = format!("{}: the response to {target} had not ended", problem.detail);
+    if call.kind == MethodKind::Task {
+        return problem;
+    }
+    // A request that began late, such as after the failover of a callee, may well end in a replay.
+    let wall = Duration::from_millis(call.limits.wall_ms);
+    let is_slow = request.since.elapsed() >= if call.is_replay { wall } else { wall / 2 };
+    problem.counts_as_attempt = problem.kind() == Code::WallLimit && is_slow && request.may_change;
+    problem.hint(format!(
+        "send the request in a task, which can wait for minutes; or {remedy}"
+    ))
+}
+
+/// Whether a run has spent its `wall_ms` on a request that may change something. Another run would send it again in vain.
+pub fn is_slow_request(problem: &Problem) -> bool {
+    problem.kind() == Code::WallLimit && problem.counts_as_attempt
 }
 
 /// Whether a first run was late because it was queued.

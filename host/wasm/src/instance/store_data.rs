@@ -19,7 +19,7 @@ use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 use super::stdio::{GuestOutput, guest_logger};
 use crate::call::{CallContext, NoAccess, ObjectAccess};
-use crate::http::{AsyncRequests, HttpClient, HttpState, OutgoingRequests};
+use crate::http::{AsyncRequests, HttpClient, HttpState, OpenRequest, OutgoingRequests};
 use crate::journal::{EventOrder, MonotonicClock, WallClock};
 use crate::limits::{CallPermit, ExecutionTime, MemoryLimiter, TICK, mark_preempted};
 
@@ -244,6 +244,7 @@ impl StoreData {
 
     fn http_state(&mut self) -> (&mut HttpState, &mut ResourceTable) {
         let state = self.http.get_or_insert_with(|| {
+            self.memory.open_reserve();
             let client = self.http_client.clone();
             let call = Arc::clone(&self.call);
             let requests = OutgoingRequests::new(client, call, &*self.access, self.deadline);
@@ -263,7 +264,7 @@ impl StoreData {
     /// # Errors
     /// `cpu-limit` if the turn has used its processor time.
     fn on_interrupt(&mut self) -> Result<(), Problem> {
-        self.execution_time.check(self.call.limits.cpu_ms)?;
+        self.execution_time.check(&self.call)?;
         // a guest is also interrupted after each wait that has spanned a tick, however little it has computed
         if mem::replace(&mut self.was_interrupted, true) && self.execution_time.used() >= TICK {
             mark_preempted();
@@ -285,6 +286,11 @@ impl StoreData {
             self.memory.count_buffered(self.access.buffered_bytes())?;
         }
         Ok(())
+    }
+
+    /// The request that the guest most likely waits for.
+    pub(crate) fn open_request(&self) -> Option<Arc<OpenRequest>> {
+        self.http.as_ref()?.outgoing.requests.open.oldest()
     }
 
     /// Takes the problem of a forbidden HTTP request. It ends the turn even if the guest handled the error it got.

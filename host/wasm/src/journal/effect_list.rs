@@ -1,4 +1,4 @@
-//! Lists the effects of a turn for operators. No run depends on the list.
+//! Lists the effects of a turn for operators and for its error. No run depends on the list.
 //!
 //! The list is in memory, and all runs of the turn in one term share it. Its changes are stored only together with inputs,
 //! so that an effect needs no log entry of its own. Therefore the list of a later term may lack effects.
@@ -8,6 +8,9 @@ use std::sync::Arc;
 use oprc_types::limits::{LISTED_EFFECT_TEXT_BYTES_MAX, LISTED_EFFECTS_MAX};
 use oprc_types::wire::{EffectState, TurnEffect, TurnEffects};
 use parking_lot::Mutex;
+
+/// A longer segment of a path may be a token, as in the URL of a webhook.
+const SHOWN_SEGMENT_BYTES_MAX: usize = 20;
 
 /// The known effects of one turn. The default is the list of a turn that has just begun.
 #[derive(Default)]
@@ -129,6 +132,18 @@ impl PendingEffect {
             listed.is_stored = false;
         }
     }
+}
+
+/// Returns the target of an effect as an error shows it to a caller: a URL loses the long segments of its path.
+pub fn without_secrets(target: &str) -> String {
+    let mut parts: Vec<_> = cut(target).split('/').collect();
+    // The path begins after the third slash.
+    for segment in parts.iter_mut().skip(3) {
+        if segment.len() > SHOWN_SEGMENT_BYTES_MAX {
+            *segment = "...";
+        }
+    }
+    parts.join("/")
 }
 
 fn cut(text: &str) -> &str {

@@ -17,8 +17,7 @@ mod response_record;
 mod turn_journal;
 
 pub(crate) use self::clocks::{MonotonicClock, WallClock};
-pub use self::effect_list::EffectList;
-pub(crate) use self::effect_list::PendingEffect;
+pub use self::effect_list::{EffectList, PendingEffect, without_secrets};
 pub use self::record::{Answer, OptionalBytes};
 pub(crate) use self::response_journal::{NextRequest, ResponseJournal, ResponseRecorder};
 pub(crate) use self::response_record::{BodyComparison, BodyHasher, ResponseRecord};

@@ -4,9 +4,13 @@
 //! could use up the permits that their callees need. Therefore nested calls have a reserve beyond the cap of their class. Each
 //! level of nesting may use more slots of it than the one before, so the deepest call always gets a slot. The recovery of an
 //! unfinished turn counts as [`RECOVERY_LEVELS`] deeper, so that new calls do not keep it out.
+//!
+//! Tasks keep their permits for minutes, so they have slots and memory of their own. Their reserve is for the growth of tasks that
+//! have sent requests: when memory is short, new tasks wait and running ones finish.
 
 use std::sync::Arc;
 
+use oprc_types::catalog::MethodKind;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::limits::{CALL_DEPTH, KIB, MIB};
@@ -26,6 +30,8 @@ const LEVELS_MAX: usize = CALL_DEPTH.cap as usize + RECOVERY_LEVELS;
 const RESERVE_DIVISOR: usize = 8;
 /// One class alone can use three quarters of the other memory.
 const MEMORY_FACTOR: usize = 3;
+/// One class alone can use three quarters of the slots for tasks.
+const TASK_SLOTS_FACTOR: usize = 3;
 /// The bytes of a permit are a multiple of this, so that small growth does not lock the pool.
 const GRANULE_BYTES: usize = 256 * KIB;
 
@@ -34,6 +40,8 @@ const GRANULE_BYTES: usize = 256 * KIB;
 pub(crate) struct CallPermits {
     slots: ClassPool,
     memory: ClassPool,
+    task_slots: ClassPool,
+    task_memory: ClassPool,
     reserve_bytes: usize,
     /// Enforces the limit `concurrency`. The limit is part of the key, so a deployment that changes it starts a new count.
     limited_calls: Arc<KeyedSemaphores<(ClassName, usize)>>,
@@ -44,22 +52,27 @@ pub(crate) struct CallPermits {
 pub(crate) struct CallPermit {
     _slots: Reservation,
     memory: Reservation,
+    /// See [`Self::open_reserve`]. `None` unless the call is a task.
+    task_reserve_bytes: Option<usize>,
     limited_call: Option<OwnedSemaphorePermit>,
 }
 
 impl CallPermits {
     /// One class can use half of `slots`, to which the reserve is added. `bytes` include their reserve.
+    /// Tasks get as many bytes again, and three quarters as many slots: each slot takes 8 GiB of addresses in each engine.
     pub(crate) fn new(slots: u32, bytes: usize) -> Self {
         let reserve_bytes = bytes / RESERVE_DIVISOR;
         Self {
             slots: ClassPool::new(slots as usize),
             memory: ClassPool::with_factor(bytes - reserve_bytes, MEMORY_FACTOR),
+            task_slots: ClassPool::with_factor(slots as usize * 3 / 4, TASK_SLOTS_FACTOR),
+            task_memory: ClassPool::with_factor(bytes - reserve_bytes, MEMORY_FACTOR),
             reserve_bytes,
             limited_calls: Arc::new(KeyedSemaphores::new(0)),
         }
     }
 
-    /// Returns a permit with these `slots` and no bytes yet. The limit `concurrency` applies neither to nested calls nor to recovery.
+    /// Returns a permit with these `slots` and no bytes yet. The limit `concurrency` does not apply to nested calls, recovery and tasks.
     ///
     /// # Errors
     /// `overloaded` if the class has its quota of the slots, or is at its limit `concurrency`.
@@ -69,18 +82,26 @@ impl CallPermits {
             0 => (0, 0),
             depth => (depth, self.reserve_bytes / 2),
         };
-        let is_limited = level == 0 && call.limits.concurrency > 0;
+        let is_task = call.kind == MethodKind::Task;
+        let (slot_pool, memory_pool, purpose) = if is_task {
+            (&self.task_slots, &self.task_memory, "tasks")
+        } else {
+            (&self.slots, &self.memory, "running functions")
+        };
+        let is_limited = level == 0 && !is_task && call.limits.concurrency > 0;
         let limited_call = is_limited.then(|| self.count_call(call)).transpose()?;
-        let taken = self.slots.reservation(&call.class);
-        let mut taken = taken.with_reserve(reserve_slots(level));
+        let mut taken = slot_pool.reservation(&call.class);
+        taken.set_reserve(reserve_slots(level));
         taken.grow(slots as usize).map_err(|reached| {
-            let problem = reached.problem("running functions");
+            let problem = reached.problem(purpose);
             problem.retry_after_ms(RETRY_AFTER_MS)
         })?;
-        let memory = self.memory.reservation(&call.class);
+        let mut memory = memory_pool.reservation(&call.class);
+        memory.set_reserve(reserve_bytes);
         Ok(CallPermit {
             _slots: taken,
-            memory: memory.with_reserve(reserve_bytes),
+            memory,
+            task_reserve_bytes: is_task.then_some(self.reserve_bytes),
             limited_call,
         })
     }
@@ -95,14 +116,24 @@ impl CallPermits {
         })
     }
 
-    /// The slots, with their reserve.
+    /// The slots that an engine needs for all turns and tasks.
+    pub(crate) fn all_slots(&self) -> usize {
+        self.slot_usage().max + self.task_slots.usage().max
+    }
+
+    /// The bytes of tasks.
+    pub(crate) fn task_bytes(&self) -> usize {
+        self.task_memory.usage().in_use
+    }
+
+    /// The slots of turns, with their reserve.
     pub(crate) fn slot_usage(&self) -> PoolUsage {
         let mut usage = self.slots.usage();
         usage.max += reserve_slots(LEVELS_MAX);
         usage
     }
 
-    /// The bytes, with their reserve.
+    /// The bytes of turns, with their reserve.
     pub(crate) fn memory_usage(&self) -> PoolUsage {
         let mut usage = self.memory.usage();
         usage.max += self.reserve_bytes;
@@ -128,6 +159,13 @@ impl CallPermit {
         let bytes = bytes.next_multiple_of(GRANULE_BYTES);
         let grown = self.memory.grow(bytes - self.memory.units());
         grown.map_err(|reached| no_memory(&reached, bytes))
+    }
+
+    /// Lets a task grow into the reserve from now on.
+    pub(crate) fn open_reserve(&mut self) {
+        if let Some(bytes) = self.task_reserve_bytes {
+            self.memory.set_reserve(bytes);
+        }
     }
 
     /// Ends the call. Its instance keeps the slots and the bytes while it is idle.
@@ -207,6 +245,22 @@ mod tests {
         assert_eq!(taken.each_ref().map(Vec::len), [42, 4, 4, 10]);
         drop(taken);
         assert_eq!(permits.memory_usage().in_use, 0);
+    }
+
+    #[test]
+    fn tasks_take_nothing_from_turns_and_grow_when_no_more_are_admitted() {
+        let permits = CallPermits::new(100, 64 * MIB);
+        let turn = request(&test_class("A"), 0, false);
+        let mut task = CallContext {
+            kind: MethodKind::Task,
+            ..turn.clone()
+        };
+        task.limits.concurrency = 1;
+        let mut tasks = take_all(&permits, &task);
+        assert_eq!([tasks.len(), take_all(&permits, &turn).len()], [42, 42]);
+        tasks[0].grow_to(2 * MIB).unwrap_err();
+        tasks[0].open_reserve();
+        tasks[0].grow_to(2 * MIB).unwrap();
     }
 
     #[test]

@@ -33,7 +33,7 @@ struct Inner {
 #[derive(Debug, Default)]
 struct Usage {
     shared: usize,
-    /// The units beyond the shared ones; see [`Reservation::with_reserve`].
+    /// The units beyond the shared ones; see [`Reservation::set_reserve`].
     reserve: usize,
     /// The shared units of each class that has some.
     by_class: HashMap<ClassName, usize>,
@@ -146,9 +146,8 @@ impl Usage {
 
 impl Reservation {
     /// Lets the reservation grow beyond the cap of its class, while all such growth in the pool stays within `units`.
-    pub(super) fn with_reserve(mut self, units: usize) -> Self {
+    pub(super) fn set_reserve(&mut self, units: usize) {
         self.reserve_max = units;
-        self
     }
 
     /// Takes this many units more.

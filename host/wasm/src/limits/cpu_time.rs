@@ -11,6 +11,7 @@ use tokio::task::coop::unconstrained;
 
 use super::epoch_ticker::TICK;
 use super::thread_nanos;
+use crate::call::CallContext;
 
 /// The maximum that the first poll counts. The ticker interrupts a running guest, and so ends its poll, at the first or second
 /// tick. If more time passed, the thread was not running.
@@ -57,12 +58,14 @@ impl ExecutionTime {
     ///
     /// # Errors
     /// `cpu-limit` if it exceeds `cpu_ms`.
-    pub(crate) fn check(&self, cpu_ms: u64) -> Result<(), Problem> {
+    pub(crate) fn check(&self, call: &CallContext) -> Result<(), Problem> {
+        let (prefix, cpu_ms) = (call.limit_prefix(), call.limits.cpu_ms);
         if self.used() <= Duration::from_millis(cpu_ms) {
             return Ok(());
         }
-        let detail = format!("the function exceeded its processor time of {cpu_ms} ms");
-        let hint = "raise cpu_ms in the manifest, or do less in one call";
+        let detail =
+            format!("the function exceeded its processor time of {prefix}cpu_ms = {cpu_ms}");
+        let hint = format!("raise {prefix}cpu_ms in the manifest, or do less in one call");
         Err(Problem::new(Code::CpuLimit, detail).hint(hint))
     }
 

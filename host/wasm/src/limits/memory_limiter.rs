@@ -53,6 +53,13 @@ impl MemoryLimiter {
         }
     }
 
+    /// See [`CallPermit::open_reserve`].
+    pub(crate) fn open_reserve(&mut self) {
+        if let Some(permit) = &mut self.permit {
+            permit.open_reserve();
+        }
+    }
+
     /// The size of the linear memories and tables. It never shrinks.
     pub(crate) fn bytes(&self) -> usize {
         guest_bytes(self.linear_bytes, self.table_bytes)

@@ -9,20 +9,25 @@
 //! Most calls end inline, and pay only for a flag. A guest has no permit while it waits, so a nested call cannot wait for that
 //! of its caller. The computing guests of all classes take turns at each interrupt. So a class with many slow calls delays another
 //! class no more than one with a few.
+//!
+//! A task of a class is in the pool from its start to its end, so that thousands of small polls do not delay requests. It takes a
+//! permit for each poll. So the tasks of a class take turns, whatever processor time they have used before.
 
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::panic::resume_unwind;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use futures::future::{MaybeDone, maybe_done};
+use oprc_types::catalog::MethodKind;
 use oprc_types::id::ClassName;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::task::{JoinError, JoinHandle};
+use tokio::sync::Notify;
+use tokio::task::{JoinError, JoinHandle, yield_now};
 use tokio::time::{Instant, timeout_at};
 
 use super::{ClassSemaphores, runtime_threads};
@@ -56,12 +61,14 @@ pub struct Scheduler {
     calls: ClassSemaphores,
     /// Recovery does not queue behind new calls, which could make it exceed its time in each attempt.
     recoveries: ClassSemaphores,
+    tasks: ClassSemaphores,
 }
 
 /// What the scheduler must know about a call.
 pub struct ScheduledCall {
     class: ClassName,
     is_recovery: bool,
+    is_task: bool,
     deadline: Instant,
 }
 
@@ -71,6 +78,7 @@ impl ScheduledCall {
         Self {
             class: call.class.clone(),
             is_recovery: call.is_part_of_recovery(),
+            is_task: call.kind == MethodKind::Task,
             deadline: call.deadline.min(Instant::now() + call.wall_time()),
         }
     }
@@ -103,6 +111,7 @@ impl Scheduler {
             pool: threads.handle().clone(),
             threads: Some(threads),
             calls: ClassSemaphores::new(GUESTS_PER_THREAD * count),
+            tasks: ClassSemaphores::new(GUESTS_PER_THREAD * count),
             recoveries: ClassSemaphores::new(GUESTS_PER_THREAD * count),
         })
     }
@@ -119,10 +128,14 @@ impl Scheduler {
                 Slice::Preempted => Poll::Ready(None),
                 Slice::Waiting => Poll::Pending,
             });
-            if let Some(output) = inline.await {
-                return output;
-            }
-            let mut pooled = self.move_to_pool(&call, queued, run);
+            let mut pooled = if call.is_task {
+                self.keep_in_pool(&call, run)
+            } else {
+                if let Some(output) = inline.await {
+                    return output;
+                }
+                self.move_to_pool(&call, queued, run)
+            };
             match (&mut pooled.task).await.map_err(JoinError::try_into_panic) {
                 Ok(total) => queued = total,
                 Err(Ok(panic)) => resume_unwind(panic),
@@ -180,6 +193,47 @@ impl Scheduler {
             queued
         });
         PooledRun { run, task }
+    }
+
+    /// Polls `run` in the pool until it ends.
+    fn keep_in_pool<F>(&self, call: &ScheduledCall, run: Pin<Box<F>>) -> PooledRun<F>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let semaphore = self.tasks.of(&call.class);
+        let run = Arc::new(Mutex::new(maybe_done(run)));
+        let (shared, requests) = (Arc::clone(&run), Handle::current());
+        let wakeup = Arc::new(Wakeup::default());
+        let waker = Waker::from(Arc::clone(&wakeup));
+        let poll_to_end = move || {
+            let _context = requests.enter();
+            let mut run = shared.lock();
+            let mut cx = Context::from_waker(&waker);
+            matches!(*run, MaybeDone::Gone) || Pin::new(&mut *run).poll(&mut cx).is_ready()
+        };
+        let task = self.pool.spawn(async move {
+            loop {
+                let permit = semaphore.acquire().await;
+                // The permit covers the wait for a thread. So a turn in the pool waits behind only a few tasks of each class.
+                yield_now().await;
+                if poll_to_end() {
+                    return Duration::ZERO;
+                }
+                drop(permit);
+                wakeup.0.notified().await;
+            }
+        });
+        PooledRun { run, task }
+    }
+}
+
+/// The waker of a run that needs a permit before its next poll.
+#[derive(Default)]
+struct Wakeup(Notify);
+
+impl Wake for Wakeup {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
     }
 }
 
@@ -242,7 +296,6 @@ impl Drop for Scheduler {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use futures::FutureExt as _;
-    use tokio::task::yield_now;
 
     use super::*;
     use crate::limits::test_class;
@@ -251,6 +304,7 @@ mod tests {
         ScheduledCall {
             class: test_class(class),
             is_recovery: false,
+            is_task: false,
             deadline: Instant::now() + Duration::from_hours(1),
         }
     }
@@ -299,6 +353,32 @@ mod tests {
         }
         drop(all);
         queued.await;
+    }
+
+    #[tokio::test]
+    async fn tasks_that_never_wait_block_neither_turns_nor_other_tasks() {
+        let scheduler = Scheduler::start().unwrap();
+        let task = || ScheduledCall {
+            is_task: true,
+            ..call("A")
+        };
+        let spin = || async {
+            loop {
+                interrupt().await;
+            }
+        };
+        let count = 2 * GUESTS_PER_THREAD * runtime_threads();
+        let mut busy: Vec<_> = (0..count)
+            .map(|_| Box::pin(scheduler.run(task(), Box::pin(spin()))))
+            .collect();
+        assert!(busy.iter_mut().all(|run| run.now_or_never().is_none()));
+        scheduler.run(call("A"), Box::pin(interrupt())).await;
+        let waiting = Box::pin(async {
+            interrupt().await;
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            is_in_pool()
+        });
+        assert!(scheduler.run(task(), waiting).await);
     }
 
     #[tokio::test]

@@ -1,4 +1,5 @@
-//! Divides the memory of a host: a third for calls, a third for compilers, and a third for the databases and all queues.
+//! Divides the memory of a host: a third for calls, a third for tasks and compilers, and a third for the databases and all queues.
+//! Tasks and compilers can each use all of their third. If the memory then runs out, the kernel ends the compiler first.
 //!
 //! The code of loaded components is mapped from files, so the kernel can reclaim it. It has a limit beside these parts.
 
@@ -24,7 +25,7 @@ impl TotalMemory {
         Self(bytes.or_else(machine_bytes).unwrap_or(DEFAULT_BYTES))
     }
 
-    /// The bytes for the permits of calls.
+    /// The bytes for the permits of turns, and again for those of tasks.
     pub(crate) fn call_bytes(self) -> usize {
         self.0 / 3
     }

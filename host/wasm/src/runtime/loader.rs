@@ -58,6 +58,8 @@ pub struct RuntimeUsage {
     pub slots: PoolUsage,
     /// Bytes of memory of the running turns and the idle instances.
     pub memory: PoolUsage,
+    /// Memory of the running tasks.
+    pub task_bytes: usize,
     /// Memory of the loaded components.
     pub code_bytes: usize,
     pub code_bytes_max: usize,
@@ -77,7 +79,7 @@ impl Runtime {
     pub fn new(config: &RuntimeConfig) -> Result<Self, RuntimeError> {
         let engine_error = |error: wasmtime::Error| RuntimeError::Engine(error_chain(&error));
         let permits = CallPermits::new(config.turns_max, config.memory.call_bytes());
-        let all_slots = permits.slot_usage().max as u32;
+        let all_slots = permits.all_slots() as u32;
         let engine = new_engine(all_slots, config.memory).map_err(engine_error)?;
         let linkers = Linkers::new(&engine, all_slots, config.memory).map_err(engine_error)?;
         let ticker = EpochTicker::start(&engine).map_err(|error| engine_error(error.into()))?;
@@ -128,6 +130,7 @@ impl Runtime {
         RuntimeUsage {
             slots: self.0.limits.permits.slot_usage(),
             memory: self.0.limits.permits.memory_usage(),
+            task_bytes: self.0.limits.permits.task_bytes(),
             code_bytes: self.0.loaded.bytes(),
             code_bytes_max: self.0.loaded.bytes_max,
             loads: [

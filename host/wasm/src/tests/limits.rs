@@ -23,7 +23,7 @@ async fn endless_loop_ends_at_its_processor_time() {
     let problem = call_error(&component, call, Code::CpuLimit).await;
     assert_eq!(
         problem.detail,
-        "the function exceeded its processor time of 50 ms"
+        "the function exceeded its processor time of cpu_ms = 50"
     );
     assert_eq!(call_json(&component, "increment", "[1]").await, "42");
 }
@@ -46,7 +46,7 @@ async fn turn_ends_at_its_wall_time() {
             call.limits.cpu_ms = 10_000;
         });
         let problem = call_error(&component, call, Code::WallLimit).await;
-        assert_eq!(problem.detail, "the function took longer than 50 ms");
+        assert_eq!(problem.detail, "the function took longer than wall_ms = 50");
     }
 }
 

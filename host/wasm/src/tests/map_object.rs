@@ -141,6 +141,7 @@ impl ObjectAccess for MapObject {
         OutgoingContext {
             permission,
             requests_sent: Arc::default(),
+            effects: Arc::default(),
             key_salt: Bytes::new(),
             may_be_replayed: false,
             gate,

@@ -29,6 +29,7 @@ mod wit_types;
 
 pub use json_text::is_json;
 pub(crate) use json_to_wit::ArgumentMemory;
+pub use signature::NOTHING_WRITTEN;
 pub use signature::{CallOutput, too_large};
 pub(crate) use signature::{Signature, bytes_output, handler_error};
 pub(crate) use wit_to_json::list_bytes;

@@ -199,11 +199,14 @@ fn to_json(value: &Val, ty: &WitType, root: &str, bytes_max: usize) -> Result<Ve
     }
 }
 
+/// Ends the detail of a function's own error. The host removes it if something of the run stands.
+pub const NOTHING_WRITTEN: &str = "; nothing was written";
+
 /// Returns the problem `function-error` for the function's own error, which is JSON text.
 fn function_error(error: String) -> Problem {
     let mut problem = Problem::new(
         Code::FunctionError,
-        "the function returned an error; nothing was written",
+        format!("the function returned an error{NOTHING_WRITTEN}"),
     );
     problem.error = error;
     problem

@@ -95,10 +95,11 @@ fn guest_can_shorten_timeouts_but_not_extend_them() {
         first_byte_timeout: Some(timeout),
         between_bytes_timeout: Some(timeout),
     };
-    assert_eq!(
-        Timeouts::from_options(Some(options(Duration::from_hours(1))), turn_end),
-        limits
-    );
+    let long = Timeouts::from_options(Some(options(Duration::from_hours(2))), turn_end);
+    assert_eq!(long.connect, limits.connect);
+    for timeout in [limits.first_byte, limits.between_bytes, long.first_byte] {
+        assert_eq!(limits.deadline(timeout), turn_end);
+    }
     let short = Timeouts::from_options(Some(options(Duration::from_millis(1))), turn_end);
     assert_eq!(
         (short.connect, short.first_byte),

@@ -124,6 +124,7 @@ mod shutdown;
 mod sigkill;
 mod slow_clients;
 mod stored_outcomes;
+mod task_runtime;
 mod tenant_isolation;
 mod terminal_escaping;
 mod test_server;

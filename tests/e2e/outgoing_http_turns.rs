@@ -6,12 +6,15 @@ use oprc_types::error::Code;
 use serde_json::json;
 use tokio::net::TcpListener;
 
+use crate::object_locks::dead_letter;
 use crate::outgoing_http::{deploy, fetch, request};
 
 embedded!(
     guest_gets_the_failure_of_a_server,
     request_to_a_silent_server_ends_with_the_turn,
     message_whose_request_stalls_becomes_a_dead_letter,
+    message_is_retried_unless_its_request_was_accepted,
+    error_names_the_call_that_stands,
     failed_turn_leaves_its_object_unchanged,
     call_with_a_key_sends_its_request_once,
     requests_have_keys,
@@ -47,12 +50,31 @@ async fn guest_gets_the_failure_of_a_server(server: Server) {
 
 async fn request_to_a_silent_server_ends_with_the_turn(server: Server) {
     let origin = HttpOrigin::new().await;
-    let class = deploy(&server, "[class.limits]\nwall_ms = 1000", &[origin.url()]).await;
+    let class = deploy(&server, "[class.limits]\nwall_ms = 3000", &[origin.url()]).await;
     let object = class.object("o");
-    for path in ["/slow", "/stalls"] {
-        let reply = call(&object, "fetch-and-count", origin.url() + path).await;
-        reply.problem(Code::CallTimeout);
-    }
+    let is_named = async |call: Call, method: &str, path: &str, query: &str| {
+        let (url, sent) = (origin.url() + path, format!("{path}?{query}"));
+        let reply = call
+            .json(&request(method, origin.url() + &sent))
+            .send()
+            .await;
+        let problem = reply.problem(Code::WallLimit);
+        let detail = problem["detail"].as_str().unwrap();
+        assert!(
+            detail.contains(&format!(
+                "wall_ms = 3000: the response to {method} {url} had"
+            )),
+            "{detail}"
+        );
+        assert!(problem["hint"].as_str().unwrap().contains("task"));
+        assert_eq!(origin.received(&sent).len(), 1);
+    };
+    tokio::join!(
+        is_named(object.method("fetch-and-count"), "POST", "/slow", "a"),
+        is_named(class.object("p").method("fetch"), "POST", "/stalls", "b"),
+        is_named(class.function("fetch"), "POST", "/stalls", "c"),
+        is_named(object.method("peek"), "GET", "/slow", "d"),
+    );
     object.get().await.expect(404);
     // a guest that waits for a shorter time gets its response
     let object = deploy(&server, "", &[origin.url()]).await.object("o");
@@ -67,7 +89,6 @@ async fn request_to_a_silent_server_ends_with_the_turn(server: Server) {
     assert_eq!(object.fields().await["calls"], 1);
 }
 
-/// Attempts are limited: each one counts, and the last one leaves a dead letter.
 async fn message_whose_request_stalls_becomes_a_dead_letter(server: Server) {
     let origin = HttpOrigin::new().await;
     let more = "[class.limits]\nwall_ms = 3000\n[class.messages]\nattempts = 2";
@@ -88,24 +109,68 @@ async fn message_whose_request_stalls_becomes_a_dead_letter(server: Server) {
             .and_then(|items| items.first().cloned())
     });
     let dead = dead.await;
-    // Another attempt would send its requests under new keys. So the same turn is run again, three times.
     assert_eq!(
         (&dead["attempts"], &dead["problem"]["code"]),
         (&json!(1), &json!("wall-limit")),
         "{dead}"
     );
-    let requests = origin.received("/stalls");
-    // on a busy machine, a replay can wait too long for the host, and then does not count
-    assert!(requests.len() >= 4);
-    assert!(requests.iter().all(
-        |request| request.headers["idempotency-key"] == requests[0].headers["idempotency-key"]
-    ));
+    assert_eq!(origin.received("/stalls").len(), 1);
     class
         .http
         .post(format!("{letters}/purge"))
         .send()
         .await
         .expect(200);
+}
+
+async fn message_is_retried_unless_its_request_was_accepted(server: Server) {
+    let origin = HttpOrigin::new().await;
+    let mail = Class::deploy(&server, "Mail", guests::mailer(), "").await;
+    for (path, attempts, verdict) in [("/unavailable", 3, "may stand"), ("/done", 1, "stands")] {
+        let class = deploy(&server, "messages.attempts = 3", &[origin.url()]).await;
+        let payload = request("POST", origin.url() + path).to_string();
+        let timer = json!([class.name, "o", "fetch-and-fail", payload, 1, null]);
+        mail.object("m").invoke("post", timer).await.expect(204);
+        let letter = dead_letter(&class).await;
+        let detail = letter["problem"]["detail"].as_str().unwrap();
+        assert!(detail.ends_with(&format!("{path} {verdict}")), "{letter}");
+        let requests = origin.received(path);
+        assert_eq!(requests.len(), attempts);
+        let key = |n: usize| &requests[n].headers["idempotency-key"];
+        assert_eq!(key(0), key(attempts - 1));
+        let purge = class
+            .http
+            .post(format!("{}/dead-letters/purge", class.path()));
+        purge.send().await.expect(200);
+    }
+}
+
+async fn error_names_the_call_that_stands(server: Server) {
+    let class = Class::deploy(&server, "Caller", guests::caller(), "readonly = ['value']").await;
+    let stands = format!(
+        "it committed nothing itself, but {}/b.add stands",
+        class.name
+    );
+    for (callee, payload, end) in [
+        ("add", "[1]", stands.as_str()),
+        ("value", "", "nothing was written"),
+    ] {
+        let method = class
+            .object("a")
+            .method("ask-and-fail")
+            .header("idempotency-key", callee);
+        // the second call gets the stored outcome
+        for call in [method.clone(), method, class.function("ask-and-fail")] {
+            let reply = call
+                .json(&json!([class.name, "b", callee, payload]))
+                .send()
+                .await;
+            assert_eq!(
+                reply.problem(Code::FunctionError)["detail"],
+                format!("the function returned an error; {end}")
+            );
+        }
+    }
 }
 
 async fn failed_turn_leaves_its_object_unchanged(server: Server) {

@@ -185,7 +185,7 @@ async fn asynchronous_call_that_times_out_in_a_request_has_an_outcome(kind: Kind
     let arguments = request("GET", origin.url() + "/slow");
     let call = later(class.object("o").method("fetch-and-count").json(&arguments));
     let outcome = decided(&class, &accepted(&call.send().await)).await;
-    assert_eq!(outcome["problem"]["code"], "call-timeout", "{outcome}");
+    assert_eq!(outcome["problem"]["code"], "wall-limit", "{outcome}");
 }
 
 async fn asynchronous_call_with_too_many_nested_calls_has_an_outcome(kind: Kind) {

@@ -189,6 +189,7 @@ async fn answer(
         ["slow"] => std::future::pending().await,
         ["slow-once"] if nth == 1 => std::future::pending().await,
         ["count"] => response.body(Answer::Whole(Some(nth.to_string().into()))),
+        ["unavailable"] => response.status(503).body(Answer::Whole(None)),
         ["redirect"] => response
             .status(302)
             .header("location", "/echo")

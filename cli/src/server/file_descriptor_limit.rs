@@ -9,9 +9,9 @@ use crate::failure::Failure;
 
 /// A server does not start with fewer.
 const FILES_MIN: u64 = 256;
-/// For the databases, their logs, HTTP requests of guests, connections of the mesh and compilers. With a small limit, half of
+/// For the databases, their logs, HTTP requests of turns and tasks, connections of the mesh and compilers. With a small limit, half of
 /// the files.
-const RESERVED_FILES_MAX: u64 = 2_048;
+const RESERVED_FILES_MAX: u64 = 3_584;
 /// The part of all files that one of the two databases can open.
 const DATABASE_DIVISOR: u64 = 8;
 /// The part of all files that unfinished handshakes of the mesh can open. Strangers can begin them.
@@ -127,7 +127,7 @@ mod tests {
         let configured = GatewayConfig::default().connections_max;
         assert_eq!(limits(Some(FILES_MIN)), (32, 128));
         assert_eq!(limits(Some(1_024)), (128, 512));
-        assert_eq!(limits(Some(8_192)), (512, 6_144));
+        assert_eq!(limits(Some(8_192)), (512, 4_608));
         assert_eq!(
             limits(Some(configured as u64 + RESERVED_FILES_MAX)),
             (512, configured)

@@ -30,7 +30,7 @@ use super::exchange::{ResponseHead, Timeouts, exchange};
 use crate::limits::ClassPool;
 
 /// Concurrent requests of all tasks of a host. Three quarters can be of one class, which is more than it can have tasks.
-const TASK_REQUESTS_MAX: usize = 2_048;
+const TASK_REQUESTS_MAX: usize = 1_536;
 
 /// The HTTP client of this host. Clones share the request limit, the resolver and the TLS configuration.
 #[derive(Clone)]

@@ -26,7 +26,7 @@ fn turn_whose_server_never_answers_becomes_a_dead_letter() {
         object
             .invoke("fetch-and-count", stalls)
             .await
-            .problem(Code::CallTimeout);
+            .problem(Code::WallLimit);
         assert_eq!(dead_letter(&class).await["problem"]["code"], "wall-limit");
         object
             .put(&json!({ "is_free": true }))

@@ -4,8 +4,8 @@ mod send;
 mod serve;
 mod upload;
 
-use oprc::odgm::fields;
 use oprc::odgm::objects::{self, ObjectRef};
+use oprc::odgm::{fields, tasks};
 use wasip2::http::types::{IncomingRequest, ResponseOutparam};
 
 wit_bindgen::generate!({
@@ -74,6 +74,29 @@ impl Guest for Web {
 
     fn download(url: String) -> String {
         send::download(&url)
+    }
+
+    fn start(function: String, payload: String, count: u32) {
+        for _ in 0..count {
+            tasks::start(&function, payload.as_bytes(), None, Some("finished"));
+        }
+    }
+
+    fn finished(reply: Any) {
+        fields::set("reply", reply.json_text.as_bytes());
+    }
+
+    fn stumble(wish: Wish) {
+        let task = tasks::current().expect("it runs as a task");
+        send::told(&wish);
+        for by in [1, 10 * task.attempt] {
+            let _ = objects::invoke(&task.owner, "add", format!("[{by}]").as_bytes());
+        }
+        assert!(task.attempt > 1, "on purpose");
+    }
+
+    fn add(by: i64) {
+        fields::increment("n", by);
     }
 
     fn put(key: String, value: String) {

@@ -30,7 +30,7 @@ pub(crate) fn in_background(call: Call, key: &str) -> JoinHandle<Reply> {
 }
 
 /// All items of a listing, read in pages of `limit`.
-async fn list(http: &Http, path: &str, limit: usize) -> Vec<Value> {
+pub(crate) async fn list(http: &Http, path: &str, limit: usize) -> Vec<Value> {
     let mut items = Vec::new();
     let mut cursor = String::new();
     for _ in 0..20 {
@@ -60,7 +60,7 @@ pub(crate) async fn wait_for_items(http: &Http, path: &str, count: usize) -> Vec
 }
 
 /// These members of each item.
-fn columns(items: &[Value], members: &[&str]) -> Value {
+pub(crate) fn columns(items: &[Value], members: &[&str]) -> Value {
     items
         .iter()
         .map(|item| {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use oprc_tests::grpc::{Grpc, call, pb};
-use oprc_tests::{Class, Collector, Kind, Server, both, eventually, guests, unique};
+use oprc_tests::{Class, Collector, Kind, Server, both, eventually, guests, saga, unique};
 use serde_json::json;
 use tonic::Request;
 
@@ -260,6 +260,45 @@ async fn messages_belong_to_the_trace_of_their_sender(server: &Server, collector
     );
 }
 
+async fn workflow_is_one_trace(server: &Server, collector: &Collector) {
+    let class = saga::deploy(server, "").await;
+    let turn = |method: &str| format!("turn {}/{method}", class.name);
+    // It has a first turn, and one after each of its two calls and its task.
+    let arguments = json!(["stock", "refuse", 0]);
+    let is_complete = |trace: &str| {
+        let spans = collector.of(trace);
+        let count = |method: &str| {
+            spans
+                .iter()
+                .filter(|span| span.name == turn(method))
+                .count()
+        };
+        (count("checkout") >= 4 && count("note") == 2 && count("work") == 1).then_some(())
+    };
+    let (trace, _) =
+        of_reply(&saga::call(&class.object("now"), "checkout", arguments.clone()).await);
+    eventually("the trace has all turns", || async { is_complete(&trace) }).await;
+
+    let mailer = Class::deploy(server, "Traced", guests::mailer(), "").await;
+    let timer = json!({ "class": class.name, "id": "later", "method": "checkout", "payload": arguments.to_string(), "delay": 1, "key": null });
+    let (sender, _) = of_reply(&mailer.object("s").invoke("post", timer).await);
+    eventually("the trace of the timer has all turns", || async {
+        let spans = collector.all();
+        is_complete(
+            &spans
+                .iter()
+                .find(|span| span.links.contains(&sender))?
+                .trace,
+        )
+    })
+    .await;
+
+    let (trace, _) = of_reply(&saga::call(&class.object("chat"), "begin", json!(["ok"])).await);
+    collector
+        .trace(&trace, &[&turn("work"), &turn("finished")])
+        .await;
+}
+
 async fn failures_show_with_their_code(server: &Server, collector: &Collector) {
     let class = Class::deploy(server, "Traced", guests::prober(), "").await;
     let turn = |method: &str| format!("turn {}/{method}", class.name);
@@ -418,6 +457,7 @@ async fn calls_are_traced(kind: Kind) {
     unsampled_call_has_no_spans(&server, &collector).await;
     nested_calls_are_children_of_their_callers(&server, &collector).await;
     messages_belong_to_the_trace_of_their_sender(&server, &collector).await;
+    workflow_is_one_trace(&server, &collector).await;
     failures_show_with_their_code(&server, &collector).await;
     grpc_calls_are_traced_alike(&server, &collector).await;
     zenoh_queries_are_traced_alike(&server, &collector).await;

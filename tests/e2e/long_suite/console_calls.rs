@@ -1,10 +1,11 @@
-//! The console shows the past of an object, what waits for an object or a class, failed calls, and the states of indexes.
+//! The console shows the past of an object, what waits for an object or a class, failed calls, workflows, and the states of indexes.
 
-use oprc_tests::{Class, Kind, WebPage, guests, review_page, run_on};
+use oprc_tests::{Class, Kind, WebPage, guests, review_page, run_on, saga};
 use serde_json::json;
 
 use crate::async_invocations::{accepted, decided, later};
 use crate::call_listings::{LONG_TURNS, in_background, keyed, wait_for_items};
+use crate::job_listings::deploy;
 
 async fn open(class: &Class, part: &str) -> WebPage {
     WebPage::open(&format!(
@@ -141,5 +142,41 @@ fn failed_calls_are_listed_and_open_with_their_stack_and_output() {
         page.click("a", "Dead letters").await;
         page.see("li > p", "panic: the prober exploded (").await;
         page.see("li > pre", "explode").await;
+    });
+}
+
+#[test]
+fn workflow_has_a_timeline_and_jobs_are_cancelled() {
+    run_on(Kind::Embedded, |server| async move {
+        let (class, url, _silent) = deploy(&server).await;
+        let order = class.object("order");
+        saga::call(&order, "begin", json!([url])).await;
+        let mut page = open(&class, "/objects/order").await;
+        page.see(".method:not(:has(form))", "work(").await;
+        page.click("summary", "relay(").await;
+        page.evaluate(
+            "document.querySelector('details[open] :is(input, textarea)').value = 'stock'",
+        );
+        page.click("details[open] button", "Call").await;
+        page.see(".answer", "The workflow runs.").await;
+        page.see("#waiting li", "relaywaitingat s1").await;
+        page.click("#waiting li:not(:has(a)) button", "Cancel")
+            .await;
+        page.click("dialog button", "Cancel the task").await;
+        assert_eq!(saga::notes(&order, 1).await, json!(["job:cancelled"]));
+
+        page.visit(&format!("#/classes/{}/workflows", class.name))
+            .await;
+        page.click("li a", "Timeline").await;
+        page.see(".timeline .active", "s1").await;
+        for signal in ["s1", "s2", "s4"] {
+            saga::call(&order, "notify", json!([signal, "go"])).await;
+        }
+        page.see(".timeline .good", "/stock.note").await;
+        page.see(".list li", "s4").await;
+        review_page(&mut page, "workflow").await;
+        page.click("button", "Cancel").await;
+        page.click("dialog button", "Cancel the workflow").await;
+        page.see(".answer", "This workflow has ended").await;
     });
 }

@@ -1,6 +1,8 @@
 //! Hosts, gateways and an optional router, each in its own process. A test can kill, stop, isolate and restart
 //! them.
 
+use std::fs::DirBuilder;
+use std::os::unix::fs::{DirBuilderExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -8,6 +10,7 @@ use std::time::Duration;
 
 use crate::binary::oprc;
 use crate::cluster_plan::{DEFAULT_LEASE, Plan};
+use crate::files::tool_dir;
 use crate::links::{Links, Party};
 use crate::runtime::{ShowOnPanic, tail};
 use crate::test_dirs::Place;
@@ -22,6 +25,9 @@ impl Plan {
             cluster.start_router().await;
         }
         for number in 0..cluster.0.plan.hosts {
+            if cluster.0.plan.shares_compiled_code {
+                link_compiled_code(&cluster.data_dir(number));
+            }
             cluster.start_host(number).await;
         }
         for number in 0..cluster.0.plan.gateways {
@@ -31,6 +37,16 @@ impl Plan {
         cluster.settled(cluster.0.plan.hosts).await;
         cluster
     }
+}
+
+/// Creates a data directory whose compiled code is in the user's cache.
+fn link_compiled_code(data_dir: &Path) {
+    let cache = tool_dir("compiled").expect("the user has a home directory");
+    let create = |dir: &Path| DirBuilder::new().recursive(true).mode(0o700).create(dir);
+    create(&cache)
+        .and_then(|()| create(data_dir))
+        .and_then(|()| symlink(&cache, data_dir.join("aot")))
+        .expect("the directories are writable");
 }
 
 /// A running cluster. Clones share it. Dropping the last one kills its processes and removes their data.

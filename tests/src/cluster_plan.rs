@@ -15,6 +15,7 @@ pub struct Plan {
     pub(crate) gateways: usize,
     pub(crate) router: bool,
     pub(crate) cuttable: bool,
+    pub(crate) shares_compiled_code: bool,
     pub(crate) protocol: Protocol,
     /// The value of `--logs`; `None` is the product's default.
     pub(crate) logs: Option<&'static str>,
@@ -36,6 +37,7 @@ impl Plan {
             gateways: 1,
             router: false,
             cuttable: false,
+            shares_compiled_code: false,
             protocol: Protocol::from_environment(),
             logs: None,
             lease: None,
@@ -64,6 +66,14 @@ impl Plan {
     pub fn cuttable(self) -> Self {
         Self {
             cuttable: true,
+            ..self
+        }
+    }
+
+    /// Lets all hosts use the compiled code of `oprc test-server`, so that not each of them compiles an interpreter.
+    pub fn shared_compiled_code(self) -> Self {
+        Self {
+            shares_compiled_code: true,
             ..self
         }
     }

@@ -35,6 +35,10 @@ use crate::{CallError, Target};
 /// Time for which a call is repeated while the server starts again.
 const RETRY_TIME: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// Time for which a test waits for the end of a workflow, or for an event.
+const WAIT_TIME: Duration = Duration::from_secs(30);
+/// HTTP status of a call that runs later.
+const ACCEPTED: u16 = 202;
 /// HTTP status of a call that the server cannot run yet, because it recovers from a crash.
 const UNAVAILABLE: u16 = 503;
 
@@ -55,6 +59,26 @@ pub struct TestObject<'s> {
     server: &'s TestServer,
     class: String,
     id: String,
+}
+
+/// A workflow that a test has started.
+#[derive(Debug, Clone)]
+pub struct TestWorkflow<'s> {
+    server: &'s TestServer,
+    method: String,
+    /// The path of its invocation.
+    path: String,
+}
+
+/// What a method has emitted, or a task has published.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Event {
+    /// Its topic.
+    pub topic: String,
+    /// Its value.
+    pub payload: Value,
+    /// The key and the attempt of the task; none for the event of a method.
+    pub task: Option<(String, u64)>,
 }
 
 impl TestServer {
@@ -138,7 +162,7 @@ impl TestServer {
         self.invoke(&path, function, &to_payload(function, &arguments))
     }
 
-    /// Advances the clock, and waits until the messages, timers and schedules that are due have run.
+    /// Advances the clock, and waits until the messages, timers, schedules and workflows that are due have run.
     pub fn advance(&self, time: Duration) {
         self.control(
             "advance",
@@ -146,7 +170,7 @@ impl TestServer {
         );
     }
 
-    /// Waits until no message, timer or schedule is due.
+    /// Waits until no message, timer or schedule is due, no task runs, and all workflows wait.
     pub fn wait_until_idle(&self) {
         self.control("wait-until-idle", &json!({}));
     }
@@ -162,31 +186,47 @@ impl TestServer {
     }
 
     fn control(&self, path: &str, body: &Value) {
-        let response = post(
+        let response = open(
             &self.control_address,
+            "POST",
             &format!("/{path}"),
             "",
             body.to_string().as_bytes(),
         );
-        let (status, body) =
-            response.unwrap_or_else(|error| panic!("the test server has ended: {error}"));
+        let (status, body) = response
+            .and_then(read_response)
+            .unwrap_or_else(|error| panic!("the test server has ended: {error}"));
         assert!(status == 200, "{path}: {}", String::from_utf8_lossy(&body));
     }
 
-    /// Sends a call until the server can run it. The idempotency key makes it take effect once.
+    /// Makes a call and waits for its result, also if the server only accepts it because it is a workflow.
     fn invoke<R: DeserializeOwned>(
         &self,
         path: &str,
         method: &str,
         payload: &[u8],
     ) -> Result<R, CallError> {
+        match self.send("POST", path, "", payload)? {
+            (ACCEPTED, body) => TestWorkflow::accepted(self, method, &body).result(),
+            (_, body) => parse_result(method, &body),
+        }
+    }
+
+    /// Sends a request until the server can run it. The idempotency key makes it take effect once.
+    fn send(
+        &self,
+        verb: &str,
+        path: &str,
+        headers: &str,
+        payload: &[u8],
+    ) -> Result<(u16, Vec<u8>), CallError> {
         let headers = format!(
-            "Accept: application/json\r\nIdempotency-Key: {}\r\n",
+            "{headers}Accept: application/json\r\nIdempotency-Key: {}\r\n",
             random_text()
         );
         let end = Instant::now() + RETRY_TIME;
         let (status, body) = loop {
-            match post(&self.address, path, &headers, payload) {
+            match open(&self.address, verb, path, &headers, payload).and_then(read_response) {
                 Ok((UNAVAILABLE, _)) if Instant::now() < end => {}
                 Ok(response) => break response,
                 Err(error) => assert!(
@@ -197,21 +237,24 @@ impl TestServer {
             sleep(RETRY_PAUSE);
         };
         if status < 300 {
-            return parse_result(method, &body);
+            return Ok((status, body));
         }
-        let problem: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let text = |name: &str| problem[name].as_str().unwrap_or_default().to_owned();
-        if let Some(stack) = problem["backtrace"].as_str() {
-            // the test harness shows this if the test fails
-            eprintln!("{}: {}\n{stack}", text("subject"), text("detail"));
-        }
-        Err(match text("code").as_str() {
-            "function-error" => CallError::Method(problem["error"].to_string()),
-            code => CallError::Problem {
-                code: code.to_owned(),
-                detail: text("detail"),
-            },
-        })
+        Err(error_of(&serde_json::from_slice(&body).unwrap_or_default()))
+    }
+}
+
+fn error_of(problem: &Value) -> CallError {
+    let text = |name: &str| problem[name].as_str().unwrap_or_default().to_owned();
+    if let Some(stack) = problem["backtrace"].as_str() {
+        // the test harness shows this if the test fails
+        eprintln!("{}: {}\n{stack}", text("subject"), text("detail"));
+    }
+    match text("code").as_str() {
+        "function-error" => CallError::Method(problem["error"].to_string()),
+        code => CallError::Problem {
+            code: code.to_owned(),
+            detail: text("detail"),
+        },
     }
 }
 
@@ -222,7 +265,7 @@ impl Drop for TestServer {
     }
 }
 
-impl TestObject<'_> {
+impl<'s> TestObject<'s> {
     pub fn id(&self) -> &str {
         &self.id
     }
@@ -236,13 +279,121 @@ impl TestObject<'_> {
         method: &str,
         arguments: impl Serialize,
     ) -> Result<R, CallError> {
-        let id: String = self.id.bytes().map(path_character).collect();
-        let path = format!(
-            "/api/v1/classes/{}/objects/{id}/invoke/{method}",
-            self.class
-        );
+        let path = format!("{}/invoke/{method}", self.path());
         self.server
             .invoke(&path, method, &to_payload(method, &arguments))
+    }
+
+    /// Starts a workflow, and does not wait for it.
+    ///
+    /// # Panics
+    /// If the server does not accept the call.
+    pub fn start(&self, method: &str, arguments: impl Serialize) -> TestWorkflow<'s> {
+        let path = format!("{}/invoke/{method}", self.path());
+        let payload = to_payload(method, &arguments);
+        let response = self
+            .server
+            .send("POST", &path, "Prefer: respond-async\r\n", &payload);
+        let (_, body) = response.unwrap_or_else(|error| panic!("cannot start {method}: {error}"));
+        TestWorkflow::accepted(self.server, method, &body)
+    }
+
+    /// Returns the events of this object and the output of its tasks, from the first one. They have no end, so `take` those
+    /// that you expect.
+    ///
+    /// # Panics
+    /// If the next one does not come in time, or the server restarts.
+    pub fn events(&self) -> impl Iterator<Item = Event> + use<> {
+        let path = format!("{}/events?since=oldest", self.path());
+        let stream = open(&self.server.address, "GET", &path, "", &[]);
+        let mut lines = BufReader::new(stream.expect("the test server runs")).lines();
+        let next_commit = move || {
+            let end = Instant::now() + WAIT_TIME;
+            let mut line = String::new();
+            // An idle stream has comments, so a read does not block for ever.
+            while Instant::now() < end {
+                let next = lines.next().and_then(Result::ok);
+                line = next.unwrap_or_else(|| panic!("{path} has ended: {line}"));
+                if let Some(document) = line.strip_prefix("data:") {
+                    return events_of(&serde_json::from_str(document).unwrap_or_default());
+                }
+            }
+            panic!("{path} has had no further event for {WAIT_TIME:?}")
+        };
+        std::iter::repeat_with(next_commit).flatten()
+    }
+
+    fn path(&self) -> String {
+        let id: String = self.id.bytes().map(path_character).collect();
+        format!("/api/v1/classes/{}/objects/{id}", self.class)
+    }
+}
+
+fn events_of(commit: &Value) -> Vec<Event> {
+    let Some(emitted) = commit["emitted"].as_array() else {
+        panic!("the events are not complete: {commit}");
+    };
+    let key = commit["task"]["key"].as_str();
+    let event = |emitted: &Value| Event {
+        topic: emitted["topic"].as_str().unwrap_or_default().to_owned(),
+        payload: emitted["payload"].clone(),
+        task: key
+            .map(str::to_owned)
+            .zip(commit["task"]["attempt"].as_u64()),
+    };
+    emitted.iter().map(event).collect()
+}
+
+impl<'s> TestWorkflow<'s> {
+    fn accepted(server: &'s TestServer, method: &str, body: &[u8]) -> Self {
+        let invocation: Value = serde_json::from_slice(body).unwrap_or_default();
+        let id = invocation["id"].as_str().expect("an invocation has an id");
+        Self {
+            server,
+            method: method.to_owned(),
+            path: format!("/api/v1/invocations/{id}"),
+        }
+    }
+
+    /// Returns `pending`, `running`, `done` or `failed`. A workflow that waits is `running`.
+    pub fn state(&self) -> String {
+        let invocation = self.send("GET", "");
+        invocation["state"].as_str().unwrap_or_default().to_owned()
+    }
+
+    /// Cancels the workflow. It can then compensate, and decides its result itself.
+    pub fn cancel(&self) {
+        self.send("POST", "/cancel");
+    }
+
+    /// Waits until the workflow has ended.
+    ///
+    /// # Errors
+    /// If it has failed, or its result is not an `R`.
+    ///
+    /// # Panics
+    /// If it does not end within 30 seconds.
+    pub fn result<R: DeserializeOwned>(&self) -> Result<R, CallError> {
+        let invocation = self.send("GET", &format!("?wait={}s", WAIT_TIME.as_secs()));
+        assert!(
+            matches!(invocation["state"].as_str(), Some("done" | "failed")),
+            "the workflow {} has not ended; send its signal, or advance the clock: {invocation}",
+            self.method
+        );
+        match &invocation["problem"] {
+            Value::Null => parse_result(&self.method, invocation["result"].to_string().as_bytes()),
+            problem => Err(error_of(problem)),
+        }
+    }
+
+    /// Sends a request to the path of the invocation and `rest`, and returns the invocation.
+    fn send(&self, verb: &str, rest: &str) -> Value {
+        let response = self
+            .server
+            .send(verb, &format!("{}{rest}", self.path), "", &[]);
+        let (_, body) =
+            response.unwrap_or_else(|error| panic!("the workflow {}: {error}", self.method));
+        serde_json::from_slice(&body).expect("an invocation is JSON")
     }
 }
 
@@ -258,15 +409,26 @@ impl Target for TestObject<'_> {
     }
 }
 
-/// Sends a request with JSON. Returns the status and the body of the response.
-fn post(address: &str, path: &str, headers: &str, body: &[u8]) -> io::Result<(u16, Vec<u8>)> {
+/// Sends a request with JSON. Returns the connection, for the response.
+fn open(
+    address: &str,
+    verb: &str,
+    path: &str,
+    headers: &str,
+    body: &[u8],
+) -> io::Result<TcpStream> {
     let mut stream = TcpStream::connect(address)?;
     // with HTTP/1.0, the response ends with the connection
     let head = format!(
-        "POST {path} HTTP/1.0\r\nHost: {address}\r\nContent-Type: application/json\r\n{headers}Content-Length: {}\r\n\r\n",
+        "{verb} {path} HTTP/1.0\r\nHost: {address}\r\nContent-Type: application/json\r\n{headers}Content-Length: {}\r\n\r\n",
         body.len()
     );
     stream.write_all(&[head.as_bytes(), body].concat())?;
+    Ok(stream)
+}
+
+/// Returns the status and the body.
+fn read_response(mut stream: TcpStream) -> io::Result<(u16, Vec<u8>)> {
     let mut response = Vec::new();
     stream.read_to_end(&mut response)?;
     let parsed = parse_response(&response).map(|(status, body)| (status, body.to_owned()));

@@ -1,10 +1,11 @@
 //! `oprc new`: the commands that it prints lead from an empty folder to a called method.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use oprc_tests::guests::Project;
-use oprc_tests::{Cli, HttpOrigin, Kind, Server, run};
+use oprc_tests::guests::{self, Project};
+use oprc_tests::{Cli, HttpOrigin, Kind, Server, root, run};
 
 /// A fixed folder that is emptied for each run, so that Cargo's target folder does not gain a project each time.
 fn empty_folder() -> &'static Path {
@@ -59,6 +60,14 @@ fn add_method_with_request(project: &Path, origin: &str) {
     fs::write(project.join("oprc.toml"), allowed).unwrap();
 }
 
+/// Adds the tests of the test kit. This project compiles the kit anyway.
+fn add_tests_of_saga(project: &Path) {
+    guests::saga(); // builds the component that its manifest names
+    let tests = root().join("tests");
+    symlink(tests.join("guests/saga"), project.join("tests/saga")).unwrap();
+    fs::copy(tests.join("sdks/rust/kit.rs"), project.join("tests/kit.rs")).unwrap();
+}
+
 async fn check_method_with_request(server: &Server, project: &Path, origin: &HttpOrigin) {
     let server_url = server.url();
     let share = async |url: String, word: &str| {
@@ -102,6 +111,7 @@ fn new_project_tests_builds_and_deploys() {
             let place = place.clone();
             let origin = origin.url();
             move || {
+                add_tests_of_saga(&place);
                 let project = Project::at(&place);
                 let output = project.cargo(&["test"]);
                 assert!(output.contains("test result: ok. 2 passed"), "{output}");

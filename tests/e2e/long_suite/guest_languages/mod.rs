@@ -1,6 +1,7 @@
 //! TypeScript and Python: the guide pages and the examples work as printed, and the unit tests of the SDKs pass. A guest in C runs.
 
 mod evolution;
+mod jobs;
 mod projects;
 mod values;
 

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use oprc_tests::guests::Project;
+use oprc_tests::guests::{self, Project};
 use oprc_tests::{oprc, require_program, root};
 
 pub(super) const NODE_VERSION_CHECK: &str = "const [major, minor] = process.versions.node.split('.').map(Number); \
@@ -25,6 +25,8 @@ pub(super) struct Components {
     pub(super) values: Bytes,
     pub(super) order_1: Bytes,
     pub(super) order_2: Bytes,
+    /// The editions `v1` and `v2` of the class that `tests/guests/saga` has in Rust.
+    pub(super) sagas: [Bytes; 2],
 }
 
 /// Declares a test for each language, which runs `$test` with it and its components.
@@ -95,33 +97,38 @@ impl Language {
                     manifest.replace("[dependencies]", dependencies),
                 )
                 .unwrap();
+                let sagas = [guests::saga(), guests::saga_v2()];
                 let locked = Project::at(project);
-                build_each(project, "rust/*.rs", "src/lib.rs", |_| {
+                build_each(project, "rust/*.rs", "src/lib.rs", sagas, |_| {
                     locked.cargo(&["build", "--target", "wasm32-wasip2", "--release"]);
                     "target/wasm32-wasip2/release/sample.wasm"
                 })
             }
             Self::TypeScript => {
                 create("ts");
-                shell(project, "rm -r test && mkdir wit && npm install");
-                build_each(project, "typescript/*.ts", "src/index.ts", |_| {
+                shell(project, "rm -r test && npm install");
+                let build = |_: &str| {
                     shell(project, "npm run build");
                     "target/sample.wasm"
-                })
+                };
+                let sagas = build_sagas(project, "typescript/saga.ts", "src/index.ts", build);
+                build_each(project, "typescript/*.ts", "src/index.ts", sagas, build)
             }
             Self::Python => {
                 create("python");
                 shell(
                     project,
-                    "mkdir wit && python3 -m venv .venv && .venv/bin/pip install -r requirements.txt",
+                    "python3 -m venv .venv && .venv/bin/pip install -r requirements.txt",
                 );
-                build_each(project, "python/*.py", "app.py", |class| {
+                let build = |class: &str| {
                     shell(
                         project,
                         &format!(".venv/bin/python -m oprc_sdk.build {class}"),
                     );
                     "target/sample.wasm"
-                })
+                };
+                let sagas = build_sagas(project, "python/saga.py", "app.py", build);
+                build_each(project, "python/*.py", "app.py", sagas, build)
             }
         }
     }
@@ -132,8 +139,10 @@ fn build_each(
     project: &Path,
     sources: &str,
     main: &str,
+    sagas: [Bytes; 2],
     build: impl Fn(&str) -> &'static str,
 ) -> Components {
+    fs::create_dir_all(project.join("wit")).unwrap();
     let component = |class: &str, source: &str| {
         let world = format!("{}.wit", class.to_lowercase());
         for (from, to) in [
@@ -153,7 +162,22 @@ fn build_each(
         values: component("Values", "values"),
         order_1: component("Order", "order_1"),
         order_2: component("Order", "order_2"),
+        sagas,
     }
+}
+
+/// Like [`build_each`], for the two editions of a class without WIT.
+fn build_sagas(
+    project: &Path,
+    source: &str,
+    main: &str,
+    build: impl Fn(&str) -> &'static str,
+) -> [Bytes; 2] {
+    let source = fs::read_to_string(root().join("tests/sdks").join(source)).unwrap();
+    ["\"v1\"", "\"v2\""].map(|edition| {
+        fs::write(project.join(main), source.replace("\"v1\"", edition)).unwrap();
+        fs::read(project.join(build("Saga"))).unwrap().into()
+    })
 }
 
 #[test]

@@ -31,7 +31,7 @@ const CLIENT_FILTER: &str = "warn";
 /// Precedes every filter, which can name these libraries again. They warn about each bad message of a stranger or a guest, without
 /// a limit, and can repeat it in full.
 const PROTOCOL_FILTER: &str =
-    "rustls=off,h2=off,tungstenite=off,wasmtime_wasi=off,wasmtime_wasi_http=off";
+    "rustls=off,h2=off,rmcp=off,tungstenite=off,wasmtime_wasi=off,wasmtime_wasi_http=off";
 
 /// Capacity of the queue.
 const LINES_MAX: usize = 8_192;

@@ -106,6 +106,7 @@ async function settings({ name, signal }) {
       ['Component', digest(document.digest)],
       ['Deployed', time(document.deployed_at_ms)],
       ['Serves HTTP', document.serves_http ? 'yes' : 'no'],
+      ['MCP tools', listed(document.mcp?.tools, 'none')],
       ['May send HTTP requests to', listed(document.http_origins)],
       ['May use the classes', listed(reach?.callable ?? document.allowed_classes, 'all')],
       ['May be used by', listed(document.allowed_callers, 'all classes')],

@@ -9,8 +9,8 @@
 //! 4. The handler takes its extractors from [`http`], and calls the cluster through its [`context`], which finds the leader and
 //!    retries where that is safe.
 //!
-//! The handlers are in [`rest`] (calls and objects), [`admin`], [`logs`], [`events`] and [`web_socket`]. [`grpc`] and [`zenoh_api`] parse
-//! their requests into the same types and call the same functions. [`openapi`] completes the API documents.
+//! The handlers are in [`rest`] (calls and objects), [`admin`], [`logs`], [`events`] and [`web_socket`]. [`grpc`], [`mcp`] and
+//! [`zenoh_api`] parse their requests into the same types and call the same functions. [`openapi`] completes the API documents.
 #![allow(
     rustdoc::private_intra_doc_links,
     reason = "this page is a map for readers of the code"
@@ -33,6 +33,7 @@ mod layers;
 mod limits;
 mod log_budget;
 mod logs;
+mod mcp;
 mod metrics;
 mod openapi;
 mod rest;

@@ -21,10 +21,11 @@ pub(crate) enum Protocol {
     Rest,
     Grpc,
     Mesh,
+    Mcp,
 }
 
 impl Protocol {
-    const LABELS: [&str; 3] = ["rest", "grpc", "mesh"];
+    const LABELS: [&str; 4] = ["rest", "grpc", "mesh", "mcp"];
 }
 
 const CALLS: CallMetricNames = CallMetricNames {

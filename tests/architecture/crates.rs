@@ -61,6 +61,7 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("axum", &["oprc-gateway", "oprc-host", "oprc"]),
     // the tests have a client of their own
     ("tonic", &["oprc-gateway", "oprc-tests"]),
+    ("rmcp", &["oprc-gateway"]),
     ("clap", &["oprc"]),
     ("object_store", &["oprc"]),
 ];

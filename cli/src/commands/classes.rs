@@ -63,6 +63,7 @@ struct Description {
     public_methods: Option<Vec<String>>,
     public_functions: Option<Vec<String>>,
     reach: Option<Reach>,
+    mcp: Option<Mcp>,
     #[serde(default)]
     indexes: Vec<Index>,
     #[serde(default)]
@@ -73,6 +74,13 @@ struct Description {
     storage: Option<Storage>,
     #[serde(flatten)]
     methods: Methods,
+}
+
+/// The table `[class.mcp]` of the manifest.
+#[derive(Debug, Deserialize)]
+struct Mcp {
+    object: String,
+    tools: Vec<String>,
 }
 
 /// The statistics of a class, as far as they are shown.
@@ -301,6 +309,12 @@ impl Description {
                 Some(names) => add(name, names.join(", ")),
                 None => {}
             }
+        }
+        if let Some(Mcp { object, tools }) = &self.mcp {
+            add(
+                "mcp tools",
+                format!("{} (object by {object})", tools.join(", ")),
+            );
         }
         let reach = self.reach.as_ref();
         for (name, classes) in [

@@ -49,7 +49,7 @@ pub(crate) async fn of_class(
 }
 
 /// Rejects a class whose document would be too large.
-fn check_size(class: &Class) -> Result<()> {
+pub(crate) fn check_size(class: &Class) -> Result<()> {
     let check = |size: usize, size_max: usize, unit: &str| {
         if size <= size_max {
             return Ok(());

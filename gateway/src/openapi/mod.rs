@@ -12,3 +12,4 @@ mod wit_schemas;
 
 pub(crate) use self::gateway_document::{Document, base};
 pub(crate) use self::parameters::header;
+pub(crate) use self::wit_schemas::{SchemaCollector, SchemaDirection};

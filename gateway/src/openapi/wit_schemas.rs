@@ -21,17 +21,18 @@ pub(super) const BASE64_PATTERN: &str =
 
 /// Whether a value is an argument or a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SchemaDirection {
+pub(crate) enum SchemaDirection {
     In,
     Out,
 }
 
 /// Converts types, and collects the named components of deeply nested ones.
-pub(super) struct SchemaCollector<'a> {
+pub(crate) struct SchemaCollector<'a> {
     /// The prefix of component names.
     prefix: String,
     direction: SchemaDirection,
-    components: &'a mut Map<String, Value>,
+    /// `None` for schemas without references.
+    components: Option<&'a mut Map<String, Value>>,
 }
 
 /// Schemas that the documents of all classes have in common.
@@ -97,13 +98,22 @@ impl<'a> SchemaCollector<'a> {
         Self {
             prefix,
             direction,
-            components,
+            components: Some(components),
+        }
+    }
+
+    /// For schemas that language models read. They have no references, which not all models support, and integers are only numbers.
+    pub(crate) fn inline(direction: SchemaDirection) -> Self {
+        Self {
+            prefix: String::new(),
+            direction,
+            components: None,
         }
     }
 
     /// The schema of a call's arguments: an object by parameter name, or an array by position. Options may be
     /// omitted; in an array only at the end.
-    pub(super) fn arguments(&mut self, params: &[Param]) -> Value {
+    pub(crate) fn arguments(&mut self, params: &[Param]) -> Value {
         let types: Vec<Option<WitType>> = params
             .iter()
             .map(|param| WitType::parse(&param.ty).ok())
@@ -146,21 +156,24 @@ impl<'a> SchemaCollector<'a> {
     }
 
     /// The schema of a type.
-    pub(super) fn schema(&mut self, ty: &WitType) -> Value {
+    pub(crate) fn schema(&mut self, ty: &WitType) -> Value {
         self.schema_at(ty, 0)
     }
 
     fn schema_at(&mut self, ty: &WitType, depth: usize) -> Value {
         let schema = self.inline_schema(ty, depth + 1);
-        if depth == 0 || !depth.is_multiple_of(LEVELS_PER_COMPONENT) {
+        let is_named = depth > 0 && depth.is_multiple_of(LEVELS_PER_COMPONENT);
+        let Some(components) = self.components.as_mut().filter(|_| is_named) else {
             return schema;
-        }
-        let name = format!("{}.{}", self.prefix, self.components.len());
-        self.components.insert(name.clone(), schema);
+        };
+        let name = format!("{}.{}", self.prefix, components.len());
+        components.insert(name.clone(), schema);
         reference(&name)
     }
 
     fn inline_schema(&mut self, ty: &WitType, depth: usize) -> Value {
+        let is_inline = self.components.is_none();
+        let accepts_digits = self.direction == SchemaDirection::In && !is_inline;
         match ty {
             WitType::Bool => json!({ "type": "boolean" }),
             WitType::S8 => integer(i8::MIN.into(), i8::MAX.unsigned_abs().into(), None),
@@ -173,14 +186,17 @@ impl<'a> SchemaCollector<'a> {
                 Some("int32"),
             ),
             WitType::U32 => integer(0, u32::MAX.into(), None),
-            WitType::S64 if self.direction == SchemaDirection::In => reference("S64"),
+            WitType::S64 if accepts_digits => reference("S64"),
             WitType::S64 => integer(i64::MIN, i64::MAX.unsigned_abs(), Some("int64")),
-            WitType::U64 if self.direction == SchemaDirection::In => reference("U64"),
+            WitType::U64 if accepts_digits => reference("U64"),
+            // validators of clients warn about the format `uint64`
+            WitType::U64 if is_inline => integer(0, u64::MAX, None),
             WitType::U64 => integer(0, u64::MAX, Some("uint64")),
             WitType::F32 => number(F32_MAX, "float"),
             WitType::F64 => number(f64::MAX, "double"),
             WitType::Char => json!({ "type": "string", "minLength": 1, "maxLength": 1 }),
             WitType::String => json!({ "type": "string" }),
+            WitType::Bytes if is_inline => json!({ "type": "string", "contentEncoding": "base64" }),
             WitType::Bytes => reference("Bytes"),
             WitType::Json => json!({ "description": "Any JSON value." }),
             WitType::List(item) => json!({ "type": "array", "items": self.schema_at(item, depth) }),

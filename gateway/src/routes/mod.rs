@@ -27,7 +27,7 @@ use crate::rest::class_http::serve;
 use crate::rest::objects::{count, fields, query, timers, whole};
 use crate::rest::{console, probes};
 use crate::state::GatewayState;
-use crate::{grpc, layers, logs, openapi, web_socket};
+use crate::{grpc, layers, logs, mcp, openapi, web_socket};
 
 const READ: Scope = Scope::InClass(Action::Read);
 const CALL: Scope = Scope::InClass(Action::Call);
@@ -69,6 +69,8 @@ fn calls(table: Table) -> Table {
         .with_any_query()
         .route("invoke", CALL, routes!(invoke::function))
         .route("invoke", Authenticated, routes!(invoke::from_body))
+        .route("serve tools of", CALL, routes!(mcp::server::serve))
+        .with_body(Some(mcp::server::BODY_BYTES_MAX))
         .class_http("serve", CALL, routes!(serve::serve), &any(serve::serve))
         .group("calls", Load::Stream)
         .route(

@@ -12,7 +12,7 @@ const NAMES: CallMetricNames = CallMetricNames {
     counts: ("calls", "Calls."),
     durations: ("durations", "Durations."),
     source_label: "source",
-    sources: &["here", "there", "beyond"],
+    sources: &["here", "there", "beyond", "elsewhere"],
 };
 
 struct TestSource {

@@ -12,7 +12,7 @@ use oprc_types::error::Code;
 pub const OVERFLOW: &str = "_other";
 
 /// Number of sources that calls can have, such as protocols.
-pub(super) const SOURCES_MAX: usize = 3;
+pub(super) const SOURCES_MAX: usize = 4;
 /// Number of outcomes: success, and each code by its number.
 pub(super) const OUTCOMES: usize = 40;
 const _: () = {

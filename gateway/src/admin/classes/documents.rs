@@ -131,6 +131,8 @@ pub(crate) struct ClassDocument<'a> {
     /// `reused` if hosts run several turns in one instance; absent if each turn gets a fresh one.
     #[serde(skip_serializing_if = "Option::is_none")]
     instances: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mcp: Option<McpDocument<'a>>,
     /// The indexes for queries.
     indexes: Vec<IndexDocument>,
     /// The calls at fixed times.
@@ -184,6 +186,10 @@ impl<'a> ClassDocument<'a> {
             colocate: (settings.colocate() == Colocation::Prefix).then_some("prefix"),
             expire_after_hours: Some(settings.expire_after_hours).filter(|hours| *hours > 0),
             instances: (settings.instances() == InstancePolicy::Reused).then_some("reused"),
+            mcp: settings.mcp.as_ref().map(|mcp| McpDocument {
+                object: mcp.object().as_str(),
+                tools: &mcp.tools,
+            }),
             indexes,
             schedules: settings.schedules.iter().map(Into::into).collect(),
             limits: settings.limits,
@@ -195,6 +201,16 @@ impl<'a> ClassDocument<'a> {
             }),
         }
     }
+}
+
+/// What `/api/v1/classes/{class}/mcp` serves; absent if the manifest has no `[class.mcp]`.
+#[derive(Serialize, ToSchema)]
+#[schema(as = McpTools)]
+struct McpDocument<'a> {
+    /// `caller` if each caller has its own object, `argument` if the tools take its id.
+    object: &'static str,
+    /// The methods that are tools.
+    tools: &'a [String],
 }
 
 /// What an administrator has suspended; absent if nothing is.

@@ -99,6 +99,7 @@ fn settings(class: &Class) -> Settings {
     let access = settings.access.clone().unwrap_or_default();
     let reach = access.reach.as_ref();
     let methods = settings.public_methods.as_ref();
+    let mcp = settings.mcp.as_ref();
     let triggers: Vec<_> = settings.triggers.iter().map(trigger_text).collect();
     let is_prefix = settings.colocate() == Colocation::Prefix;
     let is_held = settings.on_stuck() == StuckTurnPolicy::Hold;
@@ -127,6 +128,11 @@ fn settings(class: &Class) -> Settings {
         ("attempts", number(settings.message_attempts)),
         ("expire_after_hours", number(settings.expire_after_hours)),
         ("socket", settings.socket.as_ref().map(socket_text)),
+        (
+            "mcp.object",
+            mcp.map(|mcp| mcp.object().as_str().to_owned()),
+        ),
+        ("mcp.tools", mcp.and_then(|mcp| list(&mcp.tools))),
     ];
     for (name, text) in others {
         texts.extend(text.map(|text| (name.to_owned(), text)));

@@ -87,6 +87,7 @@ mod live_queries;
 mod logs;
 mod logs_follow;
 mod long_suite;
+mod mcp;
 mod message_crashes;
 mod messages;
 mod messages_dead_letters;

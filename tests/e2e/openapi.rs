@@ -50,6 +50,7 @@ async fn replies_are_as_documented(server: Server) {
             .await
             .expect(500),
         http.get(at("/http/x")).send().await.expect(404),
+        post("/mcp").json(&json!({})).send().await.expect(404),
         submitted,
         http.get(format!("{location}?wait=30s"))
             .send()

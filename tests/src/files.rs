@@ -10,7 +10,7 @@ use std::{env, fs, io};
 const GENERATED: [&str; 3] = ["target", "node_modules", ".venv"];
 
 /// The folder into which the scripts install a tool. `None` if the user has no home directory.
-pub(crate) fn tool_dir(tool: &str) -> Option<PathBuf> {
+pub fn tool_dir(tool: &str) -> Option<PathBuf> {
     let cache = env::var_os("XDG_CACHE_HOME")
         .filter(|folder| !folder.is_empty())
         .map(PathBuf::from);

@@ -74,7 +74,7 @@ pub use cluster_plan::Plan;
 pub use cluster_status::{ClusterStatus, PartitionStatus};
 pub use events::{Block, Events, brief};
 pub use file_server::{FileServer, ServedFile};
-pub use files::{copy, write_secret};
+pub use files::{copy, tool_dir, write_secret};
 pub use http::{Call, ConnectionLost, Http, Ingress};
 pub use http_origin::{HttpOrigin, ReceivedRequest};
 pub use links::Party;

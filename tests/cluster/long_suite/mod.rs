@@ -18,6 +18,7 @@ mod leak_workload;
 mod log_split;
 mod long_turns;
 mod maintenance;
+mod mcp_clients;
 mod messages;
 mod nested_calls;
 mod no_quorum;

@@ -52,6 +52,7 @@ pages!(
     exactly_once,
     generated_clients,
     http,
+    mcp,
     messages,
     observability,
     openapi,

@@ -1,12 +1,18 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { config, context, emit, message, remote, timer } from "../src/index.js";
+import { cancelTask, cancelWorkflows, config, context, emit, message, publish, remote, request, signal, task, timer } from "../src/index.js";
 
-test("messages and events have no effect, and calls fail", () => {
+test("messages, events, tasks and signals have no effect, and calls fail", () => {
   message("Stock", "apple").release(3);
   timer("expiry", { delay: 1000 }).expire();
   emit("paid", 5);
+  request("Stock", "apple", { reply: "taken" }).take(3);
+  task(assert.fail, { key: "job", reply: "done" })("the task has run");
+  cancelTask("job");
+  publish("token", "a");
+  signal("shipped");
+  cancelWorkflows();
   assert.equal(context.caller, undefined);
   assert.throws(() => remote("Stock", "apple").take(3), /a unit test cannot call other objects/);
 });

@@ -21,6 +21,11 @@ fn typescript_page_works_as_printed() {
 }
 
 #[test]
+fn assistant_page_works_as_printed() {
+    check_typescript_page("examples/assistant/README.md");
+}
+
+#[test]
 fn chat_page_works_as_printed() {
     check_typescript_page("examples/chat/README.md");
 }

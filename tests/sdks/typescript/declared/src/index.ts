@@ -1,5 +1,7 @@
 import { type CallError, type Change, message, MethodError, remote, socket, timer } from "oprc-sdk";
 
+export { Jobs } from "./jobs";
+
 export class Money {
   constructor(public cents: bigint) {}
 }

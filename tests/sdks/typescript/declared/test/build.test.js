@@ -10,7 +10,7 @@ import { Declaration } from "../vendor/oprc-sdk/src/declaration.js";
 vi.setConfig({ testTimeout: 60_000 });
 
 function read(members, names = ["Probe"]) {
-  writeFileSync("target/probe.ts", `import { FieldMap, remote as call } from "oprc-sdk";\nexport default class Probe { ${members} }`);
+  writeFileSync("target/probe.ts", `import { FieldMap, type Outcome, remote as call, task } from "oprc-sdk";\nexport default class Probe { ${members} }`);
   return readDeclaration("target/probe.ts", names);
 }
 
@@ -20,6 +20,8 @@ test.each([
   ["#count = 0; run() {}", "write `private count` to store it"],
   ["#items = new FieldMap<number>(); run() {}", "write `private items` to store it"],
   ["pattern = /a/; run() {}", "the property pattern of Probe cannot be stored"],
+  ['static work() { return 1; } run(_: Outcome<string>) { task(Probe.work, { reply: "run" })(); }', "method run(outcome: Outcome<number>)"],
+  ["/** @task */ static run() {} run() {}", "the methods run and run are both run"],
   ["run( {}", "target/probe.ts:2: "],
 ])("the build rejects %s", (members, error) => {
   expect(() => read(members)).toThrow(error);

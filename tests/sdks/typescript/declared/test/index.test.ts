@@ -1,7 +1,7 @@
 import { TestServer } from "oprc-sdk/testing";
 import { beforeAll, expect, test, vi } from "vitest";
 
-import { Money, type Rich, type Shop, type Simple, type Stock } from "../src/index";
+import { type Jobs, Money, type Rich, type Shop, type Simple, type Stock } from "../src/index";
 
 vi.setConfig({ testTimeout: 60_000 });
 
@@ -84,4 +84,60 @@ test("a trigger passes its change", async () => {
   await stock("watched").add(3);
   await server.waitUntilIdle();
   expect(await shop("watched").list()).toEqual(["create count 3"]);
+});
+
+const jobs = (id?: string) => server.object<Jobs>("Jobs", id);
+
+test("the results and errors in replies keep their types", async () => {
+  await jobs("replies").start(simple, rich);
+  await server.waitUntilIdle();
+  const { count, copied, outcomes } = await jobs("replies").read();
+  expect([count, copied]).toStrictEqual([2, [simple, rich]]);
+  expect(outcomes).toContainEqual({ key: "add", ok: true });
+  expect(outcomes).toContainEqual(expect.objectContaining({ key: "empty", ok: false, code: "function-error", error: { at: new Date(0) } }));
+  const events = server.events("Jobs", "replies");
+  expect((await events.next()).value).toEqual({ topic: "owner", payload: "replies", task: { key: "copy", attempt: 1 } });
+  await events.return();
+});
+
+test("bytes pass through a task and a workflow, also if they look like JSON", async () => {
+  for (const bytes of [Uint8Array.of(0, 255), new TextEncoder().encode('"AAAA"')]) {
+    expect(await (await jobs().bytes(bytes)).result()).toEqual(bytes);
+  }
+  await expect((await jobs().bytes(new Uint8Array())).result()).rejects.toMatchObject({ payload: { at: new Date(0) } });
+});
+
+test("the values of steps and signals keep their types in a replay", async () => {
+  const object = jobs();
+  const value = { $type: "error", $value: [simple, 2n ** 70n] };
+  const workflow = await object.replayed(value);
+  await object.send("go", value);
+  await server.waitUntilIdle();
+  expect(await workflow.state()).toBe("running");
+  await server.advance(86_400_000);
+  expect(await workflow.result()).toEqual([value, undefined, value, value]);
+  expect((await object.read()).count).toBe(1);
+});
+
+test("a workflow waits only when all its branches do", async () => {
+  const object = jobs();
+  const workflow = await object.branches();
+  for (const name of ["far", "near"]) await object.send(name, null);
+  expect(await workflow.result()).toEqual(["far", "near"]);
+});
+
+test("a cancelled workflow compensates without awaiting all its failed steps", async () => {
+  const object = jobs();
+  const workflow = await object.compensated();
+  await server.waitUntilIdle();
+  await workflow.cancel();
+  expect([await workflow.result(), (await object.read()).count]).toEqual(["cancelled", 1]);
+});
+
+test.each([
+  ["timer", "use flow.sleep"],
+  ["value", "the step pattern: ValueError"],
+  ["async", "a step cannot be async"],
+])("a workflow cannot catch its misuse: %s", async (how, error) => {
+  await expect((await jobs().misuse(how)).result()).rejects.toThrow(error);
 });

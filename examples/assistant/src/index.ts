@@ -1,0 +1,90 @@
+import { cancelTask, config, FieldList, message, MethodError, publish, signal, StepError, task } from "oprc-sdk";
+import type { Flow, Outcome } from "oprc-sdk";
+
+import { type Answer, complete, type Entry, type Payment, type PaymentStatus } from "./model";
+
+const DAY_MS = 24 * 60 * 60 * 1000;
+const TEXT_LENGTH_MAX = 4000;
+/** The page and the model see this many of the newest entries. */
+const ENTRIES_MAX = 100;
+
+/** One conversation with an assistant that can pay bills. */
+export default class Assistant {
+  entries = new FieldList<Entry>();
+  /** The key of the task that is answering. Each answer has its own, so that a page can tell their tokens apart. */
+  answering?: string;
+
+  /** Adds a question, and returns at once. The answer arrives as events with the topic `token`. */
+  ask(text: string): void {
+    if (text === "" || text.length > TEXT_LENGTH_MAX) throw new MethodError(`a question has 1 to ${TEXT_LENGTH_MAX} characters`);
+    if (this.answering) throw new MethodError("wait for the last answer, or stop it");
+    this.answering = `answer/${this.entries.push({ role: "user", text })}`;
+    task(Assistant.generate, { key: this.answering, reply: "answered" })(this.view().entries);
+  }
+
+  /** Stops the answer, and closes the connection to the model. */
+  stop(): void {
+    if (this.answering) cancelTask(this.answering);
+  }
+
+  /** Approves or declines the payment with this id. Only the first decision counts. */
+  decide(id: string, approved: boolean): void {
+    signal("decision", approved, { workflow: id });
+  }
+
+  /**
+   * Returns the newest entries, and the key of the task that is answering.
+   * @readonly
+   */
+  view(): { entries: Entry[]; answering?: string } {
+    const length = Math.min(this.entries.length, ENTRIES_MAX);
+    return { entries: Array.from({ length }, (_, index) => this.entries.at(index - length)!), answering: this.answering };
+  }
+
+  /** A task: it runs beside the object for as long as the model writes. */
+  static generate(entries: Entry[]): Promise<Answer> {
+    return complete(entries, (token) => publish("token", token));
+  }
+
+  /** Gets the reply of `generate`: exactly once, also if it has failed or was stopped. */
+  answered(outcome: Outcome<Answer>): void {
+    this.answering = undefined;
+    if (!outcome.ok) {
+      const text = outcome.code === "cancelled" ? "You stopped the answer." : `No answer: ${outcome.error ?? outcome.detail}`;
+      this.entries.push({ role: "notice", text });
+      return;
+    }
+    const { text, payments } = outcome.value;
+    if (text) this.entries.push({ role: "assistant", text });
+    for (const payment of payments) message<Assistant>().pay(payment);
+  }
+
+  /** A workflow: it waits up to a day for the decision, while the conversation goes on. */
+  async pay(flow: Flow, payment: Payment): Promise<void> {
+    const entry = (status: PaymentStatus): Entry => ({ role: "payment", id: flow.id, ...payment, status });
+    const position = flow.step("ask", () => this.entries.push(entry("waiting")) - 1);
+    const show = (status: PaymentStatus) => flow.step(status, () => void this.entries.set(position, entry(status)));
+    try {
+      if (!(await flow.signal<boolean>("decision", { timeout: DAY_MS }))) return show("declined");
+      show("paying");
+      const reference = flow.step("reference", () => crypto.randomUUID());
+      show(await flow.task("transfer", Assistant.transfer, reference, payment));
+    } catch (error) {
+      if (!(error instanceof StepError)) throw error;
+      // A transfer without an answer may have taken place.
+      show(error.step === "transfer" ? "unconfirmed" : "expired");
+    }
+  }
+
+  /** A task can run twice. The service pays once, because each attempt has the same `reference`. */
+  static async transfer(reference: string, payment: Payment): Promise<"paid" | "refused"> {
+    const response = await fetch(config("PAYMENTS_URL")!, {
+      method: "POST",
+      headers: { "content-type": "application/json", "idempotency-key": reference },
+      body: JSON.stringify(payment),
+    });
+    if (response.status === 402) return "refused";
+    if (!response.ok) throw new Error(`the payment service has answered with ${response.status}`);
+    return "paid";
+  }
+}

@@ -6,6 +6,7 @@ from enum import Enum, StrEnum
 from typing import Any
 from uuid import UUID
 
+from jobs import Jobs  # noqa: F401 (a class of oprc.toml)
 from oprc_sdk import Change, MethodError, atomic, message, readonly, remote, socket, timer
 
 GREETING = "hello"

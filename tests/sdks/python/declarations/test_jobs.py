@@ -1,0 +1,77 @@
+from datetime import date
+from decimal import Decimal
+from itertools import islice
+
+import pytest
+
+from jobs import DAY, Jobs, Late, Parcel, Speed
+from oprc_sdk import CallError
+from oprc_sdk.testing import Event, TestServer
+
+PARCEL = Parcel(date(2026, 12, 24), Decimal("12345678901234567890.10"))
+
+
+def test_replies_have_their_types(oprc: TestServer) -> None:
+    jobs = oprc.object(Jobs, "ann")
+    for parcel in (PARCEL, None):
+        jobs.begin(parcel)
+        oprc.wait_until_idle()
+    jobs.ask()
+    oprc.wait_until_idle()
+    assert jobs.logged() == [repr(PARCEL), "late by 2", "ask: None"]
+    assert list(islice(oprc.events(jobs), 2)) == [Event("owner", "ann", "track", 1), Event("socket", "sent", "track", 1)]
+
+
+def test_replayed_steps_have_their_types(oprc: TestServer) -> None:
+    jobs = oprc.object(Jobs)
+    typed = jobs.typed()
+    jobs.notify("parcel", PARCEL)
+    assert typed.result() == repr([{Speed.FAST: (PARCEL, {PARCEL.due})}, PARCEL, b"\xff"])
+    assert [jobs.echo(data).result() for data in (b"\xff", b"12", b"")] == [b"\xff", b"12", b""]
+
+
+def test_replayed_errors_have_their_classes(oprc: TestServer) -> None:
+    jobs = oprc.object(Jobs)
+    errors = jobs.errors()
+    oprc.wait_until_idle()
+    oprc.advance(DAY)
+    errors.cancel()
+    assert errors.result() == ["{'days': 3}", "Late", "Late", "SignalTimeout", "Cancelled"]
+    assert jobs.logged() == ["refused"]
+
+
+def test_failure_in_a_task_group_abandons_its_steps_and_ends_the_workflow(oprc: TestServer) -> None:
+    jobs = oprc.object(Jobs)
+    group = jobs.group()
+    oprc.wait_until_idle()
+    jobs.notify("go")
+    with pytest.raises(Late):
+        group.result()
+    assert jobs.logged() == ["finally"]
+
+
+def test_replay_keeps_the_order_in_which_steps_have_ended(oprc: TestServer) -> None:
+    jobs = oprc.object(Jobs)
+    arrivals = jobs.arrivals()
+    for name in "cab":
+        jobs.notify(name)
+        oprc.wait_until_idle()
+    assert arrivals.result() == ["c", "a", "b"]
+
+
+@pytest.mark.parametrize(
+    ("how", "message"),
+    [
+        ("timer", "wait with flow.sleep"),
+        ("sleep", "wait with flow.sleep"),
+        ("http", "HTTP requests in flow.task"),
+        ("direct", "Jobs.echo is a workflow"),
+        ("async", "the step s: .* cannot be async"),
+        ("value", "the step s: .* cannot be recorded"),
+        ("caught", r"the step s: ZeroDivisionError.*jobs.py:\d+"),
+        ("signal", "the signal s: .* expected Parcel, found None"),
+    ],
+)
+def test_mistake_in_a_workflow_is_named(oprc: TestServer, how: str, message: str) -> None:
+    with pytest.raises(CallError, match=message):
+        oprc.object(Jobs).wrong(how).result()

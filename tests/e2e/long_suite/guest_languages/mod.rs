@@ -41,6 +41,11 @@ fn sensors_page_works_as_printed() {
 }
 
 #[test]
+fn order_page_works_as_printed() {
+    check_python_page("examples/order/README.md");
+}
+
+#[test]
 fn typescript_sdk_passes_its_tests() {
     require_program("node", &["-e", NODE_VERSION_CHECK]);
     succeeds("sdk/typescript", "node", &["--test", "test/"]);

@@ -20,4 +20,14 @@ const counter = restate.object({
   },
 });
 
-await restate.serve({ services: [counter] }); // on the port in the environment variable PORT
+// A workflow whose steps are calls of a counter: POST /Saga/ID/chain {"peer": "1", "steps": 10}
+const saga = restate.object({
+  name: "Saga",
+  handlers: {
+    chain: async (context, { peer, steps }) => {
+      for (let step = 0; step < steps; step++) await context.objectClient(counter, peer).increment({ by: 1 });
+    },
+  },
+});
+
+await restate.serve({ services: [counter, saga] }); // on the port in the environment variable PORT

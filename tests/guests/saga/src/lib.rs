@@ -145,6 +145,15 @@ impl Guest for Component {
         })
     }
 
+    fn chain(peer: String, steps: u32) {
+        workflow::run(|flow| {
+            for step in 0..steps {
+                call_note(flow, &step.to_string(), &peer, "x").wait()?;
+            }
+            Ok(())
+        });
+    }
+
     fn wrong(how: String) -> Result<String, String> {
         workflow::run(|flow| {
             let sleep = |name| flow.sleep(name, SOON).wait();

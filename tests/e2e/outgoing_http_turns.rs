@@ -126,7 +126,10 @@ async fn message_whose_request_stalls_becomes_a_dead_letter(server: Server) {
 async fn message_is_retried_unless_its_request_was_accepted(server: Server) {
     let origin = HttpOrigin::new().await;
     let mail = Class::deploy(&server, "Mail", guests::mailer(), "").await;
-    for (path, attempts, verdict) in [("/unavailable", 3, "may stand"), ("/done", 1, "stands")] {
+    for (path, attempts, verdict) in [
+        ("/unavailable", 3, "was called and failed"),
+        ("/done", 1, "stands"),
+    ] {
         let class = deploy(&server, "messages.attempts = 3", &[origin.url()]).await;
         let payload = request("POST", origin.url() + path).to_string();
         let timer = json!([class.name, "o", "fetch-and-fail", payload, 1, null]);

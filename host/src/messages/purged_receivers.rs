@@ -40,9 +40,10 @@ pub(super) fn check_receiver(
 }
 
 /// Whether another class sent the message after `successor` was deployed with the receiver's name. The sender's host had then
-/// missed the purge. An expiry has no other class as its sender.
+/// missed the purge. An expiry has no other class as its sender, and a reply is for the class that has asked.
 fn is_for_successor(message: &Message, successor: Option<&Class>) -> bool {
     message.async_invocation.is_none()
+        && message.outcome.is_none()
         && !message.is_expiry()
         && message.expired_field().is_none()
         && message.from_class != message.class

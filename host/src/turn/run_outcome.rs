@@ -121,8 +121,10 @@ impl RunOutcome {
             turn.filter(|_| has_effects)
                 .map(|turn| turn.journal.effects().read())
         };
+        // A replay does not know who has called.
+        let is_from_outside = call.invoke.is_from_outside || state.is_replay();
         let explain = |problem| match standing() {
-            Some(effects) => with_effects(problem, &effects, call.invoke.is_from_outside),
+            Some(effects) => with_effects(problem, &effects, is_from_outside),
             None => problem,
         };
         result = result.map_err(explain);

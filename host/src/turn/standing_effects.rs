@@ -51,13 +51,13 @@ fn describe(effect: &TurnEffect) -> String {
     }
 }
 
-/// Whether the message of a failed turn may have another attempt: its only effects are requests that no server has accepted.
+/// Whether the message of a failed turn may have another attempt: its only effects are requests that are known to have failed.
 ///
 /// The attempt sends them with the same keys. But it is a new turn, on a state that may have changed. So it could not repeat a
 /// call under its id, and even a call that has failed may have had effects.
 pub(super) fn allow_retry(effects: &TurnEffects) -> bool {
     let is_unaccepted_request = |effect: &TurnEffect| {
-        effect.state() != EffectState::Done && !effect.id.starts_with(NESTED_ID_PREFIX)
+        effect.state() == EffectState::Failed && !effect.id.starts_with(NESTED_ID_PREFIX)
     };
     effects.is_complete && effects.items.iter().all(is_unaccepted_request)
 }
@@ -89,8 +89,9 @@ mod tests {
 
     #[test]
     fn only_unaccepted_requests_allow_a_retry() {
-        assert!(allow_retry(&effects("k", EffectState::Unknown, true)));
-        assert!(!allow_retry(&effects("k", EffectState::Unknown, false)));
+        assert!(allow_retry(&effects("k", EffectState::Failed, true)));
+        assert!(!allow_retry(&effects("k", EffectState::Unknown, true)));
+        assert!(!allow_retry(&effects("k", EffectState::Failed, false)));
         assert!(!allow_retry(&effects("k", EffectState::Done, true)));
         assert!(!allow_retry(&effects(
             "nested 1",

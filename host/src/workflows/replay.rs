@@ -5,7 +5,7 @@
 //! | Step | ends with | A cancellation |
 //! | --- | --- | --- |
 //! | local | its value, in the turn that begins it | does not affect it |
-//! | call | the reply | ends it only if it is not sent yet, or has failed |
+//! | call | the reply | waits for its reply if it is sent, and ends it unless it has succeeded |
 //! | task | the reply | ends it, unless its result is there |
 //! | sleep, signal | its time, or a signal | ends it, unless that came first |
 //!
@@ -158,11 +158,13 @@ impl Replay {
         }
         let awaited = || self.awaited.iter().map(|at| &self.journal.steps[*at]);
         let signals = awaited().filter(|step| step.start.kind() == StepKind::Signal);
+        let due_ms = awaited().filter_map(|step| step.start.due_ms).min();
         Ok(Suspension {
             class,
             read_entries: self.read_entries as u64,
             entries: entries[self.read_entries..].to_vec(),
-            due_ms: awaited().filter_map(|step| step.start.due_ms).min(),
+            // No time ends a step after a cancellation.
+            due_ms: due_ms.filter(|_| self.journal.cancellation.is_none()),
             signals: signals.map(|step| step.start.target.clone()).collect(),
             step: awaited()
                 .next()
@@ -249,30 +251,31 @@ impl Replay {
 
     /// Records the next ends of awaited steps, if any can end now. None of them has ended so far.
     fn decide(&mut self) {
+        let Journal {
+            steps,
+            cancellation,
+            ..
+        } = &self.journal;
         let possible = self
             .awaited
             .iter()
             .filter_map(|at| Some((*at, self.possible_end(*at)?)));
-        let first = possible.min_by_key(|(_, (moment, _))| *moment);
-        let Some(cancellation) = self.journal.cancellation else {
-            if let Some((at, (_, end))) = first {
-                self.end(at, end);
-            }
-            return;
-        };
-        // A failure is replaced too. Otherwise the cancellation would hit the compensation for that failure.
-        let mut failed = None;
-        if let Some((at, (_, end))) = first {
-            if self.journal.outcome_of(&end).kind() == OutcomeKind::Returned {
-                return self.end(at, end);
-            }
-            failed = Some(at);
+        // A cancellation replaces failures. Otherwise it would hit the compensation for them.
+        let possible = possible.filter(|(_, (_, end))| {
+            cancellation.is_none() || self.journal.outcome_of(end).kind() == OutcomeKind::Returned
+        });
+        if let Some((at, (_, end))) = possible.min_by_key(|(_, (moment, _))| *moment) {
+            return self.end(at, end);
         }
-        for at in self.awaited.clone() {
-            let step = &self.journal.steps[at];
-            let is_sent_call =
-                step.start.kind() == StepKind::Call && !self.messages.contains_key(&at);
-            if failed == Some(at) || !(is_sent_call || step.reply.is_some()) {
+        // It ends all awaited steps together, because the guest may look at only one of them.
+        let is_on_its_way = |at: &usize| {
+            let is_sent = !self.messages.contains_key(at);
+            steps[*at].start.kind() == StepKind::Call && is_sent && steps[*at].reply.is_none()
+        };
+        if let Some(cancellation) = *cancellation
+            && !self.awaited.iter().any(is_on_its_way)
+        {
+            for at in self.awaited.clone() {
                 self.interrupt(at, with_input(cancellation));
             }
         }

@@ -163,6 +163,24 @@ fn cancellation_stops_a_task_once_and_spares_later_steps() {
 }
 
 #[test]
+fn step_in_the_background_does_not_use_up_the_cancellation() {
+    let guest = |flow: &mut Replay| {
+        flow.begin_wait(&key("limit"), Wait::Sleep(99)).unwrap();
+        let first = wait(flow, "a", Wait::Call(callee()))?;
+        Some([first, wait(flow, "b", Wait::Task(callee()))?, next(flow)?])
+    };
+    let mut workflow = Workflow::default();
+    workflow.turn(guest);
+    workflow.input(1, "", JournalEvent::Cancel(false));
+    workflow.turn(guest);
+    workflow.input(2, "a", success());
+    assert_eq!(
+        workflow.turn(guest).unwrap(),
+        ["a=ok", "limit=cancelled", "b=cancelled"]
+    );
+}
+
+#[test]
 fn only_new_code_may_leave_out_a_step() {
     let mut workflow = Workflow::default();
     workflow.turn(|flow| wait(flow, "a", signal(None)));

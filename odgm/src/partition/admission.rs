@@ -202,9 +202,10 @@ impl Partition {
                 false
             }
             (StorageLimit::Backlog, None) => sends > 0,
-            // A turn can always replace a message of its class by another one, so that chains of messages end.
+            // A turn can always replace a message of its class by another one, so that chains of messages end. A reply is one.
             (StorageLimit::Backlog, Some(settle)) => {
-                sends > usize::from(self.freed_bytes(commit.class, Some(settle.key))?.is_some())
+                let is_own = self.freed_bytes(commit.class, Some(settle.key))?.is_some();
+                sends > usize::from(is_own && settle.outcome.is_none())
             }
         })
     }

@@ -43,6 +43,9 @@ class Flow:
 
     def __init__(self, state: ObjectState) -> None:
         self._state, self._host = state, imports().workflows
+        #: the number of steps that have ended, and for each task of asyncio the number of its last one
+        self._ends = 0
+        self._last_ends: dict[object, int] = {}
         #: the future of each step whose end the host has not returned yet
         self._waiting: dict[str, Any] = {}
 
@@ -133,7 +136,9 @@ class Flow:
         futures = [asyncio.ensure_future(step) for step in steps]
         try:
             await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
-            return next(future for future in futures if future.done()).result()
+            # Steps that have begun before the race may all have ended by now.
+            ended = [future for future in futures if future.done()]
+            return min(ended, key=lambda future: self._last_ends.get(future, self._ends)).result()
         finally:
             for future in futures:
                 future.cancel()
@@ -143,6 +148,8 @@ class Flow:
 
         self._waiting[name] = asyncio.get_running_loop().create_future()
         outcome = await self._waiting[name]
+        self._ends += 1
+        self._last_ends[asyncio.current_task()] = self._ends
         if not isinstance(outcome, imports().Err):
             return cast(bytes, outcome.value)
         error = exception_of(f"the step {name}", outcome.value, call.failure if call else returned_error)

@@ -186,6 +186,7 @@ impl OutgoingRequests {
         let client = self.client.clone();
         let may_be_resent = effect == RequestEffect::Changes && self.context.may_be_replayed;
         let replay_journal = self.journal.clone().filter(|_| may_be_resent);
+        let is_replay = self.call.is_replay;
         let response = async move {
             let permit = permit?;
             let key = prepared.repeatable_key.take();
@@ -208,11 +209,8 @@ impl OutgoingRequests {
                     "the class uses its quota of the HTTP requests or DNS lookups on this host";
                 journal.responses().fail_run(busy(detail));
             }
-            // Any other status does not tell whether the server has changed something.
-            if let (Some(listed), Ok((head, _))) = (listed, &response)
-                && head.status().is_success()
-            {
-                listed.set_state(EffectState::Done);
+            if let (Some(listed), Some(state)) = (listed, known_effect(&response, is_replay)) {
+                listed.set_state(state);
             }
             let (head, connection) = response?;
             let connection = Box::into_pin(connection).inspect(move |_| drop(open));
@@ -350,6 +348,24 @@ fn list_effect(
     let key = prepared.request.headers().get(IDEMPOTENCY_KEY);
     let key = String::from_utf8_lossy(key.map_or(&[], HeaderValue::as_bytes));
     effects.begin(target, &key)
+}
+
+/// What a response tells about the effect of its request. In a replay, a failure says nothing about the request of the earlier run.
+fn known_effect(response: &Result<ResponseHead, Error>, is_replay: bool) -> Option<EffectState> {
+    let has_failed = match response {
+        Ok((head, _)) if head.status().is_success() => return Some(EffectState::Done),
+        Ok((head, _)) => head.status().is_client_error() || head.status().is_server_error(),
+        Err(error) => matches!(
+            error,
+            Error::DnsTimeout
+                | Error::DnsError { .. }
+                | Error::DestinationUnavailable
+                | Error::ConnectionRefused
+                | Error::ConnectionTimeout
+                | Error::ConnectionLimitReached
+        ),
+    };
+    (has_failed && !is_replay).then_some(EffectState::Failed)
 }
 
 /// Replaces an error that implies an unsent request, for a request that an earlier run may have sent.

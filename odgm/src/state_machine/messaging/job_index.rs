@@ -1,5 +1,7 @@
 //! Finds tasks and workflows by their objects and names. All functions ignore messages that run no job.
 
+use oprc_types::wire::JobKind;
+
 use super::message::Message;
 use super::message_keys;
 use super::records::JobRecord;
@@ -15,7 +17,7 @@ pub(super) fn add(
         return Ok(());
     };
     let key = message_keys::job(job);
-    let record = JobRecord {
+    let mut record = JobRecord {
         object: job.object.to_owned(),
         name: job.name.to_owned(),
         method: message.method.clone(),
@@ -23,6 +25,9 @@ pub(super) fn add(
         dead: None,
         ..messages.get(&key)?.unwrap_or_default()
     };
+    if let (JobKind::Task, Some(reply)) = (job.kind, &message.reply_to) {
+        record.step.clone_from(&reply.key);
+    }
     messages.put(key, &record);
     Ok(())
 }

@@ -29,8 +29,8 @@ fn with_reply(mut outgoing: OutgoingMessage, workflow: Option<String>) -> Outgoi
     outgoing.message.reply_to = Some(Box::new(ReplyAddress {
         group: GROUP,
         method: "done".into(),
+        key: workflow.as_ref().map_or("", |_| "charge").into(),
         workflow,
-        key: String::new(),
     }));
     outgoing
 }
@@ -129,7 +129,6 @@ fn tasks_of_an_object_run_side_by_side_and_replace_those_with_their_key() {
     assert_eq!(take_replies(&mut partition), [OutcomeKind::Cancelled]);
     assert_eq!(partition.ready(9).len(), 4);
     partition.entry(9, |messages| cancel_all(messages, 1, "o").unwrap());
-    assert_eq!(take_replies(&mut partition), [OutcomeKind::Cancelled; 4]);
     assert_eq!(partition.record_count(), 0);
 }
 
@@ -185,6 +184,8 @@ fn workflow_is_cancelled_once_and_its_end_cancels_its_tasks() {
     assert_eq!(inputs(&partition, &id), [JournalEvent::Cancel(false)]);
     let step = own(MessageKind::Task, &step_task_key(&id, "charge"));
     partition.send(3, &with_reply(step, Some(id)));
+    partition.entry(3, |messages| cancel_all(messages, 1, "o").unwrap());
+    assert_eq!(partition.ready(3).len(), 2, "a deletion leaves the task");
     partition.settle(4, &returned(first(&partition)));
     assert_eq!(take_replies(&mut partition), [OutcomeKind::Returned]);
     assert_eq!(partition.record_count(), 0);

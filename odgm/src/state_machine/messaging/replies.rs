@@ -22,7 +22,9 @@ pub(super) fn finish(
     job_index::remove(messages, message)?;
     if let (MessageKind::ResumedWorkflow, Some(workflow)) = (message.kind(), message.job()) {
         let prefix = step_task_key(workflow.name, "");
-        cancel_tasks(messages, workflow.class, workflow.object, &prefix)?;
+        for key in messages.keys(&task_key(workflow.class, workflow.object, &prefix))? {
+            cancel_record(messages, &key, false)?;
+        }
     }
     let Some(to) = &message.reply_to else {
         return Ok(());
@@ -58,18 +60,22 @@ pub(super) fn cancel_task(
     object: &str,
     key: &str,
 ) -> Result<(), OdgmError> {
-    cancel_record(messages, &task_key(class, object, key))
+    cancel_record(messages, &task_key(class, object, key), true)
 }
 
-/// Cancels the tasks of an object whose keys begin with `prefix`.
-pub(super) fn cancel_tasks(
+/// Stops the tasks of a deleted object. They do not reply, which would create the object again. Workflows decide about their own.
+pub(super) fn drop_tasks(
     messages: &mut MessageTransaction<'_>,
     class: u64,
     object: &str,
-    prefix: &str,
 ) -> Result<(), OdgmError> {
-    for key in messages.keys(&task_key(class, object, prefix))? {
-        cancel_record(messages, &key)?;
+    for key in messages.keys(&task_key(class, object, ""))? {
+        if messages
+            .get(&key)?
+            .is_some_and(|task: JobRecord| task.step.is_empty())
+        {
+            cancel_record(messages, &key, false)?;
+        }
     }
     Ok(())
 }
@@ -83,11 +89,16 @@ fn task_key(class: u64, object: &str, name: &str) -> Vec<u8> {
     })
 }
 
-fn cancel_record(messages: &mut MessageTransaction<'_>, key: &[u8]) -> Result<(), OdgmError> {
+fn cancel_record(
+    messages: &mut MessageTransaction<'_>,
+    key: &[u8],
+    replies: bool,
+) -> Result<(), OdgmError> {
     let Some(key) = messages.get::<JobRecord>(key)?.and_then(|task| task.ready) else {
         return Ok(());
     };
     let ready = delivery_queues::take_ready(messages, key)?;
-    let task = delivery_queues::pop(messages, &ready)?;
+    let mut task = delivery_queues::pop(messages, &ready)?;
+    task.reply_to.take_if(|_| !replies);
     finish(messages, &task, Some(Outcome::of(OutcomeKind::Cancelled)))
 }

@@ -79,5 +79,5 @@ pub(crate) fn cancel_all(
         ..Message::default()
     };
     workflows::add_input(messages, &to_all, &JournalEvent::Cancel(false))?;
-    replies::cancel_tasks(messages, class, object, "")
+    replies::drop_tasks(messages, class, object)
 }

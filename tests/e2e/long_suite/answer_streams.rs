@@ -122,8 +122,9 @@ fn task_streams_for_two_minutes_while_its_object_serves_and_is_deployed() {
             }
         };
         let meanwhile = async {
-            let is_half = |sent: &Vec<Instant>| sent.len() >= TOKENS / 2;
-            sent.subscribe().wait_for(is_half).await.unwrap();
+            // Not after one minute, at which the gateway closes the idle connection of the client.
+            let is_under_way = |sent: &Vec<Instant>| sent.len() >= TOKENS / 10;
+            sent.subscribe().wait_for(is_under_way).await.unwrap();
             saga::call(&chat, "note", json!(["meanwhile"])).await;
             let manifest = format!("{}{}", saga::MANIFEST, settings(&model));
             class.redeploy(guests::saga_v2(), &manifest).await.ok();

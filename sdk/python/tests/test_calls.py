@@ -58,6 +58,7 @@ class CallsTest(unittest.TestCase):
 
         this = SimpleNamespace(class_="Order", id="7")
         current = {"invocation_id": "i", "caller": None, "calling_class": "Shop", "deadline": 1500, "headers": [("x-a", "1")]}
+        self.addCleanup(host.use, host.imports())
         host.use(
             SimpleNamespace(
                 context=SimpleNamespace(self=lambda: this, **{name: lambda v=value: v for name, value in current.items()}),

@@ -161,6 +161,10 @@ impl CallPermit {
         grown.map_err(|reached| no_memory(&reached, bytes))
     }
 
+    pub(crate) fn is_task(&self) -> bool {
+        self.task_reserve_bytes.is_some()
+    }
+
     /// Lets a task grow into the reserve from now on.
     pub(crate) fn open_reserve(&mut self) {
         if let Some(bytes) = self.task_reserve_bytes {

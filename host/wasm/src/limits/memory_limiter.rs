@@ -14,6 +14,9 @@ const TABLE_ELEMENT_BYTES: usize = size_of::<usize>();
 const FREE_TABLE_BYTES: usize = 64 * KIB;
 /// What a permit counts for the stack of a call, and for the small allocations of the host.
 const CALL_OVERHEAD_BYTES: usize = 256 * KIB;
+/// A task counts one part in this many of its initial linear memory. Instances share those pages until they write to them, and
+/// most are the snapshot of an interpreter: a task with the package `openai` begins with 13 MiB, and occupies 2 MiB.
+const TASK_INITIAL_DIVISOR: usize = 4;
 
 /// The memory of one instance.
 ///
@@ -24,6 +27,8 @@ pub(crate) struct MemoryLimiter {
     bytes_max: usize,
     linear_bytes: usize,
     table_bytes: usize,
+    /// The part of `linear_bytes` that the permit does not count.
+    shared_bytes: usize,
     /// The request and its decoded arguments.
     input_bytes: usize,
     /// What the run has written, sent and recorded.
@@ -90,7 +95,9 @@ impl MemoryLimiter {
     fn grow_permit(&mut self) -> Result<(), Problem> {
         let bytes = CALL_OVERHEAD_BYTES + self.bytes() + self.input_bytes + self.buffered_bytes;
         let permit = self.permit.as_mut();
-        permit.map_or(Ok(()), |permit| permit.grow_to(bytes))
+        permit.map_or(Ok(()), |permit| {
+            permit.grow_to(bytes.saturating_sub(self.shared_bytes))
+        })
     }
 
     /// Returns whether the guest may have these sizes.
@@ -119,6 +126,10 @@ impl ResourceLimiter for MemoryLimiter {
         _maximum: Option<usize>,
     ) -> wasmtime::Result<bool> {
         let growth = desired.saturating_sub(current);
+        let fits = self.bytes().saturating_add(growth) <= self.bytes_max;
+        if current == 0 && fits && self.permit.as_ref().is_some_and(CallPermit::is_task) {
+            self.shared_bytes += desired - desired / TASK_INITIAL_DIVISOR;
+        }
         self.resize(self.linear_bytes.saturating_add(growth), self.table_bytes)
     }
 
@@ -140,5 +151,29 @@ impl ResourceLimiter for MemoryLimiter {
         }
         let growth = desired.saturating_sub(current) * TABLE_ELEMENT_BYTES;
         self.resize(self.linear_bytes, self.table_bytes + growth)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use oprc_types::catalog::MethodKind;
+
+    use super::*;
+    use crate::call::CallContext;
+    use crate::limits::CallPermits;
+
+    #[test]
+    fn task_counts_a_part_of_its_initial_memory_and_all_growth() {
+        let permits = CallPermits::new(8, 64 * MIB);
+        let task = CallContext {
+            kind: MethodKind::Task,
+            ..CallContext::blank("A", "m").unwrap()
+        };
+        let mut memory = MemoryLimiter::default();
+        memory.begin_call(permits.acquire(&task, 1).unwrap(), 64 * MIB);
+        memory.memory_growing(0, 12 * MIB, None).unwrap();
+        memory.memory_growing(12 * MIB, 14 * MIB, None).unwrap();
+        assert_eq!(permits.task_bytes(), CALL_OVERHEAD_BYTES + (3 + 2) * MIB);
     }
 }

@@ -147,6 +147,7 @@ export function confirmed(question, action) {
 
 /** Shows a message, or an error, for some seconds. */
 export function notify(message) {
+  if (message.name === 'AbortError') return; // the user has left the page
   const failed = message instanceof Error;
   const notice = h('div', { class: `notice ${failed ? 'bad' : 'good'}` }, failed ? problem(message) : message);
   document.getElementById('notices').append(notice);

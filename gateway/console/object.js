@@ -92,10 +92,10 @@ function events(names, signal, changed) {
   return [empty, list];
 }
 
-function eventItem({ version, action, changes, emitted }) {
+function eventItem({ version, action, changes, emitted, task }) {
   return h('li', {},
-    h('strong', {}, `Version ${version}`),
-    h('span', {}, action === 'none' ? 'no change' : action),
+    h('strong', {}, task ? `Task ${task.key}` : `Version ${version}`),
+    h('span', {}, task ? `attempt ${task.attempt}` : action === 'none' ? 'no change' : action),
     changes.map(({ key, action: change }) => h('span', {}, h('code', {}, key), ' ', h('small', {}, CHANGES[change]))),
     emitted.map(({ topic, payload }) => h('code', {}, `${topic} ${JSON.stringify(payload)}`)));
 }

@@ -52,13 +52,15 @@ pub(crate) async fn run(args: InvocationArgs) -> Result<(), Failure> {
             .send(client.request(Method::POST, &["invocations", &args.id, "cancel"]))
             .await?;
         let invocation: Invocation<'_> = client.parse_borrowed(text(&client, &response)?)?;
-        if invocation.workflow.is_some() && args.client.output == Format::Table {
-            message::print("note: the workflow is cancelled; it runs on while it compensates");
+        if args.client.output == Format::Json {
+            return output::json_text(&response.body);
         }
-        return match args.client.output {
-            Format::Json => output::json_text(&response.body),
-            Format::Table => output::line(invocation.state),
-        };
+        if invocation.workflow.is_some() {
+            message::print("note: the workflow is cancelled; it runs on while it compensates");
+        } else if invocation.state == "failed" && invocation.attempts.is_some() {
+            message::print("note: it remains a dead letter; see `oprc dead-letters`");
+        }
+        return output::line(invocation.state);
     }
     let deadline = Instant::now() + args.wait.unwrap_or_default();
     loop {

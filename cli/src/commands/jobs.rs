@@ -122,6 +122,7 @@ fn timeline(document: TimelineDocument) -> String {
         let action = format!("{} {}", step.kind, step.target.unwrap_or_default());
         let state = match (step.outcome, step.ended_at_ms, step.due_at_ms) {
             (Some(outcome), ..) => format!("{}: {outcome}", step.state),
+            (_, None, Some(due)) if due <= now => "due".to_owned(),
             (_, None, Some(due)) => format!("{}, due in {}", step.state, between(now, due)),
             _ => step.state,
         };

@@ -1,5 +1,7 @@
 //! Times relative to now, for tables.
 
+use std::time::Duration;
+
 use oprc_types::clock::now_ms;
 
 /// The time since `at_ms` by the clock of this machine, such as `3m`.
@@ -15,12 +17,11 @@ pub(crate) fn expiry(at_ms: u64) -> String {
     }
 }
 
-/// The time from `from_ms` to `to_ms`, such as `40ms` or `3m`.
+/// The time from `from_ms` to `to_ms` in up to two units, such as `40ms` or `2days 23h`.
 pub(crate) fn between(from_ms: u64, to_ms: u64) -> String {
-    match to_ms.saturating_sub(from_ms) {
-        ms @ ..2_000 => format!("{ms}ms"),
-        ms => short(ms / 1_000),
-    }
+    let time = Duration::from_millis(to_ms.saturating_sub(from_ms));
+    let text = humantime::format_duration(time).to_string();
+    text.split(' ').take(2).collect::<Vec<_>>().join(" ")
 }
 
 /// A time in the largest unit that gives at least 2.

@@ -44,9 +44,10 @@ export async function complete(entries: Entry[], onToken: (token: string) => voi
   throw new Error("the model's answer has ended early");
 }
 
-function messagesOf(entry: Entry): OpenAI.ChatCompletionMessageParam[] {
+function messagesOf(entry: Entry, index: number): OpenAI.ChatCompletionMessageParam[] {
   if (entry.role !== "payment") return entry.role === "notice" ? [] : [{ role: entry.role, content: entry.text }];
-  const { id, to, cents, status } = entry;
+  const { to, cents, status } = entry;
+  const id = `call_${index}`;
   return [
     { role: "assistant", tool_calls: [{ id, type: "function", function: { name: "pay", arguments: JSON.stringify({ to, cents }) } }] },
     { role: "tool", tool_call_id: id, content: status },

@@ -1,4 +1,4 @@
-import { complete, wait } from "oprc-sdk:mode";
+import { complete, whenIdle } from "oprc-sdk:mode";
 import * as context from "oprc:odgm/context@0.1.0";
 import * as events from "oprc:odgm/events@0.1.0";
 import * as fields from "oprc:odgm/fields@0.1.0";
@@ -15,7 +15,7 @@ import { run, upgrade } from "./run.js";
 import { fail } from "./runtime/failure.js";
 import { StateModel } from "./state.js";
 
-setHost({ config, context, events, fields, messages, objects, tasks, workflows, runtime: { complete, fail, wait } });
+setHost({ config, context, events, fields, messages, objects, tasks, workflows, runtime: { complete, fail, whenIdle } });
 
 /** The classes of stored values, by their names in the schema. The build adds each one where it is declared. */
 export const classes = {};

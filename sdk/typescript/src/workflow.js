@@ -44,14 +44,14 @@ export async function runWorkflow(method) {
   const end = () => (hasEnded = true);
   const result = new Promise((resolve) => resolve(method(new Flow(waits))));
   result.then(end, end);
-  for (;;) {
-    await host("runtime").wait(0);
-    if (hasEnded) break;
+  await host("runtime").whenIdle(() => {
+    if (hasEnded) return false;
     // The host must see a change outside a step, to reject it.
     saveBeforeEffect();
     const { step, outcome } = host("workflows").next();
     waits.settle(step, outcome);
-  }
+    return true;
+  });
   try {
     return await result;
   } catch (error) {

@@ -38,6 +38,22 @@ export function wait(ms) {
   }
 }
 
+/**
+ * Calls `proceed` each time that all jobs have run, until it returns false. It sends itself a byte through a stream, because the engine
+ * ends a read only when it has no job. `wait(0)` would take a millisecond or two each time.
+ */
+export async function whenIdle(proceed) {
+  const { readable, writable } = globalThis.wit.Stream(globalThis.wit.Stream.U8);
+  const byte = new Uint8Array(1);
+  do {
+    const reading = readable.read(1);
+    writable.write(byte);
+    await reading;
+  } while (proceed());
+  writable.drop();
+  readable.drop();
+}
+
 /** Returns `value`. If it is a promise that is rejected and never handled, the method fails. */
 export function watch(value, file, line, name) {
   if (!(value instanceof NativePromise) || Object.getPrototypeOf(value) !== NativePromise.prototype || handled.has(value)) return value;

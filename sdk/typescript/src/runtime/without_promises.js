@@ -3,6 +3,7 @@ import { phase } from "../host.js";
 import { missing } from "./missing.js";
 
 export const wait = missing("a promise in code without the words `async` and `Promise`");
+export const whenIdle = wait;
 // not in the unit tests of the SDK
 if (phase.isBuild) Promise.prototype.then = globalThis.queueMicrotask = wait;
 

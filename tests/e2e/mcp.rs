@@ -1,7 +1,7 @@
 //! A class as a server of the Model Context Protocol, message by message. The cluster tests use the official clients.
 
 use oprc_tests::metrics::Metrics;
-use oprc_tests::{Call, Class, Kind, Server, embedded, eventually, guests};
+use oprc_tests::{Call, Class, Kind, Server, embedded, eventually, guests, saga};
 use oprc_types::error::Code;
 use serde_json::{Value, json};
 
@@ -9,8 +9,7 @@ use crate::authorization::{closed, key};
 
 const ACCOUNT: &str = "readonly = ['balance']\nmcp.tools = ['balance', 'deposit', 'Withdraw']";
 const SAGA: &str =
-    "readonly = ['total']\ntasks = ['work']\nworkflows = ['checkout', 'relay', 'fan', 'wrong']
-    mcp = { object = 'caller', tools = ['checkout', 'relay', 'wrong', 'notify', 'total'] }";
+    "mcp = { object = 'caller', tools = ['checkout', 'relay', 'wrong', 'notify', 'total'] }";
 const INVALID_PARAMS: i32 = -32_602;
 
 /// What a client speaks.
@@ -325,13 +324,13 @@ async fn ended(class: &Class, id: &Value) -> Value {
 async fn workflow_is_a_task_of_its_caller_or_is_polled_by_its_key(kind: Kind) {
     let (server, root) = closed(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
-    let class = Class::deploy(&root, "Saga", guests::saga(), SAGA).await;
+    let class = saga::deploy(&root, SAGA).await;
     let ann = class.through(&key(&root, &["call".into()]).await.1);
     let bob = class.through(&key(&root, &["call".into()]).await.1);
     let mut order = json!({ "peer": "stock", "mode": "ok", "patience": 3_600_000 });
 
     let id = start_task(&ann, "checkout", order.clone()).await;
-    let other = Class::deploy(&root, "Saga", guests::saga(), SAGA).await;
+    let other = saga::deploy(&root, SAGA).await;
     for method in ["tasks/get", "tasks/cancel"] {
         WithTasks.assert_unknown(&bob, method, id.clone()).await;
         WithTasks

@@ -98,7 +98,7 @@ pub(super) fn retry_advice(error: &ApiError, repetition: &Repetition) -> Option<
     let may_have_run = match public(problem.kind()) {
         _ if problem.replayed => {
             return Some(format!(
-                "this is the stored outcome of an earlier call; a new attempt needs a new {KEY_ARGUMENT}"
+                "this is the stored outcome of an earlier call; check what that has done before you try again with a new {KEY_ARGUMENT}"
             ));
         }
         _ if problem.execution() == Execution::Unknown => true,

@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use oprc_types::catalog::Class;
 use oprc_types::clock::now_ms;
 use oprc_types::error::Code;
-use oprc_types::wire::{Invocation, InvocationState};
+use oprc_types::wire::Invocation;
 use rmcp::model::{DetailedTask, Task, TaskPayload, TaskStatus, object};
 use serde_json::json;
 
@@ -23,6 +23,8 @@ use crate::rest::calls::async_id::AsyncInvocationId;
 const POLL_MS_MIN: u64 = 500;
 const POLL_MS_MAX: u64 = 30_000;
 const HOUR_MS: u64 = 3_600_000;
+/// A cancellation has no code of its own. This detail of the host tells it from other conflicts.
+const CANCELLED_DETAIL: &str = "the call was cancelled";
 
 /// The id of a task: `CALL.TIME`. Each state of a task must have the time of its creation, which the outcome of a call does not store.
 pub(super) struct TaskId {
@@ -71,10 +73,9 @@ impl TaskId {
             .with_poll_interval_ms((age_ms / 10).clamp(POLL_MS_MIN, POLL_MS_MAX));
         let problem = invocation.problem.as_ref();
         task.status_message = problem.map(|problem| problem.detail.clone());
-        // A step that fails with `conflict` ends its workflow with another code.
-        let is_cancelled = invocation.state() == InvocationState::Failed
-            && invocation.attempts == 0
-            && problem.is_some_and(|problem| problem.kind() == Code::Conflict);
+        let is_cancelled = problem.is_some_and(|problem| {
+            problem.kind() == Code::Conflict && problem.detail == CANCELLED_DETAIL
+        });
         let payload = match results::outcome(invocation) {
             None => TaskPayload::Working,
             Some(_) if is_cancelled => TaskPayload::Cancelled,

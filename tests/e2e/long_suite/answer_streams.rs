@@ -21,8 +21,10 @@ use tokio_tungstenite::tungstenite::Message;
 use crate::web_sockets::connect;
 
 const TOKENS: usize = 5_000;
+/// Tokens come in bursts, which need a third of the commits of an even flow, and so less processor time.
+const BURST_TOKENS: usize = 10;
 /// Two minutes for all tokens.
-const TOKEN_INTERVAL: Duration = Duration::from_millis(24);
+const BURST_INTERVAL: Duration = Duration::from_millis(240);
 /// What a host logs if it has waited for tasks in vain.
 const GAVE_UP: &str = "unfinished tasks will run again";
 
@@ -114,9 +116,11 @@ fn task_streams_for_two_minutes_while_its_object_serves_and_is_deployed() {
 
         let sent = tokio::sync::watch::Sender::new(Vec::new());
         let send = async {
-            let mut ticks = interval(TOKEN_INTERVAL);
+            let mut ticks = interval(BURST_INTERVAL);
             for n in 0..TOKENS {
-                ticks.tick().await;
+                if n.is_multiple_of(BURST_TOKENS) {
+                    ticks.tick().await;
+                }
                 sent.send_modify(|sent| sent.push(Instant::now()));
                 answer.send(&n.to_string()).await;
             }

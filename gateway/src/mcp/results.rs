@@ -57,7 +57,7 @@ pub(super) fn outcome(invocation: &Invocation) -> Option<CallToolResult> {
             let retry = if invocation.attempts > 0 {
                 "do not start the workflow again: an operator can continue this one"
             } else {
-                "the workflow has ended; the steps that it finished have taken effect"
+                "the workflow has ended; any steps that it finished have taken effect"
             };
             Some(failure(&problem.into(), Some(retry.to_owned())))
         }

@@ -131,9 +131,10 @@ async fn locate<'a>(
 fn find(partition: &Partition, address: JobAddress<'_>) -> Result<JobRecord, Problem> {
     partition.job(address)?.ok_or_else(|| {
         let (kind, name) = (address.kind.as_str(), address.name);
-        let detail = format!("the {kind} {name:?} has ended, or never existed");
-        Problem::not_run(Code::NotFound, detail)
-            .hint(format!("`oprc {kind}s ls` lists those that are unfinished"))
+        let detail = format!("the object has no unfinished {kind} {name:?}");
+        Problem::not_run(Code::NotFound, detail).hint(format!(
+            "`oprc {kind}s ls` lists the unfinished ones, with the names to use here"
+        ))
     })
 }
 

@@ -19,7 +19,9 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::FieldKey;
 use oprc_types::limits::{WORKFLOW_BYTES_MAX, WORKFLOW_STEPS_MAX};
 use oprc_types::wire::{Outcome, OutcomeKind, StepKind};
-use oprc_wasm::{CallOutput, Callee, GuestMessage, Purpose, ReplyTo, Wait, WorkflowSteps};
+use oprc_wasm::{
+    CallOutput, Callee, GuestMessage, NOTHING_WRITTEN, Purpose, ReplyTo, Wait, WorkflowSteps,
+};
 
 use super::journal::Journal;
 use crate::invocations::cancelled;
@@ -157,7 +159,6 @@ impl Replay {
             )));
         }
         let awaited = || self.awaited.iter().map(|at| &self.journal.steps[*at]);
-        let signals = awaited().filter(|step| step.start.kind() == StepKind::Signal);
         let due_ms = awaited().filter_map(|step| step.start.due_ms).min();
         Ok(Suspension {
             class,
@@ -165,7 +166,6 @@ impl Replay {
             entries: entries[self.read_entries..].to_vec(),
             // No time ends a step after a cancellation.
             due_ms: due_ms.filter(|_| self.journal.cancellation.is_none()),
-            signals: signals.map(|step| step.start.target.clone()).collect(),
             step: awaited()
                 .next()
                 .map(|step| step.name.clone())
@@ -437,10 +437,8 @@ impl WorkflowSteps for Replay {
         let Some(failure) = outcome.failure() else {
             return Err(invalid(format!("the step `{name}` has not failed")));
         };
-        let detail = format!(
-            "the step `{name}` failed: {} ({})",
-            failure.detail, failure.code
-        );
+        let reason = failure.detail.trim_end_matches(NOTHING_WRITTEN);
+        let detail = format!("the step `{name}` failed: {reason}");
         // Not the step's own code, which could tell the caller that the workflow has not run.
         let problem = match failure.error {
             _ if outcome.kind() == OutcomeKind::Cancelled => cancelled(),
@@ -448,9 +446,15 @@ impl WorkflowSteps for Replay {
                 error: error.to_owned(),
                 ..Problem::new(Code::FunctionError, detail)
             },
-            None => Problem::new(Code::Trap, detail),
+            None => Problem::new(
+                Code::Trap,
+                format!(
+                    "{detail}; the workflow has not handled this {}",
+                    failure.code
+                ),
+            ),
         };
-        self.phase = Phase::Failed(problem.into());
+        self.phase = Phase::Failed(problem.on("invoke", &self.own).into());
         Ok(())
     }
 }

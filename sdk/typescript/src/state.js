@@ -181,12 +181,15 @@ export class ObjectState {
     const texts = this.#values.map((slot) => this.#text(slot));
     this.#isWritten ||= this.#fields.writes > 0 || this.#values.some((slot, index) => texts[index] !== slot.text);
     if (!this.#isWritten) return;
-    this.#values.forEach((slot, index) => {
-      if (texts[index] === undefined || (slot.isStored && texts[index] === slot.text)) return;
-      this.#fields.set(slot.name, toBytes(texts[index]));
-      slot.text = texts[index];
+    const write = (slot, text) => {
+      if (text === undefined) return;
+      this.#fields.set(slot.name, toBytes(text));
+      slot.text = text;
       slot.isStored = true;
-    });
+    };
+    // Changes come before initial values, because the host names the first write that it refuses.
+    this.#values.forEach((slot, index) => texts[index] !== slot.text && write(slot, texts[index]));
+    this.#values.forEach((slot, index) => !slot.isStored && write(slot, texts[index]));
   }
 
   #load(slot, text) {

@@ -119,10 +119,14 @@ class Flow {
   }
 
   call(name, className, id) {
-    return methodsOf(className, (call) => {
+    const stub = methodsOf(className, (call) => {
       host("workflows").call(name, { class: className, id }, call.method, call.payload);
       return this.#waits.add(name, call);
     });
+    const then = () => {
+      throw new TypeError(`the step ${name} calls no method: write flow.call(...).method(arguments)`);
+    };
+    return Object.create(stub, { then: { value: then } });
   }
 
   task(name, method, ...args) {

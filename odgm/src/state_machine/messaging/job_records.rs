@@ -108,9 +108,6 @@ pub struct Suspension {
     /// The first time at which a step is due.
     #[prost(uint64, optional, tag = "4")]
     pub due_ms: Option<u64>,
-    /// The names of the signals that would end a step.
-    #[prost(string, repeated, tag = "5")]
-    pub signals: Vec<String>,
     /// The name of the first step that it waits for.
     #[prost(string, tag = "6")]
     pub step: String,

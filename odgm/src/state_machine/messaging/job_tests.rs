@@ -69,13 +69,12 @@ fn take_replies(partition: &mut TestPartition) -> Vec<OutcomeKind> {
     std::iter::from_fn(next).collect()
 }
 
-/// Lets the first ready message wait for the signal `go`, with one more entry.
+/// Lets the first ready message wait, with one more entry.
 fn suspend(partition: &mut TestPartition, read_entries: u64) {
     let suspension = Suspension {
         class: 1,
         read_entries,
         entries: vec![JournalEntry::default()],
-        signals: vec!["go".into()],
         ..Suspension::default()
     };
     let settle = SettleMessage {
@@ -148,15 +147,14 @@ fn last_failure_and_purge_are_replies_and_leave_no_dead_letter() {
 }
 
 #[test]
-fn waiting_workflow_blocks_no_message_and_wakes_only_for_its_signal() {
+fn waiting_workflow_blocks_no_message_and_wakes_for_a_signal() {
     let (mut partition, id) = waiting_workflow();
     assert_eq!(partition.usage.backlog, 0);
     partition.send(2, &own(MessageKind::Plain, "next"));
-    partition.send(2, &own(MessageKind::Signal, "other"));
     assert_eq!(partition.run_all(2), ["next"]);
     partition.send(3, &own(MessageKind::Signal, "go"));
     assert_eq!(first(&partition).at_ms, 3);
-    assert_eq!(inputs(&partition, &id).len(), 2);
+    assert_eq!(inputs(&partition, &id).len(), 1);
     partition.settle(4, &returned(first(&partition)));
     partition.send(5, &own(MessageKind::Signal, "go"));
     assert_eq!(take_replies(&mut partition), [OutcomeKind::Returned]);

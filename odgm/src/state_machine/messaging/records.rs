@@ -198,9 +198,6 @@ pub struct JobRecord {
     /// The size of that journal.
     #[prost(uint64, tag = "10")]
     pub bytes: u64,
-    /// The names of the signals that the workflow waits for.
-    #[prost(string, repeated, tag = "11")]
-    pub signals: Vec<String>,
     /// The name of the first step that it waits for. For the task of a workflow, the name of its step.
     #[prost(string, tag = "12")]
     pub step: String,

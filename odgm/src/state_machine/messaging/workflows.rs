@@ -38,7 +38,6 @@ pub(super) fn suspend(
     for entry in &suspension.entries {
         append(messages, suspension.class, &mut job, entry);
     }
-    job.signals.clone_from(&suspension.signals);
     job.step.clone_from(&suspension.step);
     job.problem = None;
     messages.put(key, &job);
@@ -71,7 +70,8 @@ fn job(messages: &MessageTransaction<'_>, key: &[u8]) -> Result<JobRecord, OdgmE
     messages.get(key)?.ok_or_else(missing)
 }
 
-/// Gives an input to the workflows that `message` is for, and wakes those that wait for it. Workflows that have ended get nothing.
+/// Gives an input to the workflows that `message` is for, unless they have ended. Each input wakes them, because new code
+/// may wait for other ones than the last turn did.
 pub(super) fn add_input(
     messages: &mut MessageTransaction<'_>,
     message: &Message,
@@ -97,7 +97,6 @@ pub(super) fn add_input(
             JournalEvent::Cancel(true) => true,
             // A repeated request must not interrupt the compensation.
             JournalEvent::Cancel(false) if job.is_cancelled => continue,
-            JournalEvent::Signal(_) if !job.signals.contains(&message.key) => false,
             _ => job.problem.is_none(),
         };
         job.is_cancelled |= matches!(event, JournalEvent::Cancel(_));

@@ -210,7 +210,8 @@ class ObjectState:
         texts = {name: self._text(name) for name in self._texts}
         if not self.is_written and texts == self._texts:
             return
-        for name, text in texts.items():
+        # Changes come before defaults, because the host names the first write that it refuses.
+        for name, text in sorted(texts.items(), key=lambda item: item[1] == self._texts[item[0]]):
             if name not in self.stored or text != self._texts[name]:
                 self._fields.set(name, text)
         self._texts, self.stored = texts, set(texts)

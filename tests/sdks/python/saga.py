@@ -70,7 +70,7 @@ class Saga:
     def notify(self, name: str, text: str) -> None:
         signal(name, text)
 
-    def abort(self) -> None:
+    def give_up(self) -> None:
         cancel_workflow()
 
     def begin(self, mode: str) -> None:

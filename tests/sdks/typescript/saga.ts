@@ -31,7 +31,7 @@ export default class Saga {
     signal(name, text);
   }
 
-  abort(): void {
+  giveUp(): void {
     cancelWorkflows();
   }
 

@@ -145,13 +145,13 @@ async fn cancellation_is_compensated(class: &Class, model: &ModelServer) {
     waits_for(&object, "shipped").await;
     let invocation = send(|| class.http.get(&workflow)).await.json();
     assert_eq!(invocation["state"], "running");
-    call(&object, "abort", json!([])).await;
+    call(&object, "give-up", json!([])).await;
     assert_undone(&object, &peer, &workflow, "cancelled").await;
 
     // This workflow does not catch the cancellation.
     let workflow = start(&object, "relay", json!([peer.id])).await;
     waits_for(&object, "s1").await;
-    call(&object, "abort", json!([])).await;
+    call(&object, "give-up", json!([])).await;
     failure(class, &workflow, "conflict").await;
 }
 

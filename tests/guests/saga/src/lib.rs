@@ -44,7 +44,7 @@ impl Guest for Component {
         workflow::signal(&name, &text);
     }
 
-    fn abort() {
+    fn give_up() {
         workflow::cancel();
     }
 

@@ -5,8 +5,8 @@ use oprc_types::error::Problem;
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{Emitted, FieldWrite, Invoked, Tag, Written};
 
-use crate::state_machine::locks::LockChange;
-use crate::state_machine::messaging::MessageEffects;
+use crate::locks::apply::LockChange;
+use crate::messaging::apply::MessageEffects;
 
 /// Maximum number of commits in one Raft entry. A new object's incarnation consists of the entry's position in the
 /// log and the commit's position in the entry, so there can be no more commits than positions.

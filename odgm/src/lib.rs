@@ -21,18 +21,23 @@ mod clock;
 mod commit;
 mod config;
 mod controller;
-mod due_work;
 mod error;
+mod events;
 mod group_metrics;
+mod idempotency;
+mod index;
 mod leadership_drain;
 mod load_statistics;
+mod locks;
 mod maintenance;
+mod messaging;
 mod metrics;
 mod node;
-mod outbox_relay;
+mod objects;
 mod partition;
 mod peers;
 mod placement;
+mod purge;
 mod quorum_loss_recovery;
 mod raft;
 mod restored_cluster;
@@ -51,30 +56,38 @@ pub use commit::{
 };
 pub use config::{JoinConfig, OdgmConfig};
 pub use error::OdgmError;
-#[doc(hidden)]
-pub use node::Odgm;
-pub use partition::handle::Partition;
-pub use partition::messages::READY_HORIZON;
-pub use partition::object_locks::Cancellation;
-pub use partition::submission::{CommitEnd, OtherCommit, PendingCommit};
-pub use quorum_loss_recovery::SurvivingHost;
-pub use raft::{AwakeGuard, BackupObjects, ObjectPart, ReplayedLogs, RestoredLog};
-pub use restored_cluster::RestoredCluster;
-pub use startup::OpenedDataDir;
-pub use state_machine::ObjectWrite;
-pub use state_machine::locks::{
+pub use events::notify::EventWaiter;
+pub use events::reads::EventFilter;
+pub use index::query::QueryReader;
+pub use index::rows::ObjectWrite;
+pub use locks::apply::{
     BeginLock, LockChange, LockTotals, NewInputs, ObjectLock, PlannedOutcome, ReplaceTurn,
 };
-pub use state_machine::messaging::{
+pub use locks::object_locks::Cancellation;
+pub use locks::reads::LockedObject;
+pub use messaging::apply::{
     AsyncInvocation, ChangeDeadLetters, DeadLetterAction, DeadLetterKey, DeadLetterRecord,
     EXPIRY_TIMER, EnqueueResult, InvocationFailure, JobAddress, JobRecord, JournalEntry,
     JournalEvent, Message, MessageEffects, MessageKind, NEVER_MS, OutgoingMessage, ReadyKey,
     ReleasedCall, ReplyAddress, SettleAction, SettleMessage, StepEnd, StepStart, Suspension,
     TimerTotals, field_timer, shortened_problem, step_task_key,
 };
+pub use messaging::invocation_reads::PendingInvocation;
+pub use messaging::messages::READY_HORIZON;
+pub use messaging::reads::{ReadyEntry, ReadyMessage};
+pub use messaging::timer_reads::NamedTimer;
+#[doc(hidden)]
+pub use node::Odgm;
+pub use objects::field_range::FieldRange;
+pub use objects::field_times::{is_time_record, time_record};
+pub use objects::reader::Reader;
+pub use partition::handle::Partition;
+pub use partition::submission::{CommitEnd, OtherCommit, PendingCommit};
+pub use quorum_loss_recovery::SurvivingHost;
+pub use raft::{AwakeGuard, BackupObjects, ObjectPart, ReplayedLogs, RestoredLog};
+pub use restored_cluster::RestoredCluster;
+pub use startup::OpenedDataDir;
 pub use storage::log_writer::LogStats;
 pub use storage::{
-    DataDirReport, EventFilter, EventWaiter, FieldRange, FreeSpace, HostIdentity, ListedOutcome,
-    LockedObject, NamedTimer, PageRange, PendingInvocation, QueryReader, Reader, ReadyEntry,
-    ReadyMessage, RecordPage, bytes_read, is_time_record, time_record,
+    DataDirReport, FreeSpace, HostIdentity, ListedOutcome, PageRange, RecordPage, bytes_read,
 };

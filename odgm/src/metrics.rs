@@ -11,9 +11,9 @@ use oprc_telemetry::metrics::{Encoder, MetricSource};
 use oprc_types::wire::{StorageLimit, VerificationResult};
 
 use crate::group_metrics::{Grids, GroupSnapshot, encode_grids, encode_groups};
+use crate::messaging::queue_depths::QueueDepths;
 use crate::node::Odgm;
 use crate::partition::handle::Partition;
-use crate::storage::QueueDepths;
 
 /// Messages, timers and dead letters that are counted for one scrape. If there are more, the metrics show
 /// about this number.

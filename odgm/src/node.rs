@@ -25,7 +25,7 @@ use crate::catalog::client::Catalog;
 use crate::error::OdgmError;
 use crate::leadership_drain::{LedGroup, drain};
 use crate::maintenance::begin_verification;
-use crate::outbox_relay::while_leading;
+use crate::messaging::relay::while_leading;
 use crate::partition::handle::Partition;
 use crate::partition::leadership::HostLeaderships;
 use crate::partition::local_partitions::LocalPartitions;

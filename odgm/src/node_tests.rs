@@ -12,9 +12,9 @@ use oprc_types::wire::{FieldWrite, Tag};
 use super::*;
 use crate::commit::{Change, Commit, CommitReply};
 use crate::config::OdgmConfig;
+use crate::locks::apply::{BeginLock, LockChange};
+use crate::messaging::apply::{AcceptMessages, Message, MessageEffects};
 use crate::partition::group_command::run_command;
-use crate::state_machine::locks::{BeginLock, LockChange};
-use crate::state_machine::messaging::{AcceptMessages, Message, MessageEffects};
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::{SharedOperation, SplitLog};
 use crate::storage::{GroupState, Store};
@@ -251,6 +251,7 @@ async fn partition_that_has_left_its_log_is_not_served_there() {
     odgm.shutdown().await;
 }
 
+#[cfg(test)]
 #[path = "halted_group_tests.rs"]
 mod halted_group_tests;
 

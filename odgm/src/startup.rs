@@ -19,25 +19,26 @@ use crate::catalog::{CATALOG_GROUP, SharedCatalog};
 use crate::config::{JoinConfig, OdgmConfig};
 use crate::controller::{ManagedGroup, PlanConfig, Reconciler, ReconcilerSignals};
 use crate::error::OdgmError;
-use crate::maintenance::{
-    LoadMonitor, ReplicaVerification, maintain_indexes, manage_logs, monitor_stalls, purge_classes,
-};
-use crate::node::{Odgm, led_groups};
-use crate::outbox_relay::{
+use crate::index::builder::maintain_indexes;
+use crate::maintenance::{LoadMonitor, ReplicaVerification, manage_logs, monitor_stalls};
+use crate::messaging::relay::{
     RelayContext, fire_timers, relay_messages, run_schedules, while_leading,
 };
+use crate::node::{Odgm, led_groups};
+use crate::objects::garbage_collector;
 use crate::partition::leadership::HostLeaderships;
 use crate::partition::local_partitions::LocalPartitions;
 use crate::peers::no_peers::NoPeers;
 use crate::peers::peer_client::PeerClient;
 use crate::peers::peer_requests::PeerRequests;
+use crate::purge::leader::purge_classes;
 use crate::raft::{
     Group, GroupContext, GroupKind, RaftRpc, checkpoint, finish_destroying_replicas,
 };
 use crate::storage::cluster_identity::ClusterIdentity;
 use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::{CheckpointLimits, LogWriter};
-use crate::storage::{Store, compaction, garbage_collector};
+use crate::storage::{Store, compaction};
 use crate::wrong_clock_handover;
 
 /// Pause before the next attempt to delete data that other hosts may still need.

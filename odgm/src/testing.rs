@@ -20,15 +20,17 @@ use tempfile::TempDir;
 use crate::commit::{Change, CommitReply};
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
+use crate::messaging::apply::{MessageStore, MessageTransaction, Record, Records};
+use crate::objects::field_range::FieldRange;
+use crate::objects::reader::Reader;
 use crate::state_machine::apply_batch;
-use crate::state_machine::messaging::{MessageStore, MessageTransaction, Record, Records};
 use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::{CheckpointLimits, LogWriter};
 use crate::storage::records::{
     AppliedRecord, CommitBatch, CommitRecord, LogIdRecord, LogPartitions, PartitionCommits,
     SharedCommits, SharedOperation,
 };
-use crate::storage::{FieldRange, GroupState, Reader, Store, put_generation};
+use crate::storage::{GroupState, Store, put_generation};
 
 /// An open data directory, deleted when it is dropped.
 pub(crate) struct TestDataDir {

@@ -8,6 +8,7 @@
 mod api_keys;
 mod apply_command;
 mod audit;
+pub(crate) mod audit_log;
 mod caller_reach;
 mod canary;
 #[cfg(test)]

@@ -89,7 +89,7 @@ impl ClusterLoad {
 #[derive(Debug, Clone)]
 pub(super) struct StoredSizes {
     /// The estimated size of each partition on this host.
-    pub(super) bytes: BTreeMap<u64, u64>,
+    pub(crate) bytes: BTreeMap<u64, u64>,
     /// A log is split if its partitions together are larger.
     pub(super) log_bytes_max: u64,
     /// The hosts that seem to be alive.

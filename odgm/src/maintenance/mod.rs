@@ -1,9 +1,6 @@
 //! Tasks that concern the stored data of a group as a whole.
 
 mod automatic_split;
-mod class_indexes;
-mod class_purge;
-mod index_rotation;
 mod load_monitor;
 mod replica_repair;
 mod replica_verification;
@@ -13,8 +10,6 @@ mod verification_schedule;
 #[cfg(test)]
 mod verification_tests;
 
-pub(crate) use self::class_indexes::maintain_indexes;
-pub(crate) use self::class_purge::purge_classes;
 pub(crate) use self::load_monitor::LoadMonitor;
 pub(crate) use self::replica_verification::{ReplicaVerification, begin_verification};
 pub(crate) use self::shared_logs::manage_logs;

@@ -17,7 +17,7 @@ const RUNNING_MAX: usize = 2;
 /// A group that this host leads.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ScheduledGroup {
-    pub(super) group: u64,
+    pub(crate) group: u64,
     /// A verification runs. It is never replaced by another one, because then none might end.
     pub(super) is_running: bool,
     /// An operator has demanded a verification.

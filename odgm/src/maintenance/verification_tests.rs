@@ -19,10 +19,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::commit::{Change, Commit, CommitReply};
 use crate::config::{JoinConfig, OdgmConfig};
+use crate::messaging::apply::MessageEffects;
 use crate::node::Odgm;
 use crate::partition::handle::Partition;
 use crate::state_machine::CommittedState as _;
-use crate::state_machine::messaging::MessageEffects;
 use crate::testing::{fields, id, pairs};
 
 /// A generous limit for any wait, because a loaded machine is slow.
@@ -257,7 +257,7 @@ fn quarantines(host: &Odgm) -> u64 {
     host.context.store.state.counters.quarantines.get()
 }
 
-pub(super) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
+pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let end = Instant::now() + TIMEOUT;
     while !condition() {
         assert!(Instant::now() < end, "timed out: {what}");

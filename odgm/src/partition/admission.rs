@@ -25,11 +25,10 @@ use oprc_types::wire::{ClassStorage, Quota, StorageLimit};
 use super::handle::Partition;
 use crate::catalog::SharedCatalog;
 use crate::error::OdgmError;
-use crate::state_machine::events::OLD_VALUES_BYTES_MAX;
-use crate::state_machine::locks::LockChange;
-use crate::state_machine::{
-    ClassUsage, CommittedState as _, is_under_client_key, object_bytes_after, outcome_usage,
-};
+use crate::events::apply::OLD_VALUES_BYTES_MAX;
+use crate::idempotency::apply::{is_under_client_key, outcome_usage};
+use crate::locks::apply::LockChange;
+use crate::state_machine::{ClassUsage, CommittedState as _, object_bytes_after};
 use crate::storage::StateDb;
 use crate::storage::commit_growth::{Growth, growth, omit_details};
 use crate::storage::records::CommitRecord;
@@ -80,7 +79,7 @@ impl Partition {
     ///
     /// # Errors
     /// `disk-full` or `overloaded`. The database cannot be read.
-    pub(super) fn admit(&self, commits: &mut [CommitRecord]) -> Result<(), Problem> {
+    pub(crate) fn admit(&self, commits: &mut [CommitRecord]) -> Result<(), Problem> {
         match self.check_disk(commits) {
             Err(_) if omit_details(&mut commits[0]) => self.check_disk(commits)?,
             checked => checked?,
@@ -98,7 +97,7 @@ impl Partition {
     }
 
     /// Checks an asynchronous call of a class. It counts for all limits, because its outcome cannot be refused later.
-    pub(super) fn admit_call(&self, class: u64) -> Result<(), Problem> {
+    pub(crate) fn admit_call(&self, class: u64) -> Result<(), Problem> {
         self.check_space()?;
         let storage = self.storage_of(class);
         match storage.reached().next() {
@@ -120,7 +119,7 @@ impl Partition {
         Ok(())
     }
 
-    pub(super) fn storage_of(&self, class: u64) -> ClassStorage {
+    pub(crate) fn storage_of(&self, class: u64) -> ClassStorage {
         class_storage(self.state().db(), &self.log.catalog, class)
     }
 

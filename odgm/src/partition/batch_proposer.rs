@@ -37,18 +37,18 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const STOP_MAX: Duration = Duration::from_secs(8);
 
 /// Commits that take effect together, and their caller. Most callers have only one.
-pub(super) struct QueuedCommit {
-    pub(super) partition: u64,
+pub(crate) struct QueuedCommit {
+    pub(crate) partition: u64,
     /// The commits to `partition`. The caller gets the reply of the first one.
-    pub(super) commits: Vec<CommitRecord>,
+    pub(crate) commits: Vec<CommitRecord>,
     /// The numbers of other partitions of the log, each with its commits.
-    pub(super) others: Vec<(u64, Vec<CommitRecord>)>,
+    pub(crate) others: Vec<(u64, Vec<CommitRecord>)>,
     /// Counted towards the size of its entry.
-    pub(super) bytes: usize,
+    pub(crate) bytes: usize,
     /// Its positions in the entry, with those of `others`. At most [`ENTRY_COMMITS_MAX`].
-    pub(super) positions: usize,
+    pub(crate) positions: usize,
     /// Its part of the bytes that its class may have in flight.
-    pub(super) permit: Option<OwnedSemaphorePermit>,
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
     pub(super) caller: CommitCaller,
 }
 
@@ -69,7 +69,7 @@ pub(crate) struct Proposer {
 impl Proposer {
     /// `entry_permits` has one permit for each entry that may be pending. `finished` is cancelled when the
     /// proposer has ended.
-    pub(super) fn new(
+    pub(crate) fn new(
         group: Arc<Group>,
         poison: Poison,
         queue: mpsc::Receiver<QueuedCommit>,

@@ -22,7 +22,7 @@ pub(super) struct BytesInFlight(Mutex<HashMap<u64, Arc<Semaphore>>>);
 impl BytesInFlight {
     /// Waits until a commit fits into the limit of its class, in order of arrival. A commit above the limit waits until it is the
     /// only one. `limit_kib` is 0 for the default.
-    pub(super) async fn acquire(
+    pub(crate) async fn acquire(
         &self,
         class: u64,
         bytes: usize,

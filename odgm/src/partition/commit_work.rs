@@ -8,10 +8,12 @@ use oprc_types::wire::Tag;
 use super::bytes_in_flight::SMALL_COMMIT_BYTES_MAX;
 use crate::commit::Change;
 use crate::error::OdgmError;
-use crate::state_machine::locks::{LockChange, ObjectLocks as _};
-use crate::state_machine::{CommittedState as _, ObjectWrite, index_work};
+use crate::index::rows::{ObjectWrite, index_work};
+use crate::locks::apply::{LockChange, ObjectLocks as _};
+use crate::objects::reader::Reader;
+use crate::state_machine::CommittedState as _;
+use crate::storage::GroupState;
 use crate::storage::records::CommitRecord;
-use crate::storage::{GroupState, Reader};
 
 /// Counted for each timer that a commit may cancel or send: each replica changes several records for it.
 const TIMER_OVERHEAD_BYTES: u64 = 512;
@@ -24,12 +26,12 @@ const ITEM_OVERHEAD_BYTES: usize = 256;
 
 /// Counts the work of commits to one partition.
 pub(super) struct CommitWork<'p> {
-    pub(super) state: &'p Arc<GroupState>,
+    pub(crate) state: &'p Arc<GroupState>,
 }
 
 impl CommitWork<'_> {
     /// The stored bytes that replicas read for the commits of a part.
-    pub(super) fn bytes(&self, commits: &[CommitRecord]) -> Result<usize, OdgmError> {
+    pub(crate) fn bytes(&self, commits: &[CommitRecord]) -> Result<usize, OdgmError> {
         let mut bytes = unless_small(self.old_value_bytes(commits)?);
         for commit in commits {
             if let Some(settle) = &commit.settle {

@@ -5,10 +5,8 @@
 use std::slice::from_ref;
 
 use super::*;
-use crate::state_machine::locks::BeginLock;
-use crate::state_machine::messaging::{
-    OutgoingMessage, ReadyKey, SettleAction, SettleMessage, send,
-};
+use crate::locks::apply::BeginLock;
+use crate::messaging::apply::{OutgoingMessage, ReadyKey, SettleAction, SettleMessage, send};
 use crate::testing::{TestDataDir, applied, commit, message_entry};
 
 fn timer(name: &str, payload_bytes: u64) -> OutgoingMessage {

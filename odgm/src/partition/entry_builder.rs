@@ -12,7 +12,7 @@ pub(super) struct EntryBuilder {
 
 impl EntryBuilder {
     /// An entry without commits. [`CommitBatch`] describes the numbers.
-    pub(super) fn new(now_ms: u64) -> Self {
+    pub(crate) fn new(now_ms: u64) -> Self {
         Self {
             commits: SharedCommits::default(),
             now_ms,

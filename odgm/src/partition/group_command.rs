@@ -11,7 +11,7 @@ use super::problems::{no_quorum, proposal_failed, stopped_while_pending, unconfi
 use crate::raft::{Command, Group, ProposalError, Reply};
 
 /// Time for a command to be committed. After that, its outcome is unknown.
-pub(super) const COMMAND_MAX: Duration = Duration::from_secs(8);
+pub(crate) const COMMAND_MAX: Duration = Duration::from_secs(8);
 
 /// Proposes a command to a group, and waits until it is applied.
 ///
@@ -23,7 +23,7 @@ pub(crate) async fn run_command(group: &Arc<Group>, command: Command) -> Result<
 
 /// Like [`run_command`]. The entry keeps `permits` until it has an outcome, even after a timeout or if the future is dropped.
 /// A caller could otherwise fill the log by disconnecting or retrying.
-pub(super) async fn run_holding(
+pub(crate) async fn run_holding(
     group: &Arc<Group>,
     command: Command,
     permits: impl Send + 'static,

@@ -12,17 +12,21 @@ use tokio_util::sync::CancellationToken;
 
 use super::leadership::HostLeaderships;
 use super::local_log::LocalLog;
-use super::pending_messages::SenderLocks;
 use super::problems::{majority_is_full, no_quorum, not_leader, read_failed};
 use crate::error::OdgmError;
+use crate::events::notify::EventWaiter;
+use crate::events::reads::EventFilter;
+use crate::index::query::QueryReader;
+use crate::messaging::pending_messages::SenderLocks;
+use crate::objects::reader::Reader;
 use crate::raft::{AwakeGuard, Group, LeaderStatus};
-use crate::storage::{EventFilter, EventWaiter, GroupState, QueryReader, Reader};
+use crate::storage::GroupState;
 
 /// One partition's replica on this host. It accepts commits while it leads, and reads at any time.
 pub struct Partition {
     number: u64,
     state: Arc<GroupState>,
-    pub(super) log: Arc<LocalLog>,
+    pub(crate) log: Arc<LocalLog>,
     leader: Arc<RwLock<LeaderStatus>>,
     /// Whether the catalog has recorded that the group is founded. Until then, the catalog may replace the
     /// group by another one, so it must not serve requests.
@@ -31,7 +35,7 @@ pub struct Partition {
     is_leaving: AtomicBool,
     /// Ends [`Self::follow`].
     left: CancellationToken,
-    pub(super) senders: SenderLocks,
+    pub(crate) senders: SenderLocks,
 }
 
 impl Partition {

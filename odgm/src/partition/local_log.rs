@@ -9,22 +9,22 @@ use tokio_util::task::TaskTracker;
 
 use super::batch_proposer::{Proposer, QUEUED_COMMITS_MAX, QueuedCommit};
 use super::bytes_in_flight::BytesInFlight;
-use super::pending_messages::MessageBudgets;
 use crate::catalog::SharedCatalog;
+use crate::messaging::pending_messages::MessageBudgets;
 use crate::raft::Group;
 use crate::storage::failure_latch::Poison;
 
 /// A running log.
 pub(crate) struct LocalLog {
-    pub(super) group: Arc<Group>,
-    pub(super) poison: Poison,
-    pub(super) commits: mpsc::Sender<QueuedCommit>,
+    pub(crate) group: Arc<Group>,
+    pub(crate) poison: Poison,
+    pub(crate) commits: mpsc::Sender<QueuedCommit>,
     pub(super) in_flight: BytesInFlight,
-    pub(super) budgets: MessageBudgets,
+    pub(crate) budgets: MessageBudgets,
     /// See [`Self::spawn`].
     tasks: TaskTracker,
     /// Has the limits of classes.
-    pub(super) catalog: Arc<SharedCatalog>,
+    pub(crate) catalog: Arc<SharedCatalog>,
     /// One permit for each entry that may be pending.
     entry_permits: Arc<Semaphore>,
     entries_max: u32,
@@ -72,12 +72,12 @@ impl LocalLog {
         )
     }
 
-    pub(super) fn group(&self) -> &Arc<Group> {
+    pub(crate) fn group(&self) -> &Arc<Group> {
         &self.group
     }
 
     /// Runs work that must outlast its caller. The result is `None` if the log stops first.
-    pub(super) fn spawn<T: Send + 'static>(
+    pub(crate) fn spawn<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<Option<T>> {

@@ -6,21 +6,15 @@
 //! catalog demands.
 
 pub(crate) mod admission;
-mod async_invocations;
-mod batch_proposer;
+pub(crate) mod batch_proposer;
 mod bytes_in_flight;
 mod commit_work;
 mod entry_builder;
 pub(crate) mod group_command;
 pub(crate) mod handle;
-mod jobs;
 pub(crate) mod leadership;
 pub(crate) mod local_log;
 pub(crate) mod local_partitions;
-pub(crate) mod messages;
-pub(crate) mod object_locks;
-mod outcomes;
 mod pending_entries;
-mod pending_messages;
 pub(crate) mod problems;
 pub(crate) mod submission;

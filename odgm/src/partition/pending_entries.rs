@@ -26,10 +26,10 @@ pub(super) type CommitResult = Result<CommitReply, Problem>;
 /// The caller of a commit.
 pub(super) struct CommitCaller {
     /// Receives the result.
-    pub(super) reply: oneshot::Sender<CommitResult>,
+    pub(crate) reply: oneshot::Sender<CommitResult>,
     /// Dropped when the commit's outcome is final. If the reply is that the outcome is unknown, this is later
     /// than the reply.
-    pub(super) end: oneshot::Sender<()>,
+    pub(crate) end: oneshot::Sender<()>,
 }
 
 /// The callers of the commits in one entry. Each of them gets one reply: the entry's, or that of a timeout.
@@ -39,7 +39,7 @@ pub(super) struct EntryCallers {
 }
 
 impl EntryCallers {
-    pub(super) fn new(callers: Vec<CommitCaller>) -> Self {
+    pub(crate) fn new(callers: Vec<CommitCaller>) -> Self {
         let (replies, ends): (Vec<_>, _) = callers
             .into_iter()
             .map(|caller| (caller.reply, caller.end))

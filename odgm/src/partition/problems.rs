@@ -53,7 +53,7 @@ pub(super) fn majority_is_full() -> Problem {
 }
 
 /// No majority has confirmed the entry in time. It may still be committed.
-pub(super) fn unconfirmed() -> Problem {
+pub(crate) fn unconfirmed() -> Problem {
     let detail = "no majority of the partition's replicas has confirmed the commit in time; it may still take effect";
     Problem::new(Code::NoQuorum, detail).with_execution(Execution::Unknown)
 }

@@ -16,8 +16,8 @@ use super::pending_entries::{CommitCaller, CommitResult};
 use super::problems::{no_quorum, stopped_while_pending};
 use crate::commit::{Commit, CommitReply, ENTRY_COMMITS_MAX};
 use crate::error::OdgmError;
-use crate::state_machine::ObjectWrite;
-use crate::state_machine::locks::LockChange;
+use crate::index::rows::ObjectWrite;
+use crate::locks::apply::LockChange;
 use crate::storage::class_throttles::WaitingCommit;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::CommitRecord;
@@ -132,7 +132,7 @@ impl Partition {
         self.commit_record(commit.into()).await
     }
 
-    pub(super) async fn commit_record(&self, commit: CommitRecord) -> Result<CommitReply, Problem> {
+    pub(crate) async fn commit_record(&self, commit: CommitRecord) -> Result<CommitReply, Problem> {
         let pending = self
             .submit_parts(vec![commit], Vec::new(), Space::Needed)
             .await?;
@@ -306,7 +306,7 @@ impl Partition {
     ///
     /// # Errors
     /// Those of [`Self::serving_term`]: without a majority, the entries before this one may never end.
-    pub(super) async fn wait_for_bytes(
+    pub(crate) async fn wait_for_bytes(
         &self,
         class: u64,
         bytes: usize,

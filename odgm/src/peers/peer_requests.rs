@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::catalog::client::Catalog;
 use crate::catalog::{CATALOG_GROUP, check_start, old_copy};
-use crate::outbox_relay::accept_delivery;
+use crate::messaging::relay::accept_delivery;
 use crate::partition::group_command::run_command;
 use crate::partition::local_partitions::LocalPartitions;
 use crate::partition::problems::{not_leader, read_failed};

@@ -15,7 +15,7 @@ use super::rpc_messages::Pair;
 use super::snapshot::split_key;
 use crate::commit::Head;
 use crate::error::OdgmError;
-use crate::storage::field_times::parse_time_record;
+use crate::objects::field_times::parse_time_record;
 use crate::storage::records::{CatalogItem, CatalogRecord};
 use crate::storage::state_key::StateKey;
 

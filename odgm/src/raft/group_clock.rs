@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::group::Group;
-use crate::state_machine::RetainedOutcomes as _;
+use crate::idempotency::apply::RetainedOutcomes as _;
 use crate::storage::GroupState;
 
 impl Group {

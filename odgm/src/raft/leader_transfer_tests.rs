@@ -41,7 +41,7 @@ async fn commit_to(partition: &Partition, object: &str) -> Result<CommitReply, P
             invocation: String::new(),
             outcome: None,
             emitted: Vec::new(),
-            messages: crate::state_machine::messaging::MessageEffects::default(),
+            messages: crate::messaging::apply::MessageEffects::default(),
             hold: None,
         })
         .await

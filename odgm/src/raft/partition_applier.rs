@@ -8,15 +8,17 @@ use tokio::sync::Notify;
 use super::types::LogId;
 use crate::commit::CommitReply;
 use crate::error::OdgmError;
-use crate::state_machine::events::BoundsRecord;
-use crate::state_machine::locks::ObjectLocks as _;
-use crate::state_machine::messaging::{
+use crate::events::apply::BoundsRecord;
+use crate::index::records::IndexChange;
+use crate::locks::apply::ObjectLocks as _;
+use crate::messaging::apply::{
     MessageCommand, MessageReply, MessageTransaction, Wakeups, apply_command, purge_schedules,
     purge_timers, send_parked_timers, settle_purged,
 };
+use crate::purge::records::PurgeClass;
 use crate::state_machine::{BatchApplier, EntryNumbers, PartitionBatch, StateWrite};
 use crate::storage::GroupState;
-use crate::storage::records::{CommitBatch, IndexChange, PurgeClass};
+use crate::storage::records::CommitBatch;
 
 /// The state of a partition, as log entries change it.
 pub(super) struct PartitionApplier {

@@ -18,8 +18,9 @@ use super::group_context::GroupContext;
 use super::rpc::{RaftRpc, RpcReceiver};
 use super::types::{Command, ProposalError, ReadError, Reply};
 use crate::commit::{Change, CommitReply};
+use crate::objects::reader::Reader;
+use crate::storage::GroupState;
 use crate::storage::records::CommitBatch;
-use crate::storage::{GroupState, Reader};
 use crate::testing::{TestDataDir, commit, commits_to, fields, pairs};
 
 const GROUP: u64 = 7;
@@ -444,14 +445,18 @@ async fn idle_group_hibernates_and_wakes_for_work_and_for_a_lost_leader() {
     new.group.confirm_leadership().await.unwrap();
 }
 
+#[cfg(test)]
 #[path = "leader_transfer_tests.rs"]
 mod leader_transfer_tests;
 
+#[cfg(test)]
 #[path = "halted_replica_tests.rs"]
 mod halted_replica_tests;
 
+#[cfg(test)]
 #[path = "log_purge_tests.rs"]
 mod log_purge_tests;
 
+#[cfg(test)]
 #[path = "quarantine_tests.rs"]
 mod quarantine_tests;

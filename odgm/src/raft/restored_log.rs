@@ -20,7 +20,7 @@ use super::snapshot::{SnapshotData, SnapshotTarget, split_key};
 use super::snapshot_receiver::SnapshotReceiver;
 use super::types::{Membership, SnapshotMeta, StoredMembership};
 use crate::error::OdgmError;
-use crate::state_machine::locks::ObjectLock;
+use crate::locks::apply::ObjectLock;
 use crate::storage::GroupState;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::records::LogIdRecord;

@@ -16,8 +16,8 @@ use super::snapshot::SnapshotTarget;
 use super::types::{LogId, Reply, StoredMembership};
 use crate::commit::{CommitReply, Rejection};
 use crate::error::OdgmError;
+use crate::messaging::apply::MessageReply;
 use crate::state_machine::apply_cross_partition;
-use crate::state_machine::messaging::MessageReply;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::records::{
     AppliedRecord, CommitBatch, LogPartitions, NO_LOG, NumberRecord, SharedCommits, SharedEntry,

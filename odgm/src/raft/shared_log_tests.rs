@@ -18,11 +18,12 @@ use super::snapshot_receiver::SnapshotReceiver;
 use super::state_checksum;
 use super::types::{Command, Membership, RaftEntry, Reply};
 use crate::commit::{Change, CommitReply, Rejection};
+use crate::objects::reader::Reader;
+use crate::storage::StateView;
 use crate::storage::records::{
     CommitBatch, LogIdRecord, LogPartitions, PartitionCommits, SharedCommits, SharedEntry,
     SharedOperation, SplitLog,
 };
-use crate::storage::{Reader, StateView};
 use crate::testing::{TestDataDir, commit, fields, pairs};
 
 pub(super) const LOG: u64 = 8;

@@ -15,8 +15,10 @@ use super::shared_log_tests::{self, LOG, install, receive};
 use super::snapshot::SnapshotData;
 use super::types::{Command, RaftEntry};
 use crate::commit::Change;
+use crate::events::reads::EventFilter;
+use crate::objects::reader::Reader;
 use crate::storage::records::{CommitBatch, CommitRecord, LogIdRecord};
-use crate::storage::{DatabaseSnapshot, EventFilter, Reader, StateView};
+use crate::storage::{DatabaseSnapshot, StateView};
 use crate::testing::{TestDataDir, commit, commits_to, fields, pairs};
 
 const PARTITION: u64 = 1;

@@ -13,13 +13,15 @@ use rocksdb::WriteBatch;
 
 use super::*;
 use crate::commit::{Change, CommitOutcome, StoredResult};
+use crate::messaging::apply::{Message, OutgoingMessage};
+use crate::objects::garbage_collector;
+use crate::objects::reader::Reader;
 use crate::raft::entry_applier::EntryApplier;
 use crate::raft::log_codec::log_id;
 use crate::raft::shared_log_tests::{LOG, checksum, install, open};
 use crate::raft::types::RaftEntry;
-use crate::state_machine::messaging::{Message, OutgoingMessage};
+use crate::storage::GroupState;
 use crate::storage::records::{CommitBatch, CommitRecord, LogIdRecord};
-use crate::storage::{GroupState, Reader, garbage_collector};
 use crate::testing::{TestDataDir, commit, commits_to, id};
 
 const PARTITION: u64 = 1;

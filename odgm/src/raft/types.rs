@@ -15,7 +15,7 @@ use oprc_types::error::Problem;
 
 use crate::catalog::CatalogReply;
 use crate::commit::CommitReply;
-use crate::state_machine::messaging::MessageReply;
+use crate::messaging::apply::MessageReply;
 use crate::storage::records::{CatalogChange, SharedEntry, SharedOperation, VerifyReplicas};
 
 /// The content of a log entry. Clones share it, because the entry cache, openraft and the state machine hold

@@ -23,13 +23,14 @@ use oprc_types::wire::Tag;
 
 use super::class_usage::{ClassUsage, object_bytes_after};
 use super::committed_state::CommittedState;
-use super::events::{AppliedCommit, commit_event};
-use super::index_rows::write_index_rows;
-use super::locks::{LockChange, ObjectLock, ObjectLocks, check_lock};
-use super::messaging::{self, MessageTransaction, ReadyKey};
 use super::state_write::StateWrite;
 use crate::commit::{Change, CommitReply, Head, Rejection};
 use crate::error::OdgmError;
+use crate::events::apply::{AppliedCommit, commit_event};
+use crate::index::rows::write_index_rows;
+use crate::locks::apply::{LockChange, ObjectLock, ObjectLocks, check_lock};
+use crate::messaging::apply as messaging;
+use crate::messaging::apply::{MessageTransaction, ReadyKey};
 use crate::storage::records::CommitRecord;
 
 /// Applies a commit that has passed the fences. Returns the object's head after it. `old_values_bytes` is the size of the old
@@ -87,7 +88,7 @@ pub(super) fn apply_to<'a>(
 }
 
 /// The result of the fences.
-pub(super) enum Fences {
+pub(crate) enum Fences {
     /// The commit takes effect.
     Passed(Target),
     /// The commit has no effect, and this is its reply.
@@ -96,7 +97,7 @@ pub(super) enum Fences {
 
 /// What a commit applies to. The fences have permitted it.
 #[derive(Clone, Copy)]
-pub(super) struct Target {
+pub(crate) struct Target {
     change: Change,
     /// The object before the commit.
     head: Option<Head>,
@@ -156,7 +157,7 @@ fn change_of(commit: &CommitRecord) -> Result<Change, OdgmError> {
 }
 
 /// What a commit applies to now. Commits that take effect together with it may have changed that since its fences.
-pub(super) fn target(
+pub(crate) fn target(
     state: &impl CommittedState,
     commit: &CommitRecord,
 ) -> Result<Target, OdgmError> {

@@ -9,12 +9,12 @@ use proptest::prelude::*;
 
 use super::apply::{Fences, apply_to, check_commit};
 use super::batch_applier::apply_batch;
-use super::events::OLD_VALUES_BYTES_MAX;
-use super::locks::{BeginLock, LockChange, NewInputs};
-use super::messaging::MessageTransaction;
 use super::state_write::StateWrite;
 use super::test_model::Model;
 use crate::commit::{Change, CommitOutcome, CommitReply, Head, Rejection, StoredResult};
+use crate::events::apply::OLD_VALUES_BYTES_MAX;
+use crate::locks::apply::{BeginLock, LockChange, NewInputs};
+use crate::messaging::apply::MessageTransaction;
 use crate::storage::records::{CommitBatch, CommitRecord};
 use crate::testing::{NoMessages, commit};
 
@@ -25,7 +25,7 @@ fn committed(incarnation: u64, version: u64) -> CommitReply {
     }))
 }
 
-pub(super) const ABSENT: Tag = Tag {
+pub(crate) const ABSENT: Tag = Tag {
     incarnation: 0,
     version: 0,
 };
@@ -266,7 +266,7 @@ fn unknown_change_is_an_error() {
     assert!(apply_batch(&Model::default(), &mut messages, &batch, 1, 5).is_err());
 }
 
-pub(super) fn any_commit() -> impl Strategy<Value = CommitRecord> {
+pub(crate) fn any_commit() -> impl Strategy<Value = CommitRecord> {
     let tag = (0..3_u64, 0..4_u64).prop_map(|(incarnation, version)| Tag {
         incarnation: incarnation << 12,
         version,
@@ -317,7 +317,7 @@ fn any_lock_change() -> impl Strategy<Value = LockChange> {
     ]
 }
 
-pub(super) fn outcome(fingerprint: &'static str, retention_ms: u64) -> CommitOutcome {
+pub(crate) fn outcome(fingerprint: &'static str, retention_ms: u64) -> CommitOutcome {
     let result = Some(StoredResult::TooLarge(7));
     CommitOutcome {
         fingerprint: fingerprint.into(),
@@ -327,7 +327,7 @@ pub(super) fn outcome(fingerprint: &'static str, retention_ms: u64) -> CommitOut
     }
 }
 
-pub(super) fn call(invocation: &str, base: Tag, change: Change) -> CommitRecord {
+pub(crate) fn call(invocation: &str, base: Tag, change: Change) -> CommitRecord {
     CommitRecord {
         invocation: invocation.into(),
         outcome: Some(outcome("f", 100)),

@@ -3,13 +3,13 @@
 use super::apply::{Fences, Target, apply_to, check_commit, target};
 use super::committed_state::CommittedState;
 use super::entry_state::EntryState;
-use super::events::OLD_VALUES_BYTES_MAX;
-use super::locks::ObjectLocks;
-use super::messaging::MessageTransaction;
-use super::outcome_retention::{RetainedOutcomes, expire_outcomes, store_outcome};
 use super::state_write::StateWrite;
 use crate::commit::{CommitReply, INCARNATION_POSITION_BITS};
 use crate::error::OdgmError;
+use crate::events::apply::OLD_VALUES_BYTES_MAX;
+use crate::idempotency::apply::{RetainedOutcomes, expire_outcomes, store_outcome};
+use crate::locks::apply::ObjectLocks;
+use crate::messaging::apply::MessageTransaction;
 use crate::storage::records::{CommitBatch, CommitRecord};
 
 /// Applies all commits of a batch. Returns all writes, and one reply for each commit. Changes of messages are added to
@@ -96,7 +96,7 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s
 
     /// Checks the fences of the commit with index `nth` against the state so far. Only commits that take effect together with it
     /// may be applied before it.
-    pub(super) fn check(
+    pub(crate) fn check(
         &mut self,
         messages: &MessageTransaction<'_>,
         nth: usize,
@@ -107,13 +107,13 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s
     }
 
     /// What the next commit applies to.
-    pub(super) fn target(&mut self, nth: usize) -> Result<Target, OdgmError> {
+    pub(crate) fn target(&mut self, nth: usize) -> Result<Target, OdgmError> {
         self.show_writes();
         target(&self.state, self.next_commit(nth)?)
     }
 
     /// Applies the next commit, which has passed the fences.
-    pub(super) fn apply(
+    pub(crate) fn apply(
         &mut self,
         messages: &mut MessageTransaction<'_>,
         nth: usize,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::commit::{Head, StoredOutcome};
 use crate::error::OdgmError;
-use crate::storage::records::ClassIndexes;
+use crate::index::records::ClassIndexes;
 
 /// The state of a partition after the previous log entry.
 pub(crate) trait CommittedState {

@@ -7,12 +7,12 @@
 use super::apply::Fences;
 use super::batch_applier::BatchApplier;
 use super::committed_state::CommittedState;
-use super::events::OLD_VALUES_BYTES_MAX;
-use super::locks::ObjectLocks;
-use super::messaging::MessageTransaction;
-use super::outcome_retention::RetainedOutcomes;
 use crate::commit::CommitReply;
 use crate::error::OdgmError;
+use crate::events::apply::OLD_VALUES_BYTES_MAX;
+use crate::idempotency::apply::RetainedOutcomes;
+use crate::locks::apply::ObjectLocks;
+use crate::messaging::apply::MessageTransaction;
 use crate::storage::records::{CommitPart, CrossPartitionCommit};
 
 /// The batch of one partition while its entry is applied.

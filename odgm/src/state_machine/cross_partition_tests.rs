@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use oprc_types::wire::Tag;
 use proptest::prelude::*;
 
-use super::locks::{BeginLock, LockChange};
 use super::test_model::Model;
 use crate::commit::{Change, CommitReply, Rejection};
+use crate::locks::apply::{BeginLock, LockChange};
 use crate::storage::records::{CommitBatch, CommitRecord};
 use crate::testing::commit;
 

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use oprc_types::wire::Tag;
 
 use super::committed_state::CommittedState;
-use super::locks::{LockHeader, LockTotals, ObjectLock, ObjectLocks};
-use super::messaging::ReadyKey;
 use super::state_write::StateWrite;
 use crate::commit::{CommitOutcome, Head, StoredOutcome};
 use crate::error::OdgmError;
-use crate::storage::records::ClassIndexes;
+use crate::index::records::ClassIndexes;
+use crate::locks::apply::{LockHeader, LockTotals, ObjectLock, ObjectLocks};
+use crate::messaging::apply::ReadyKey;
 
 /// The state after the previous entry, with writes of the current one.
 pub(super) struct EntryState<'s, 'a, S> {
@@ -46,7 +46,7 @@ struct EntryOutcome<'a> {
 }
 
 impl<'s, 'a, S: CommittedState + ObjectLocks> EntryState<'s, 'a, S> {
-    pub(super) fn new(committed: &'s S) -> Self {
+    pub(crate) fn new(committed: &'s S) -> Self {
         Self {
             committed,
             heads: HashMap::new(),
@@ -59,7 +59,7 @@ impl<'s, 'a, S: CommittedState + ObjectLocks> EntryState<'s, 'a, S> {
     }
 
     /// Adds the writes of a commit.
-    pub(super) fn add(&mut self, writes: &[StateWrite<'a>]) {
+    pub(crate) fn add(&mut self, writes: &[StateWrite<'a>]) {
         for write in writes {
             match write {
                 StateWrite::SetHead {

@@ -13,7 +13,7 @@ const FAULTS_SHARE: f64 = 0.2;
 const LAST_EVENTS_MAX: usize = 20_000;
 
 /// A model of a protocol. A test chooses which of the possible events happens next.
-pub(super) trait EventModel: Clone {
+pub(crate) trait EventModel: Clone {
     type Event: Debug;
 
     /// Two states with the same number have the same future.
@@ -45,9 +45,9 @@ struct Origin<E> {
 }
 
 /// All states that a model can reach.
-pub(super) struct States<E> {
+pub(crate) struct States<E> {
     /// The kinds of all events that happened.
-    pub(super) kinds: HashSet<Discriminant<E>>,
+    pub(crate) kinds: HashSet<Discriminant<E>>,
     origins: Vec<Origin<E>>,
     numbers: HashMap<u64, usize>,
     /// The states from which each state is reached in one step.
@@ -61,7 +61,7 @@ impl<E: Debug> States<E> {
     ///
     /// # Errors
     /// The first wrong state, or one from which the model cannot come to rest, with the shortest way to it.
-    pub(super) fn explore(first: impl EventModel<Event = E>) -> Result<Self, String> {
+    pub(crate) fn explore(first: impl EventModel<Event = E>) -> Result<Self, String> {
         let mut states = Self {
             kinds: HashSet::new(),
             origins: Vec::new(),
@@ -101,7 +101,7 @@ impl<E: Debug> States<E> {
     }
 
     /// Number of states.
-    pub(super) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.origins.len()
     }
 
@@ -155,7 +155,7 @@ impl<E: Debug> States<E> {
 
 /// Selects one of the events that can happen next.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Choice {
+pub(crate) struct Choice {
     is_fault: bool,
     /// Modulo their number.
     which: u16,

@@ -3,10 +3,10 @@
 use oprc_types::wire::Tag;
 
 use super::class_usage::ClassUsage;
-use super::events::StoredEvent;
-use super::locks::ObjectLock;
 use crate::commit::{CommitOutcome, Head};
-use crate::storage::records::{ExpiryRecord, RetentionRecord};
+use crate::events::apply::StoredEvent;
+use crate::idempotency::records::{ExpiryRecord, RetentionRecord};
+use crate::locks::apply::ObjectLock;
 
 /// One write to a partition's state. Changes of messages are separate: see
 /// [`super::messaging::MessageTransaction`].

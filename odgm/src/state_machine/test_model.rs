@@ -11,35 +11,34 @@ use super::batch_applier::{BatchApplier, apply_batch};
 use super::class_usage::ClassUsage;
 use super::committed_state::CommittedState;
 use super::cross_partition::{PartitionBatch, apply_cross_partition};
-use super::events::StoredEvent;
-use super::locks::{LockHeader, LockTotals, ObjectLock, ObjectLocks};
-use super::messaging::{MessageTransaction, ReadyKey};
-use super::outcome_retention::RetainedOutcomes;
 use super::state_write::{Expiry, StateWrite};
 use crate::commit::{CommitReply, Head, StoredOutcome};
 use crate::error::OdgmError;
-use crate::storage::records::{
-    ClassIndexes, CommitBatch, CommitPart, CommitRecord, CrossPartitionCommit, ExpiryRecord,
-    RetentionRecord,
-};
+use crate::events::apply::StoredEvent;
+use crate::idempotency::apply::RetainedOutcomes;
+use crate::idempotency::records::{ExpiryRecord, RetentionRecord};
+use crate::index::records::ClassIndexes;
+use crate::locks::apply::{LockHeader, LockTotals, ObjectLock, ObjectLocks};
+use crate::messaging::apply::{MessageTransaction, ReadyKey};
+use crate::storage::records::{CommitBatch, CommitPart, CommitRecord, CrossPartitionCommit};
 use crate::testing::NoMessages;
 
 /// A partition's state in maps.
 #[derive(Default, Debug, Clone, PartialEq)]
-pub(super) struct Model {
-    pub(super) heads: BTreeMap<(u64, String), Head>,
+pub(crate) struct Model {
+    pub(crate) heads: BTreeMap<(u64, String), Head>,
     fields: BTreeMap<(u64, String, u64, String), Vec<u8>>,
     pub(super) revisions: BTreeMap<u64, u64>,
     pub(super) orphans: Vec<u64>,
-    pub(super) calls: StoredCalls,
-    pub(super) usage: BTreeMap<u64, ClassUsage>,
+    pub(crate) calls: StoredCalls,
+    pub(crate) usage: BTreeMap<u64, ClassUsage>,
     events: Vec<StoredEvent>,
-    pub(super) held: BTreeMap<(u64, String), ObjectLock>,
-    pub(super) inputs: BTreeMap<(u64, String, u32), Vec<u8>>,
+    pub(crate) held: BTreeMap<(u64, String), ObjectLock>,
+    pub(crate) inputs: BTreeMap<(u64, String, u32), Vec<u8>>,
     /// Those of each class.
-    pub(super) indexes: Arc<ClassIndexes>,
+    pub(crate) indexes: Arc<ClassIndexes>,
     /// Index, values and object.
-    pub(super) index_rows: BTreeSet<(u64, Vec<u8>, String)>,
+    pub(crate) index_rows: BTreeSet<(u64, Vec<u8>, String)>,
 }
 
 impl ObjectLocks for Model {
@@ -111,15 +110,15 @@ impl CommittedState for Model {
 
 /// The stored outcomes of a partition.
 #[derive(Default, Debug, Clone, PartialEq)]
-pub(super) struct StoredCalls {
-    pub(super) outcomes: BTreeMap<(u64, String, String), StoredOutcome>,
-    pub(super) expiries: BTreeMap<(u64, u64), ExpiryRecord>,
-    pub(super) retention: RetentionRecord,
+pub(crate) struct StoredCalls {
+    pub(crate) outcomes: BTreeMap<(u64, String, String), StoredOutcome>,
+    pub(crate) expiries: BTreeMap<(u64, u64), ExpiryRecord>,
+    pub(crate) retention: RetentionRecord,
 }
 
 impl StoredCalls {
     /// The outcome that a retry gets.
-    pub(super) fn outcome(
+    pub(crate) fn outcome(
         &self,
         class: u64,
         object: &str,
@@ -193,14 +192,14 @@ impl RetainedOutcomes for Model {
 }
 
 impl Model {
-    pub(super) fn with_indexes(indexes: ClassIndexes) -> Self {
+    pub(crate) fn with_indexes(indexes: ClassIndexes) -> Self {
         Self {
             indexes: Arc::new(indexes),
             ..Self::default()
         }
     }
 
-    pub(super) fn store(&mut self, writes: Vec<StateWrite<'_>>) {
+    pub(crate) fn store(&mut self, writes: Vec<StateWrite<'_>>) {
         for write in writes {
             match write {
                 StateWrite::SetHead {
@@ -306,11 +305,11 @@ impl Model {
         self.usage.retain(|_, usage| !usage.is_zero());
     }
 
-    pub(super) fn apply(&mut self, commits: &[CommitRecord], index: u64) -> Vec<CommitReply> {
+    pub(crate) fn apply(&mut self, commits: &[CommitRecord], index: u64) -> Vec<CommitReply> {
         self.apply_at(commits, index, 0)
     }
 
-    pub(super) fn apply_at(
+    pub(crate) fn apply_at(
         &mut self,
         commits: &[CommitRecord],
         index: u64,
@@ -325,7 +324,7 @@ impl Model {
         )
     }
 
-    pub(super) fn apply_batch(&mut self, batch: &CommitBatch, index: u64) -> Vec<CommitReply> {
+    pub(crate) fn apply_batch(&mut self, batch: &CommitBatch, index: u64) -> Vec<CommitReply> {
         let before = self.clone();
         let mut messages = MessageTransaction::new(&NoMessages, 1, index, batch.now_ms);
         let (writes, replies) = apply_batch(&before, &mut messages, batch, 1, index).unwrap();
@@ -334,7 +333,7 @@ impl Model {
     }
 
     /// Applies commits that take effect together. Returns the reply of the first one.
-    pub(super) fn apply_together(&mut self, commits: &[CommitRecord], index: u64) -> CommitReply {
+    pub(crate) fn apply_together(&mut self, commits: &[CommitRecord], index: u64) -> CommitReply {
         let batch = CommitBatch {
             commits: commits.to_vec(),
             ..CommitBatch::default()
@@ -368,7 +367,7 @@ impl Model {
     }
 
     /// The fields that a reader sees.
-    pub(super) fn fields(&self, object: &str) -> Vec<(String, String)> {
+    pub(crate) fn fields(&self, object: &str) -> Vec<(String, String)> {
         let Some(head) = self.heads.get(&(1, object.to_owned())) else {
             return Vec::new();
         };
@@ -383,14 +382,14 @@ impl Model {
             .collect()
     }
 
-    pub(super) fn objects(&self) -> Vec<String> {
+    pub(crate) fn objects(&self) -> Vec<String> {
         self.heads
             .keys()
             .map(|(_, object)| object.clone())
             .collect()
     }
 
-    pub(super) fn tag(&self, object: &str) -> Tag {
+    pub(crate) fn tag(&self, object: &str) -> Tag {
         self.heads
             .get(&(1, object.to_owned()))
             .map(|head| head.tag)

@@ -1,10 +1,10 @@
 //! Pages of the inbox and of stored outcomes in the state database, for listings.
 
 use super::group_state::{GroupState, decode};
-use super::records::StoredOutcomeRecord;
 use crate::commit::StoredOutcome;
 use crate::error::OdgmError;
-use crate::state_machine::messaging::{Message, message_keys};
+use crate::idempotency::records::StoredOutcomeRecord;
+use crate::messaging::apply::{Message, message_keys};
 
 /// Which records a page contains.
 #[derive(Debug, Clone, Copy)]
@@ -36,7 +36,7 @@ pub struct ListedOutcome {
 }
 
 /// How many of the first items have up to `bytes_max` together. The first one counts even if it is larger.
-pub(super) fn count_within<T>(
+pub(crate) fn count_within<T>(
     items: &[T],
     bytes_max: usize,
     mut size: impl FnMut(&T) -> Result<usize, OdgmError>,
@@ -90,7 +90,7 @@ impl GroupState {
         )
     }
 
-    pub(super) fn record_page<T>(
+    pub(crate) fn record_page<T>(
         &self,
         prefix: &[u8],
         range: PageRange<'_>,
@@ -121,7 +121,7 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
-    use crate::state_machine::messaging::{OutgoingMessage, send};
+    use crate::messaging::apply::{OutgoingMessage, send};
     use crate::testing::{TestDataDir, message_entry};
 
     #[test]

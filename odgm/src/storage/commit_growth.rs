@@ -21,8 +21,8 @@ use prost::Message;
 
 use super::records::CommitRecord;
 use crate::commit::{Change, CommitOutcome, StoredResult};
-use crate::state_machine::locks::LockChange;
-use crate::state_machine::messaging::{ReleasedCall, SettleAction, SettleMessage};
+use crate::locks::apply::LockChange;
+use crate::messaging::apply::{ReleasedCall, SettleAction, SettleMessage};
 
 /// Size of a commit that only deletes. A larger one needs space for its log entry.
 const DELETION_BYTES_MAX: usize = 64 * KIB;

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use oprc_types::wire::{Emitted, FieldWrite, Invoked, Tag, TurnEffects};
 
 use super::*;
-use crate::state_machine::locks::{BeginLock, NewInputs, ReplaceTurn};
-use crate::state_machine::messaging::OutgoingMessage;
+use crate::locks::apply::{BeginLock, NewInputs, ReplaceTurn};
+use crate::messaging::apply::OutgoingMessage;
 use crate::testing::commit;
 
 const EXISTING: Tag = Tag {

@@ -151,8 +151,9 @@ mod tests {
 
     use super::*;
     use crate::commit::Change;
+    use crate::objects::field_range::FieldRange;
+    use crate::objects::reader::Reader;
     use crate::storage::dense_deletions::SKIPPED_KEYS_MAX;
-    use crate::storage::{FieldRange, Reader};
     use crate::testing::{TestDataDir, applied, commit, id};
 
     #[test]

@@ -6,28 +6,28 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// If a [scan](super::scan) steps over more deleted keys, its range is compacted. This number costs it a few milliseconds.
-pub(super) const SKIPPED_KEYS_MAX: u64 = 10_000;
+pub(crate) const SKIPPED_KEYS_MAX: u64 = 10_000;
 
 /// The range that is to be compacted next. Others are found again by later reads.
 #[derive(Default)]
-pub(super) struct DenseDeletions {
+pub(crate) struct DenseDeletions {
     range: Mutex<Option<Range<Vec<u8>>>>,
     found: Notify,
 }
 
 impl DenseDeletions {
     /// Lets `range` be compacted later.
-    pub(super) fn report(&self, range: Range<Vec<u8>>) {
+    pub(crate) fn report(&self, range: Range<Vec<u8>>) {
         *self.range.lock() = Some(range);
         self.found.notify_one();
     }
 
     /// Waits until reads have found a range.
-    pub(super) async fn found(&self) {
+    pub(crate) async fn found(&self) {
         self.found.notified().await;
     }
 
-    pub(super) fn take(&self) -> Option<Range<Vec<u8>>> {
+    pub(crate) fn take(&self) -> Option<Range<Vec<u8>>> {
         self.range.lock().take()
     }
 }

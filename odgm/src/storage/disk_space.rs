@@ -47,7 +47,7 @@ pub struct FreeSpace {
 impl FreeSpace {
     /// Reads the free space on the disk of a directory. `reserve_bytes` is the configured reserve; `None` for a part of the
     /// disk. Returns `None` if the file system does not tell.
-    pub(super) fn read(dir: &Path, reserve_bytes: Option<u64>) -> Option<Self> {
+    pub(crate) fn read(dir: &Path, reserve_bytes: Option<u64>) -> Option<Self> {
         let disk = statvfs(dir).ok()?;
         let total = disk.f_blocks.saturating_mul(disk.f_frsize);
         Some(Self {
@@ -78,7 +78,7 @@ pub(crate) struct DiskSpace {
 }
 
 impl DiskSpace {
-    pub(super) fn new(dir: PathBuf, reserve_bytes: Option<u64>) -> Self {
+    pub(crate) fn new(dir: PathBuf, reserve_bytes: Option<u64>) -> Self {
         let unknown = FreeSpace {
             free_bytes: u64::MAX,
             reserve_bytes: 0,

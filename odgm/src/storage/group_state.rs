@@ -15,24 +15,24 @@ use prost::Message;
 use rocksdb::WriteBatch;
 use tokio::sync::watch;
 
-use super::cached_state::CachedState;
 use super::database_snapshot::DatabaseSnapshot;
-use super::event_notify::EventNotify;
 use super::key_encoding::prefix_end;
 use super::key_layout::KeySpace;
-use super::lock_index::LockIndex;
-use super::message_notify::MessageNotify;
 use super::records::{AppliedRecord, GenerationRecord, LogPartitions, NumberRecord};
 use super::state_db::{StateDb, scan_through, total_order};
 use super::state_key::StateKey;
-use super::unpurged_classes::UnpurgedClasses;
 use super::usage_index::{UsageIndex, UsageTable};
 use crate::error::OdgmError;
+use crate::events::notify::EventNotify;
 use crate::load_statistics::CommitRate;
+use crate::locks::lock_index::LockIndex;
+use crate::messaging::notify::MessageNotify;
+use crate::objects::cached_state::CachedState;
+use crate::purge::unpurged_classes::UnpurgedClasses;
 
 /// The state of one group, or of one partition with a shared log, on this host.
 pub(crate) struct GroupState {
-    pub(super) db: Arc<StateDb>,
+    pub(crate) db: Arc<StateDb>,
     id: u64,
     /// The current generation.
     generation: AtomicU64,
@@ -41,17 +41,17 @@ pub(crate) struct GroupState {
     /// The state as of the last checkpoint, which is durable. The snapshot that the checkpoint requests takes
     /// it.
     checkpoint: Mutex<Option<StateView>>,
-    pub(super) event_notify: EventNotify,
+    pub(crate) event_notify: EventNotify,
     /// See `RetainedOutcomes::earliest_expiry_ms`.
-    pub(super) earliest_expiry_ms: AtomicU64,
+    pub(crate) earliest_expiry_ms: AtomicU64,
     message_notify: MessageNotify,
     commit_rate: CommitRate,
     /// The last result of [`Self::sample_size`].
     pub(super) size_bytes: Mutex<Option<u64>>,
-    pub(super) holds: LockIndex,
-    pub(super) usage: UsageIndex,
-    pub(super) cached: CachedState,
-    pub(super) unpurged: Mutex<UnpurgedClasses>,
+    pub(crate) holds: LockIndex,
+    pub(crate) usage: UsageIndex,
+    pub(crate) cached: CachedState,
+    pub(crate) unpurged: Mutex<UnpurgedClasses>,
     /// See `verification_state.rs`.
     pub(super) quarantine: watch::Sender<Option<u64>>,
 }
@@ -305,7 +305,7 @@ impl GroupState {
 
     /// Deletes the generations before the current one. [`Self::activate`] does not do this, because readers may still use
     /// them for a moment.
-    pub(super) fn delete_replaced_generations(&self) -> Result<(), OdgmError> {
+    pub(crate) fn delete_replaced_generations(&self) -> Result<(), OdgmError> {
         let first = KeySpace {
             group: self.id,
             generation: FIRST_GENERATION,
@@ -395,7 +395,7 @@ fn checked(applied: Option<AppliedRecord>) -> Result<AppliedRecord, OdgmError> {
 }
 
 /// Reads and decodes a record. `what` names it in errors.
-pub(super) fn get<R: Message + Default>(
+pub(crate) fn get<R: Message + Default>(
     db: &StateDb,
     key: &[u8],
     what: &str,
@@ -404,6 +404,6 @@ pub(super) fn get<R: Message + Default>(
 }
 
 /// Decodes a record. `what` names it in errors.
-pub(super) fn decode<R: Message + Default>(bytes: &[u8], what: &str) -> Result<R, OdgmError> {
+pub(crate) fn decode<R: Message + Default>(bytes: &[u8], what: &str) -> Result<R, OdgmError> {
     R::decode(bytes).map_err(|error| OdgmError::corrupt(what, error))
 }

@@ -13,7 +13,7 @@ pub(crate) fn push_text(key: &mut Vec<u8>, text: &str) {
 }
 
 /// Like [`push_text`], for text that may end within a character.
-pub(super) fn push_bytes(key: &mut Vec<u8>, bytes: &[u8]) {
+pub(crate) fn push_bytes(key: &mut Vec<u8>, bytes: &[u8]) {
     for &byte in bytes {
         key.push(byte);
         if byte == ESCAPE {

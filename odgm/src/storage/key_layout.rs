@@ -42,7 +42,7 @@ pub(crate) const GROUP_RECORDS: u64 = 0;
 const POINTER_GENERATION: u64 = 0;
 
 pub(super) const APPLIED_STATE: u8 = 0x01;
-pub(super) const CLASS_REVISION: u8 = 0x02;
+pub(crate) const CLASS_REVISION: u8 = 0x02;
 pub(super) const ORPHAN: u8 = 0x03;
 pub(super) const CLOCK: u8 = 0x04;
 pub(super) const STORED_OUTCOME: u8 = 0x05;

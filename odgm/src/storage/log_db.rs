@@ -18,7 +18,7 @@ use crate::error::{OdgmError, RECOVERY};
 
 /// The open log database.
 pub(crate) struct LogDb {
-    pub(super) db: DB,
+    pub(crate) db: DB,
     synced: WriteOptions,
     buffered: WriteOptions,
     lock: DirLock,
@@ -73,7 +73,7 @@ pub(crate) struct LogExtent {
 }
 
 impl LogDb {
-    pub(super) fn open(
+    pub(crate) fn open(
         path: &Path,
         shared: &SharedOptions,
         lock: DirLock,

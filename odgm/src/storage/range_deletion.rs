@@ -18,7 +18,7 @@ const SMALL_RANGE_BYTES_MAX: u64 = 128 * KIB as u64;
 impl StateDb {
     /// Adds the deletion of all keys that begin with `prefix` to a batch. The prefix must contain a class number. No such key may
     /// be added before the batch is written, also not by the batch itself.
-    pub(super) fn delete_all(&self, batch: &mut WriteBatch, prefix: Vec<u8>) {
+    pub(crate) fn delete_all(&self, batch: &mut WriteBatch, prefix: Vec<u8>) {
         let listed = read_within(SMALL_RANGE_BYTES_MAX, || self.list_metered(&prefix));
         if let Some(keys) = listed.flatten() {
             for key in keys {

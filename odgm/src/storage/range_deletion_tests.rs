@@ -10,7 +10,9 @@ use rocksdb::properties::{AGGREGATED_TABLE_PROPERTIES, NUM_ENTRIES_ACTIVE_MEM_TA
 use rocksdb::{DB, WriteBatch};
 
 use super::GroupState;
-use super::records::{AppliedRecord, DefineIndexes, IndexChange, IndexOperation, PurgeClass};
+use super::records::AppliedRecord;
+use crate::index::records::{DefineIndexes, IndexChange, IndexOperation};
+use crate::purge::records::PurgeClass;
 use crate::state_machine::CommittedState as _;
 use crate::testing::TestDataDir;
 

@@ -10,7 +10,7 @@ use rocksdb::perf::{PerfContext, PerfMetric};
 use crate::error::OdgmError;
 
 /// Counted for the search of a key in the database, also if the key is absent.
-pub(super) const LOOKUP_BYTES: usize = 256;
+pub(crate) const LOOKUP_BYTES: usize = 256;
 /// Counted for each deleted key that a scan steps over. That takes about as long as reading a record of this size.
 pub(super) const SKIPPED_KEY_BYTES: u64 = 64;
 
@@ -53,12 +53,12 @@ pub(crate) fn read_within<T>(bytes_max: u64, read: impl FnOnce() -> T) -> Option
 }
 
 /// Counts bytes that were read.
-pub(super) fn count(bytes: usize) {
+pub(crate) fn count(bytes: usize) {
     BYTES_READ.set(bytes_read() + bytes as u64);
 }
 
 /// Checks that the thread may read another record.
-pub(super) fn check() -> Result<(), OdgmError> {
+pub(crate) fn check() -> Result<(), OdgmError> {
     match LIMIT.get() {
         Limit::Unlimited => Ok(()),
         Limit::At(end) if bytes_read() <= end => Ok(()),
@@ -79,19 +79,19 @@ pub(super) fn bytes_left() -> Option<u64> {
 }
 
 /// Notes that the database has stopped a read because of [`bytes_left`].
-pub(super) fn stop() {
+pub(crate) fn stop() {
     if LIMIT.get() != Limit::Unlimited {
         LIMIT.set(Limit::Reached);
     }
 }
 
 /// The deleted keys that iterators of this thread have stepped over.
-pub(super) fn skipped_keys() -> u64 {
+pub(crate) fn skipped_keys() -> u64 {
     COUNTERS.with(|counters| counters.metric(PerfMetric::InternalDeleteSkippedCount))
 }
 
 /// Size of the blocks that this thread has read from files, before decompression.
-pub(super) fn file_bytes() -> u64 {
+pub(crate) fn file_bytes() -> u64 {
     COUNTERS.with(|counters| counters.metric(PerfMetric::BlockReadByte))
 }
 

@@ -30,7 +30,7 @@ const BLOB_BYTES_MIN: u64 = 16 * 1024;
 const BLOB_FILE_BYTES: u64 = 32 * 1024 * 1024;
 
 /// The block cache and the write buffer budget that both databases share.
-pub(super) struct SharedOptions {
+pub(crate) struct SharedOptions {
     cache: Cache,
     buffers: WriteBufferManager,
     open_files_max: i32,
@@ -39,7 +39,7 @@ pub(super) struct SharedOptions {
 
 impl SharedOptions {
     /// With `create`, missing databases are created; otherwise they are an error.
-    pub(super) fn new(config: &OdgmConfig, create: bool) -> Self {
+    pub(crate) fn new(config: &OdgmConfig, create: bool) -> Self {
         let buffer_bytes = config.write_buffer_mib.max(8) * MIB;
         Self {
             create,
@@ -74,7 +74,7 @@ impl SharedOptions {
 
     /// For log entries, which are short-lived: written once with a synced WAL, read from memory, and purged
     /// soon.
-    pub(super) fn log(&self) -> Result<Options, OdgmError> {
+    pub(crate) fn log(&self) -> Result<Options, OdgmError> {
         let mut options = self.base();
         options.set_write_buffer_size(LOG_WRITE_BUFFER_BYTES);
         options.set_compression_type(DBCompressionType::None);
@@ -94,7 +94,7 @@ impl SharedOptions {
     }
 
     /// For many small keys with long common prefixes, read by point and by range.
-    pub(super) fn state(&self) -> Result<Options, OdgmError> {
+    pub(crate) fn state(&self) -> Result<Options, OdgmError> {
         let mut options = self.base();
         options.set_write_buffer_size(STATE_WRITE_BUFFER_BYTES);
         options.set_max_write_buffer_number(3);

@@ -14,7 +14,7 @@ use super::read_meter::{self, SKIPPED_KEY_BYTES, skipped_keys};
 use super::state_db::{StateDb, StateIterator, scan_through};
 
 /// A positioned iterator. It has no `DerefMut`, so each move is counted.
-pub(super) struct Scan<'db> {
+pub(crate) struct Scan<'db> {
     db: &'db StateDb,
     records: StateIterator<'db>,
     range: Range<Vec<u8>>,
@@ -24,15 +24,15 @@ pub(super) struct Scan<'db> {
 
 /// The state that a scan reads.
 #[derive(Clone, Copy)]
-pub(super) struct ScanSource<'db> {
-    pub(super) db: &'db StateDb,
+pub(crate) struct ScanSource<'db> {
+    pub(crate) db: &'db StateDb,
     /// `None` for the newest state.
-    pub(super) snapshot: Option<&'db Snapshot<'db>>,
+    pub(crate) snapshot: Option<&'db Snapshot<'db>>,
 }
 
 impl StateDb {
     /// For scans of the newest state.
-    pub(super) fn newest(&self) -> ScanSource<'_> {
+    pub(crate) fn newest(&self) -> ScanSource<'_> {
         ScanSource {
             db: self,
             snapshot: None,
@@ -42,13 +42,13 @@ impl StateDb {
 
 impl<'db> ScanSource<'db> {
     /// The records from `start` to the last one whose key begins with `prefix`, which must contain a class number.
-    pub(super) fn scan(self, start: Vec<u8>, prefix: Vec<u8>) -> Scan<'db> {
+    pub(crate) fn scan(self, start: Vec<u8>, prefix: Vec<u8>) -> Scan<'db> {
         let end = prefix_end(prefix.clone()).unwrap_or_default();
         self.scan_range(scan_through(prefix), start..end, false)
     }
 
     /// The records of a range within one class number. Records behind it are not read.
-    pub(super) fn scan_between(self, range: Range<Vec<u8>>) -> Scan<'db> {
+    pub(crate) fn scan_between(self, range: Range<Vec<u8>>) -> Scan<'db> {
         let mut options = ReadOptions::default();
         options.set_prefix_same_as_start(true);
         options.set_iterate_upper_bound(range.end.clone());
@@ -56,7 +56,7 @@ impl<'db> ScanSource<'db> {
     }
 
     /// The records of `range`, from the last one if `is_reversed`. `options` must end the iterator at the end of the range.
-    pub(super) fn scan_range(
+    pub(crate) fn scan_range(
         self,
         mut options: ReadOptions,
         range: Range<Vec<u8>>,
@@ -90,7 +90,7 @@ impl<'db> ScanSource<'db> {
 
 impl Scan<'_> {
     /// Moves to the next record in the order of the scan.
-    pub(super) fn advance(&mut self) {
+    pub(crate) fn advance(&mut self) {
         let before = skipped_keys();
         if self.is_reversed {
             self.records.prev();
@@ -101,7 +101,7 @@ impl Scan<'_> {
     }
 
     /// Moves forward to the first record from `key` on.
-    pub(super) fn seek(&mut self, key: &[u8]) {
+    pub(crate) fn seek(&mut self, key: &[u8]) {
         let before = skipped_keys();
         self.records.seek(key);
         self.count_since(before);

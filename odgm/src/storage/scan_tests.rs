@@ -9,10 +9,12 @@ use rocksdb::WriteBatch;
 
 use super::dense_deletions::SKIPPED_KEYS_MAX;
 use super::read_meter::{SKIPPED_KEY_BYTES, read_within, skipped_keys};
-use super::{FieldRange, GroupState, Reader, bytes_read};
+use super::{GroupState, bytes_read};
 use crate::commit::Change;
+use crate::messaging::apply::{MessageStore as _, message_keys};
+use crate::objects::field_range::FieldRange;
+use crate::objects::reader::Reader;
 use crate::state_machine::CommittedState as _;
-use crate::state_machine::messaging::{MessageStore as _, message_keys};
 use crate::testing::{TestDataDir, applied, commit, id};
 
 const DELETED: u64 = 3 * SKIPPED_KEYS_MAX;

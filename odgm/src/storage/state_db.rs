@@ -23,10 +23,10 @@ use super::disk_space::DiskSpace;
 use super::failure_latch::Poison;
 use super::key_encoding::prefix_end;
 use super::key_layout::{KeySpace, group_of_state_key};
-use super::object_cache::ObjectCache;
 use super::rocksdb_options::{self, CacheReads, SharedOptions};
 use super::usage_index::UsageTable;
 use crate::error::OdgmError;
+use crate::objects::cache::ObjectCache;
 
 /// An iterator over the state database.
 pub(crate) type StateIterator<'db> = rocksdb::DBRawIterator<'db>;
@@ -35,7 +35,7 @@ const COPIED_BATCH_BYTES_MAX: usize = 256 * 1024;
 
 /// The open state database.
 pub(crate) struct StateDb {
-    pub(super) db: DB,
+    pub(crate) db: DB,
     without_wal: WriteOptions,
     /// Like `without_wal`, but a write fails without effect instead of waiting in a write stall.
     without_stall: WriteOptions,
@@ -49,9 +49,9 @@ pub(crate) struct StateDb {
     /// Number of the next file in `incoming`.
     next_file: AtomicU64,
     pub(crate) counters: StateCounters,
-    pub(super) dense_deletions: DenseDeletions,
+    pub(crate) dense_deletions: DenseDeletions,
     /// Objects of all groups.
-    pub(super) objects: Arc<ObjectCache>,
+    pub(crate) objects: Arc<ObjectCache>,
     /// The disk that also has the log.
     pub(crate) disk: DiskSpace,
     /// What each class stores in all partitions on this host.
@@ -60,7 +60,7 @@ pub(crate) struct StateDb {
 }
 
 impl StateDb {
-    pub(super) fn open(
+    pub(crate) fn open(
         path: &Path,
         shared: &SharedOptions,
         poison: Poison,
@@ -166,7 +166,7 @@ impl StateDb {
     }
 
     /// An iterator over the newest state.
-    pub(super) fn records(&self, options: ReadOptions) -> StateIterator<'_> {
+    pub(crate) fn records(&self, options: ReadOptions) -> StateIterator<'_> {
         self.db.raw_iterator_opt(options)
     }
 
@@ -249,7 +249,7 @@ impl StateDb {
 
 /// Options for a scan that ends after the last key that begins with `prefix`. The prefix must contain a class
 /// number, so that the filters apply.
-pub(super) fn scan_through(prefix: Vec<u8>) -> ReadOptions {
+pub(crate) fn scan_through(prefix: Vec<u8>) -> ReadOptions {
     let mut options = ReadOptions::default();
     options.set_prefix_same_as_start(true);
     if let Some(end) = prefix_end(prefix) {
@@ -259,7 +259,7 @@ pub(super) fn scan_through(prefix: Vec<u8>) -> ReadOptions {
 }
 
 /// Options for a scan over several classes or groups, which the prefix filters must not cut short.
-pub(super) fn total_order() -> ReadOptions {
+pub(crate) fn total_order() -> ReadOptions {
     let mut options = ReadOptions::default();
     options.set_total_order_seek(true);
     options

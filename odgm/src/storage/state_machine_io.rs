@@ -7,13 +7,15 @@ use rocksdb::WriteBatch;
 
 use super::damaged_value::stored_value;
 use super::group_state::{GroupState, StateView, decode, get};
-use super::index_keys::row_key;
-use super::indexes::CLASS_INDEXES;
-use super::records::{CatalogRecord, ClassIndexes, NumberRecord, StoredOutcomeRecord};
+use super::records::{CatalogRecord, NumberRecord};
 use super::state_db::scan_through;
 use crate::catalog::{CatalogKey, CatalogWrite};
 use crate::commit::{Head, StoredOutcome};
 use crate::error::OdgmError;
+use crate::idempotency::records::StoredOutcomeRecord;
+use crate::index::definitions::CLASS_INDEXES;
+use crate::index::keys::row_key;
+use crate::index::records::ClassIndexes;
 use crate::state_machine::{CommittedState, StateWrite};
 
 impl GroupState {

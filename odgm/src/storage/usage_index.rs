@@ -47,15 +47,15 @@ impl UsageTable {
 }
 
 /// The usage of one partition. It is part of the host's sums until it is dropped.
-pub(super) struct UsageIndex {
-    pub(super) stored: UsageTable,
+pub(crate) struct UsageIndex {
+    pub(crate) stored: UsageTable,
     /// Changes of the entry that is being applied.
     staged: UsageTable,
     host: Arc<UsageTable>,
 }
 
 impl UsageIndex {
-    pub(super) fn new(host: Arc<UsageTable>) -> Self {
+    pub(crate) fn new(host: Arc<UsageTable>) -> Self {
         Self {
             stored: UsageTable::default(),
             staged: UsageTable::default(),
@@ -64,7 +64,7 @@ impl UsageIndex {
     }
 
     /// Stages changes, and adds the new records to the batch of their entry.
-    pub(super) fn put(
+    pub(crate) fn put(
         &self,
         batch: &mut WriteBatch,
         space: KeySpace,
@@ -86,7 +86,7 @@ impl UsageIndex {
     }
 
     /// Shows the staged changes, once they are stored.
-    pub(super) fn publish(&self) {
+    pub(crate) fn publish(&self) {
         let staged = take(&mut *self.staged.0.lock());
         for (class, change) in staged {
             self.add(class, change);
@@ -94,7 +94,7 @@ impl UsageIndex {
     }
 
     /// Replaces the content by the records of another generation.
-    pub(super) fn reset(&self, records: Vec<(u64, ClassUsage)>) {
+    pub(crate) fn reset(&self, records: Vec<(u64, ClassUsage)>) {
         self.staged.0.lock().clear(); // An entry that has failed leaves its changes.
         for (class, usage) in self.stored.all() {
             self.add(class, usage.negated());

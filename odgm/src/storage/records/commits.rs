@@ -7,10 +7,8 @@ use prost::Message as _;
 
 use crate::commit::{Change, Commit, CommitOutcome};
 use crate::error::OdgmError;
-use crate::state_machine::locks::LockChange;
-use crate::state_machine::messaging::{
-    MessageEffects, OutgoingMessage, ReleasedCall, SettleMessage,
-};
+use crate::locks::apply::LockChange;
+use crate::messaging::apply::{MessageEffects, OutgoingMessage, ReleasedCall, SettleMessage};
 
 /// The commits of one Raft entry. Each of them is accepted or rejected on its own, unless it belongs to a
 /// [`super::CrossPartitionCommit`].

@@ -7,10 +7,7 @@
 mod audit;
 mod catalog_commands;
 mod catalog_state;
-mod class_purge;
 mod commits;
-mod indexes;
-mod outcomes;
 mod raft;
 mod shared_logs;
 mod verification;
@@ -26,12 +23,7 @@ pub(crate) use self::catalog_commands::{
 pub(crate) use self::catalog_state::{
     CatalogItem, CatalogRecord, ClassRecord, Counters, LastChanges,
 };
-pub(crate) use self::class_purge::{ClassRevisionRecord, PurgeClass, PurgeState};
 pub(crate) use self::commits::{CommitBatch, CommitRecord};
-pub(crate) use self::indexes::{
-    BuildIndex, ClassIndexes, DefineIndexes, IndexChange, IndexOperation, StoredIndex,
-};
-pub(crate) use self::outcomes::{ExpiryRecord, RetentionRecord, StoredOutcomeRecord};
 pub(crate) use self::raft::{
     AppliedRecord, LogIdRecord, MembershipRecord, NumberRecord, PurgedRecord, TombstoneRecord,
     VoteRecord, VoterSet,

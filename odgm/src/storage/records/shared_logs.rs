@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use super::class_purge::PurgeClass;
 use super::commits::CommitBatch;
-use super::indexes::IndexChange;
-use crate::state_machine::messaging::MessageCommand;
+use crate::index::records::IndexChange;
+use crate::messaging::apply::MessageCommand;
+use crate::purge::records::PurgeClass;
 
 /// One entry of a shared log, except for Raft's own entries and verifications.
 #[derive(Clone, PartialEq, prost::Message)]

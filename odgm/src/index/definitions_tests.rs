@@ -1,0 +1,471 @@
+//! Indexes are defined and built by log entries, and queries find what the objects say.
+
+#![allow(clippy::unwrap_used)]
+
+use bytes::Bytes;
+use oprc_types::catalog::{CLUSTER_VERSION, Index};
+use oprc_types::indexes::parse_condition;
+use oprc_types::limits::{
+    COUNT_STEP_MAX, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX, SCAN_BYTES_MAX, SCAN_OBJECTS_MAX,
+};
+use oprc_types::wire::{QueryObjects, Tag};
+
+use super::*;
+use crate::commit::Change;
+use crate::index::query::QueryReader;
+use crate::objects::reader::Reader;
+use crate::purge::records::PurgeClass;
+use crate::storage::records::{AppliedRecord, LogIdRecord};
+use crate::testing::{TestDataDir, applied, commit};
+
+fn index(name: &str, fields: &[&str]) -> Index {
+    Index {
+        name: name.into(),
+        fields: fields.iter().copied().map(str::to_owned).collect(),
+        times: Vec::new(),
+    }
+}
+
+/// Applies a change for class 1 as the entry at `position`.
+fn change(group: &GroupState, position: u64, operation: IndexOperation) {
+    let change = IndexChange {
+        class: 1,
+        operation: Some(operation),
+    };
+    let mut batch = WriteBatch::default();
+    group
+        .put_index_change(&mut batch, &change, position)
+        .unwrap();
+    write(group, position, batch);
+}
+
+fn write(group: &GroupState, index: u64, batch: WriteBatch) {
+    let last_applied = Some(LogIdRecord { term: 1, index });
+    group
+        .write(
+            batch,
+            &AppliedRecord {
+                format: CLUSTER_VERSION,
+                last_applied,
+                ..AppliedRecord::default()
+            },
+        )
+        .unwrap();
+}
+
+fn define(group: &GroupState, position: u64, revision: u64, indexes: &[Index]) {
+    change(
+        group,
+        position,
+        IndexOperation::Define(DefineIndexes {
+            revision,
+            indexes: indexes.to_vec(),
+        }),
+    );
+}
+
+fn build(group: &GroupState, position: u64, index: u64, objects: &[&str], is_last: bool) {
+    let objects = objects.iter().copied().map(str::to_owned).collect();
+    change(
+        group,
+        position,
+        IndexOperation::Build(BuildIndex {
+            index,
+            objects,
+            is_last,
+        }),
+    );
+}
+
+fn create(group: &GroupState, position: u64, object: &str, fields: &[(&str, &str)]) -> Tag {
+    let writes: Vec<_> = fields
+        .iter()
+        .map(|(key, value)| (*key, Some(*value)))
+        .collect();
+    applied(
+        group,
+        position,
+        commit(object, Tag::default(), Change::Merge, &writes),
+    )
+}
+
+/// The ids that a query finds, page by page; `None` if the index is not built.
+fn find(
+    group: &GroupState,
+    index: &Index,
+    conditions: &[&str],
+    is_reversed: bool,
+) -> Option<Vec<String>> {
+    const PAGE_ITEMS: usize = 2;
+    let mut query = QueryObjects {
+        index: index.clone(),
+        conditions: conditions
+            .iter()
+            .map(|text| parse_condition(text).unwrap())
+            .collect(),
+        is_reversed,
+        ..QueryObjects::default()
+    };
+    let mut found = Vec::new();
+    let mut last = Bytes::new();
+    loop {
+        let (page, more) = QueryReader::snapshot(group, &[])
+            .query(1, &query, PAGE_ITEMS)
+            .unwrap()?;
+        let scan = QueryObjects {
+            is_scan: true,
+            ..query.clone()
+        };
+        let scanned = QueryReader::snapshot(group, &[])
+            .query(1, &scan, PAGE_ITEMS)
+            .unwrap();
+        assert_eq!(
+            scanned,
+            Some((page.clone(), more)),
+            "a scan has the same objects and positions"
+        );
+        assert!(page.len() <= PAGE_ITEMS && (!more || page.len() == PAGE_ITEMS));
+        for item in page {
+            assert!(last < item.position, "positions ascend");
+            last = item.position;
+            found.push(item.object.id);
+        }
+        if !more {
+            return Some(found);
+        }
+        query.after = last.clone();
+    }
+}
+
+/// The number of the first index of class 1, and the number of its rows.
+fn rows(group: &GroupState) -> (u64, usize) {
+    let number = group.indexes(1).unwrap().items[0].number;
+    (
+        number,
+        group
+            .keys(&group.space().index_rows_prefix(1, number), usize::MAX)
+            .unwrap()
+            .len(),
+    )
+}
+
+#[test]
+fn query_has_the_order_of_its_index() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    let by_status = index("by-status", &["status", "-due"]);
+    define(&group, 1, 1, std::slice::from_ref(&by_status));
+    let (number, _) = rows(&group);
+    build(&group, 2, number, &[], true);
+    let objects = [
+        ("a", "open", "1"),
+        ("b", "done", "5"),
+        ("c", "open", "10"),
+        ("d", "open", "2"),
+    ];
+    for (position, (object, status, due)) in (3..).zip(objects) {
+        create(
+            &group,
+            position,
+            object,
+            &[("status", status), ("due", due)],
+        );
+    }
+    create(&group, 9, "e", &[]);
+    let find = |conditions: &[&str], is_reversed| {
+        find(&group, &by_status, conditions, is_reversed).unwrap()
+    };
+    assert_eq!(find(&[], false), ["e", "b", "c", "d", "a"]);
+    assert_eq!(find(&[], true), ["a", "d", "c", "b", "e"]);
+    assert_eq!(find(&["status=open"], false), ["c", "d", "a"]);
+    assert_eq!(find(&["status=open"], true), ["a", "d", "c"]);
+    assert_eq!(find(&["status=open", "due>=2"], false), ["c", "d"]);
+    assert_eq!(find(&["status=open", "due<=2", "due>1"], true), ["d"]);
+    assert_eq!(find(&["status^=d"], false), ["b"]);
+    assert_eq!(find(&["status=null"], false), ["e"]);
+    assert_eq!(
+        find(&["status=open", "due>3", "due<2"], false),
+        Vec::<String>::new()
+    );
+    // the check of a single object agrees with the query
+    let reader = Reader::snapshot(&group);
+    for texts in [
+        &["status=open"][..],
+        &["status=open", "due>=2"],
+        &["status^=d"],
+        &["status=null"],
+    ] {
+        let conditions: Vec<_> = texts
+            .iter()
+            .map(|text| parse_condition(text).unwrap())
+            .collect();
+        let meets = |id: &&str| {
+            let object = id.parse().unwrap();
+            let head = reader.head(1, &object).unwrap().unwrap();
+            reader.meets(1, &object, &head, &conditions).unwrap()
+        };
+        let mut found = find(texts, false);
+        found.sort();
+        assert_eq!(
+            ["a", "b", "c", "d", "e"]
+                .into_iter()
+                .filter(meets)
+                .collect::<Vec<_>>(),
+            found
+        );
+    }
+}
+
+#[test]
+fn query_returns_the_requested_fields_up_to_their_limit() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    let by_x = index("by-x", &["x"]);
+    define(&group, 1, 1, std::slice::from_ref(&by_x));
+    let (number, _) = rows(&group);
+    build(&group, 2, number, &[], true);
+    let fits = "v".repeat(QUERY_VALUES_BYTES_MAX - 1);
+    let large = "v".repeat(QUERY_VALUES_BYTES_MAX);
+    create(&group, 3, "a", &[("x", "1"), ("y", &fits)]);
+    create(&group, 4, "b", &[("x", "2"), ("y", &large)]);
+    create(&group, 5, "c", &[("z", "3")]);
+    let mut query = QueryObjects {
+        index: by_x,
+        ..QueryObjects::default()
+    };
+    let page = |query: &QueryObjects| {
+        let (page, more) = QueryReader::snapshot(&group, &[])
+            .query(1, query, 10)
+            .unwrap()
+            .unwrap();
+        let found = page.into_iter().map(|found| {
+            let keys: Vec<_> = found.fields.into_iter().map(|field| field.key).collect();
+            (found.object.id, keys.join(" "), found.omitted.join(" "))
+        });
+        (found.collect::<Vec<_>>(), more)
+    };
+    let object = |id: &str, fields: &str, omitted: &str| {
+        (id.to_owned(), fields.to_owned(), omitted.to_owned())
+    };
+    assert_eq!(
+        page(&query),
+        (
+            vec![
+                object("c", "", ""),
+                object("a", "", ""),
+                object("b", "", "")
+            ],
+            false
+        )
+    );
+    query.fields = vec!["x".into(), "y".into()];
+    assert_eq!(
+        page(&query),
+        (vec![object("c", "", ""), object("a", "x y", "")], true)
+    );
+    query.is_reversed = true;
+    assert_eq!(page(&query), (vec![object("b", "x", "y")], true));
+    let last = QueryReader::snapshot(&group, &[])
+        .query(1, &query, 1)
+        .unwrap();
+    assert_eq!(last.unwrap().0[0].omitted_bytes as usize, large.len());
+}
+
+#[test]
+fn page_of_several_partitions_has_a_limited_size_of_values() {
+    let dir = TestDataDir::new();
+    let fitting = (PAGE_BYTES_MAX / QUERY_VALUES_BYTES_MAX) as u64;
+    let groups: Vec<_> = (1..=fitting + 1).map(|id| dir.group(id)).collect();
+    let value = "v".repeat(QUERY_VALUES_BYTES_MAX);
+    for (number, group) in groups.iter().enumerate() {
+        create(group, 1, &format!("a{number}"), &[("y", &value)]);
+        create(group, 2, &format!("b{number}"), &[("y", &value)]);
+    }
+    let query = QueryObjects {
+        index: index("", &["x"]),
+        is_scan: true,
+        fields: vec!["y".into()],
+        ..QueryObjects::default()
+    };
+    for (partitions, items) in [(2, 2), (fitting, fitting), (fitting + 1, fitting)] {
+        let mut others: Vec<&GroupState> = Vec::new();
+        for group in &groups[1..partitions as usize] {
+            others.push(group);
+        }
+        let reader = QueryReader::snapshot(&groups[0], &others);
+        let (page, more) = reader.query(1, &query, 100).unwrap().unwrap();
+        assert_eq!((page.len() as u64, more), (items, true), "{partitions}");
+    }
+}
+
+#[test]
+fn count_ends_at_its_limit() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    let by_x = index("by-x", &["x"]);
+    define(&group, 1, 1, std::slice::from_ref(&by_x));
+    let mut query = QueryObjects {
+        index: by_x,
+        limit: u32::MAX,
+        ..QueryObjects::default()
+    };
+    assert_eq!(
+        QueryReader::snapshot(&group, &[]).count(1, &query).unwrap(),
+        None,
+        "it is not built"
+    );
+    let (number, _) = rows(&group);
+    build(&group, 2, number, &[], true);
+    let mut batch = WriteBatch::default();
+    for object in 0..COUNT_STEP_MAX {
+        let object = format!("o{object:05}");
+        batch.put(
+            row_key(group.space().index_rows_prefix(1, number), &[], &object),
+            &object,
+        );
+    }
+    write(&group, 3, batch);
+    let count = |query: &QueryObjects| {
+        QueryReader::snapshot(&group, &[])
+            .count(1, query)
+            .unwrap()
+            .unwrap()
+    };
+    let step = u64::from(COUNT_STEP_MAX);
+    assert_eq!(count(&query), (step, Bytes::new()));
+    let mut batch = WriteBatch::default();
+    batch.put(
+        row_key(group.space().index_rows_prefix(1, number), &[], "p"),
+        "p",
+    );
+    write(&group, 4, batch);
+    for is_reversed in [false, true] {
+        query = QueryObjects {
+            is_reversed,
+            after: Bytes::new(),
+            ..query
+        };
+        let (counted, last) = count(&query);
+        assert_eq!((counted, last.is_empty()), (step, false));
+        query.after = last;
+        assert_eq!(count(&query), (1, Bytes::new()));
+    }
+}
+
+/// The number of objects that a scan by the field `x` finds; `None` beyond its limits.
+fn scanned(group: &GroupState) -> Option<u64> {
+    let query = QueryObjects {
+        index: index("", &["x"]),
+        is_scan: true,
+        limit: u32::MAX,
+        ..QueryObjects::default()
+    };
+    QueryReader::snapshot(group, &[])
+        .count(1, &query)
+        .unwrap()
+        .map(|(count, _)| count)
+}
+
+#[test]
+fn scan_reads_a_limited_number_of_objects() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    let limit = SCAN_OBJECTS_MAX as u64;
+    for position in 1..=limit {
+        create(&group, position, &format!("o{position}"), &[]);
+    }
+    assert_eq!(scanned(&group), Some(limit));
+    create(&group, limit + 1, "p", &[]);
+    assert_eq!(scanned(&group), None);
+}
+
+#[test]
+fn scan_reads_a_limited_size_of_values() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    let half = "v".repeat(SCAN_BYTES_MAX / 2);
+    create(&group, 1, "a", &[("x", &half), ("y", "is not compared")]);
+    create(&group, 2, "b", &[("x", &half)]);
+    assert_eq!(scanned(&group), Some(2));
+    create(&group, 3, "c", &[("x", "1")]);
+    assert_eq!(scanned(&group), None);
+}
+
+#[test]
+fn index_of_existing_objects_is_built_in_steps() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    let a = create(&group, 1, "a", &[("x", "1")]);
+    let b = create(&group, 2, "b", &[("x", "2")]);
+    let c = create(&group, 3, "c", &[("x", "3")]);
+    let by_x = index("by-x", &["x"]);
+    define(&group, 4, 1, std::slice::from_ref(&by_x));
+    let (number, _) = rows(&group);
+    build(&group, 5, number, &["a"], false);
+    assert_eq!(find(&group, &by_x, &[], false), None, "it is not built");
+    // Commits between two steps, on both sides of the position.
+    applied(
+        &group,
+        6,
+        commit("a", a, Change::Merge, &[("x", Some("9"))]),
+    );
+    applied(&group, 7, commit("b", b, Change::Delete, &[]));
+    applied(
+        &group,
+        8,
+        commit("c", c, Change::Merge, &[("x", Some("4"))]),
+    );
+    create(&group, 9, "d", &[("x", "5")]);
+    // Another leader repeats the first step.
+    build(&group, 10, number, &["a", "b", "c"], false);
+    build(&group, 11, number, &["d"], true);
+    assert_eq!(find(&group, &by_x, &[], false).unwrap(), ["c", "d", "a"]);
+    assert_eq!(rows(&group), (number, 3));
+}
+
+#[test]
+fn changed_index_is_replaced_and_others_are_kept() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    create(&group, 1, "a", &[("x", "1"), ("y", "1")]);
+    let by_x = index("by-x", &["x"]);
+    let by_y = index("by-y", &["y"]);
+    define(&group, 2, 5, &[by_x.clone(), by_y.clone()]);
+    let before = group.indexes(1).unwrap();
+    for (position, index) in (3..).zip(&before.items) {
+        build(&group, position, index.number, &["a"], true);
+    }
+    define(&group, 5, 4, &[]);
+    assert_eq!(
+        group.indexes(1).unwrap().items.len(),
+        2,
+        "the entry is of an older revision"
+    );
+    define(&group, 6, 6, &[by_y.clone(), index("by-x", &["-x"])]);
+    let after = group.indexes(1).unwrap();
+    assert_eq!(after.items[0].number, before.items[1].number);
+    assert!(after.items[0].is_built && !after.items[1].is_built);
+    let all_rows = || {
+        group
+            .keys(&group.space().class_index_rows_prefix(1), usize::MAX)
+            .unwrap()
+            .len()
+    };
+    assert_eq!((find(&group, &by_x, &[], false), all_rows()), (None, 1));
+    assert_eq!(find(&group, &by_y, &[], false).unwrap(), ["a"]);
+
+    let mut batch = WriteBatch::default();
+    group
+        .put_purge(
+            &mut batch,
+            &PurgeClass {
+                class: 1,
+                revision: 9,
+                ..PurgeClass::default()
+            },
+        )
+        .unwrap();
+    write(&group, 7, batch);
+    define(&group, 8, 6, &[by_y]);
+    assert_eq!((group.indexed_classes().unwrap().len(), all_rows()), (0, 0));
+}

@@ -1,0 +1,219 @@
+//! Queries: pages and counts of the objects in several partitions, from one snapshot of the database.
+//!
+//! [`super::query_rows`] merges the rows of the partitions. A page reads only the objects that it returns, and a count reads none.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use oprc_types::id::ObjectId;
+use oprc_types::indexes::IndexField;
+use oprc_types::limits::{COUNT_STEP_MAX, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX};
+use oprc_types::wire::{Condition, Field, ObjectEntry, QueryMatch, QueryObjects};
+
+use super::keys::meets_condition;
+use super::query_rows::RowMerge;
+use crate::commit::Head;
+use crate::error::OdgmError;
+use crate::objects::reader::Reader;
+use crate::storage::database_snapshot::DatabaseSnapshot;
+use crate::storage::group_state::GroupState;
+
+/// Answers queries from one snapshot of some partitions; see [`crate::Partition::query_reader`]. Drop it soon: deleted data
+/// stays on the disk while it exists.
+pub struct QueryReader {
+    snapshot: Arc<DatabaseSnapshot>,
+    partitions: Vec<Reader>,
+    /// Fields that have expired at this time are absent.
+    now_ms: u64,
+}
+
+impl QueryReader {
+    /// Reads the current state of these partitions at all calls.
+    pub(crate) fn snapshot(first: &GroupState, others: &[&GroupState]) -> Self {
+        // the generations first: see `Reader::snapshot`
+        let mut spaces = vec![first.space()];
+        spaces.extend(others.iter().map(|state| state.space()));
+        let snapshot = Arc::new(DatabaseSnapshot::take(first.db()));
+        let partitions = spaces
+            .into_iter()
+            .map(|space| Reader::in_snapshot(snapshot.clone(), space))
+            .collect();
+        Self {
+            snapshot,
+            partitions,
+            now_ms: 0,
+        }
+    }
+
+    /// Hides the fields that have expired at `now_ms`, in milliseconds since the Unix epoch.
+    pub(crate) fn at(self, now_ms: u64) -> Self {
+        Self { now_ms, ..self }
+    }
+
+    /// Whether it reads the partition with this number.
+    pub fn includes(&self, group: u64) -> bool {
+        self.partitions
+            .iter()
+            .any(|reader| reader.space().group == group)
+    }
+
+    /// Returns a page of the objects that a query finds, and whether more follow. `None` if a partition does
+    /// not have the whole index, or if a scan exceeds its limits. The page has at most `items` objects, and ends early if
+    /// their requested fields are large.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn query(
+        &self,
+        class: u64,
+        query: &QueryObjects,
+        items: usize,
+    ) -> Result<Option<(Vec<QueryMatch>, bool)>, OdgmError> {
+        let Some(mut rows) = RowMerge::open(&self.partitions, class, query)? else {
+            return Ok(None);
+        };
+        let value_bytes_max = PAGE_BYTES_MAX.min(self.partitions.len() * QUERY_VALUES_BYTES_MAX);
+        let mut page = Vec::new();
+        let mut value_bytes = 0;
+        while page.len() < items
+            && value_bytes < value_bytes_max
+            && let Some(row) = rows.first()
+        {
+            let reader = &self.partitions[row.partition];
+            let id = std::str::from_utf8(&row.object)
+                .map_err(|error| OdgmError::corrupt("an index row", error))?;
+            let head = reader.head_of_row(class, id)?;
+            let object =
+                ObjectId::parse(id).map_err(|error| OdgmError::corrupt("an index row", error))?;
+            let is_expired = |key: &str| reader.is_expired(class, &object, &head, key, self.now_ms);
+            // The row has the old value of an expired field until the field is deleted.
+            let mut compared = query
+                .conditions
+                .iter()
+                .map(|condition| field_of(condition).key());
+            if compared.try_fold(false, |any, key| is_expired(key).map(|it| any || it))? {
+                rows.advance()?;
+                continue;
+            }
+            let mut found = QueryMatch {
+                object: ObjectEntry {
+                    id: id.to_owned(),
+                    tag: head.tag,
+                },
+                position: Bytes::copy_from_slice(&row.position),
+                ..QueryMatch::default()
+            };
+            value_bytes +=
+                reader.add_fields(&mut found, class, &head, &query.fields, is_expired)?;
+            page.push(found);
+            rows.advance()?;
+        }
+        self.record(&rows, page.len());
+        Ok(Some((page, rows.first().is_some())))
+    }
+
+    /// Counts the objects that a query finds, up to its limit and [`COUNT_STEP_MAX`]. Returns the position of the
+    /// last one, which is empty if no more follow. `None` as for [`Self::query`].
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn count(
+        &self,
+        class: u64,
+        query: &QueryObjects,
+    ) -> Result<Option<(u64, Bytes)>, OdgmError> {
+        let Some(mut rows) = RowMerge::open(&self.partitions, class, query)? else {
+            return Ok(None);
+        };
+        let limit = u64::from(query.limit.clamp(1, COUNT_STEP_MAX));
+        let mut count: u64 = 0;
+        let mut last = Vec::new();
+        while count < limit
+            && let Some(row) = rows.first()
+        {
+            count += 1;
+            last.clone_from(&row.position);
+            rows.advance()?;
+        }
+        if rows.first().is_none() {
+            last.clear();
+        }
+        self.record(&rows, 0);
+        Ok(Some((count, last.into())))
+    }
+
+    fn record(&self, rows: &RowMerge<'_>, objects: usize) {
+        let counters = &self.snapshot.db().counters;
+        counters.queries.increment();
+        counters.query_rows.add(rows.rows_read());
+        counters.query_objects.add(objects as u64);
+    }
+}
+
+impl Reader {
+    /// Adds the fields with these `keys` to an object. Returns the size of the values that it has read.
+    fn add_fields(
+        &self,
+        found: &mut QueryMatch,
+        class: u64,
+        head: &Head,
+        keys: &[String],
+        is_expired: impl Fn(&str) -> Result<bool, OdgmError>,
+    ) -> Result<usize, OdgmError> {
+        let mut read_bytes = 0;
+        let mut left = QUERY_VALUES_BYTES_MAX;
+        for key in keys {
+            let stored = self
+                .space()
+                .field(class, &found.object.id, head.field_generation, key);
+            let Some(value) = self.get(&stored)? else {
+                continue;
+            };
+            read_bytes += value.len();
+            if is_expired(key)? {
+                continue;
+            }
+            if value.len() > left {
+                found.omitted.push(key.clone());
+                found.omitted_bytes += value.len() as u32;
+            } else {
+                left -= value.len();
+                found.fields.push(Field {
+                    key: key.clone(),
+                    value: Bytes::copy_from_slice(&value),
+                });
+            }
+        }
+        Ok(read_bytes)
+    }
+
+    /// Whether an object meets all conditions. A query with these conditions finds the same objects.
+    ///
+    /// `head` is the object's head from the same reader, which must read the same state at all calls.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn meets(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        head: &Head,
+        conditions: &[Condition],
+    ) -> Result<bool, OdgmError> {
+        for condition in conditions {
+            let value = self.value(class, object, head, field_of(condition).key())?;
+            if !meets_condition(condition, value.as_deref()) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn field_of(condition: &Condition) -> IndexField<'_> {
+    IndexField {
+        path: &condition.field,
+        is_descending: false,
+        is_time: condition.is_time,
+    }
+}

@@ -1,0 +1,270 @@
+//! The index rows that a query finds in several partitions, merged into the order of the query. A scan computes the rows of
+//! an index that the class does not have.
+//!
+//! The merge is lazy: it reads one row of each partition, and then one for each row that the caller takes.
+
+use std::cmp::Reverse;
+use std::collections::binary_heap::PeekMut;
+use std::collections::{BinaryHeap, VecDeque};
+use std::ops::Range;
+
+use oprc_types::limits::{SCAN_BYTES_MAX, SCAN_OBJECTS_MAX};
+use oprc_types::wire::{ObjectEntry, QueryObjects};
+
+use super::definitions::CLASS_INDEXES;
+use super::keys::{invert, matching_ranges, push_field, row_key};
+use super::records::ClassIndexes;
+use crate::commit::Head;
+use crate::error::OdgmError;
+use crate::objects::reader::Reader;
+use crate::storage::group_state::decode;
+use crate::storage::read_meter;
+use crate::storage::scan::Scan;
+use crate::storage::state_db::total_order;
+
+/// Stands for the prefix of an index's rows in a scan.
+const SCAN_PREFIX: &[u8] = &[0];
+
+/// A row that a query finds. Rows sort by their positions.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Row {
+    /// The row's key without its prefix, inverted if the index is read from its end. So positions ascend in the result.
+    pub(crate) position: Vec<u8>,
+    /// The id of the object.
+    pub(crate) object: Vec<u8>,
+    /// The place of the row's partition among the readers of the merge.
+    pub(crate) partition: usize,
+    /// The place of the row's range in the merge.
+    range: usize,
+}
+
+/// Merges the rows of several partitions.
+pub(super) struct RowMerge<'r> {
+    /// One for each partition, and one more for each value that `!=` excludes from its index.
+    ranges: Vec<PartitionRows<'r>>,
+    /// The current row of each range that has one.
+    current: BinaryHeap<Reverse<Row>>,
+    is_reversed: bool,
+    rows_read: u64,
+}
+
+/// The remaining rows of one partition, in the order of the query.
+enum PartitionRows<'r> {
+    Stored { rows: Scan<'r>, prefix_bytes: usize },
+    Computed(VecDeque<ScannedRow>),
+}
+
+/// The row that an object would have in an index.
+struct ScannedRow {
+    key: Vec<u8>,
+    object: String,
+}
+
+impl<'r> RowMerge<'r> {
+    /// Finds the first row of each partition. `None` if a partition does not have the whole index, or if its scan exceeds
+    /// the limits.
+    pub(crate) fn open(
+        readers: &'r [Reader],
+        class: u64,
+        query: &QueryObjects,
+    ) -> Result<Option<Self>, OdgmError> {
+        let mut ranges = Vec::with_capacity(readers.len());
+        let mut current = BinaryHeap::with_capacity(readers.len());
+        for (partition, reader) in readers.iter().enumerate() {
+            let rows = if query.is_scan {
+                reader.scan_rows(class, query)?.map(|rows| vec![rows])
+            } else {
+                reader.index_rows(class, query)?
+            };
+            let Some(rows) = rows else { return Ok(None) };
+            for rows in rows {
+                let mut row = Row {
+                    partition,
+                    range: ranges.len(),
+                    ..Row::default()
+                };
+                if rows.copy_current(&mut row, query.is_reversed)? {
+                    current.push(Reverse(row));
+                }
+                ranges.push(rows);
+            }
+        }
+        Ok(Some(Self {
+            ranges,
+            rows_read: current.len() as u64,
+            current,
+            is_reversed: query.is_reversed,
+        }))
+    }
+
+    /// The first of the remaining rows.
+    pub(crate) fn first(&self) -> Option<&Row> {
+        self.current.peek().map(|Reverse(row)| row)
+    }
+
+    /// Removes the first row.
+    pub(crate) fn advance(&mut self) -> Result<(), OdgmError> {
+        let Some(mut first) = self.current.peek_mut() else {
+            return Ok(());
+        };
+        let rows = &mut self.ranges[first.0.range];
+        rows.advance();
+        if rows.copy_current(&mut first.0, self.is_reversed)? {
+            self.rows_read += 1;
+        } else {
+            PeekMut::pop(first);
+        }
+        Ok(())
+    }
+
+    /// The number of rows that the merge has read from its partitions.
+    pub(super) fn rows_read(&self) -> u64 {
+        self.rows_read
+    }
+}
+
+impl PartitionRows<'_> {
+    /// Copies the current row into the buffers of `row`. Returns `false` after the last one.
+    fn copy_current(&self, row: &mut Row, is_reversed: bool) -> Result<bool, OdgmError> {
+        let current = match self {
+            Self::Stored { rows, prefix_bytes } => {
+                rows.status()
+                    .map_err(OdgmError::database("read the state"))?;
+                rows.item()
+                    .map(|(key, object)| (&key[*prefix_bytes..], object))
+            }
+            Self::Computed(rows) => rows
+                .front()
+                .map(|first| (&first.key[SCAN_PREFIX.len()..], first.object.as_bytes())),
+        };
+        let Some((key, object)) = current else {
+            return Ok(false);
+        };
+        read_meter::check()?;
+        read_meter::count(key.len() + object.len());
+        key.clone_into(&mut row.position);
+        object.clone_into(&mut row.object);
+        if is_reversed {
+            invert(&mut row.position);
+        }
+        Ok(true)
+    }
+
+    fn advance(&mut self) {
+        match self {
+            Self::Stored { rows, .. } => rows.advance(),
+            Self::Computed(rows) => drop(rows.pop_front()),
+        }
+    }
+}
+
+impl Reader {
+    /// The head of an object that has a row.
+    pub(super) fn head_of_row(&self, class: u64, object: &str) -> Result<Head, OdgmError> {
+        let head = self.get(&self.space().head(class, object))?;
+        let head =
+            head.ok_or_else(|| OdgmError::corrupt("an index row", "its object does not exist"))?;
+        decode(&head, "an object's head")
+    }
+
+    /// The rows that a query finds in its index. `None` if the partition does not have the whole index.
+    fn index_rows(
+        &self,
+        class: u64,
+        query: &QueryObjects,
+    ) -> Result<Option<Vec<PartitionRows<'_>>>, OdgmError> {
+        let space = self.space();
+        let Some(stored) = self.get(&space.class_indexes(class))? else {
+            return Ok(None);
+        };
+        let indexes: ClassIndexes = decode(&stored, CLASS_INDEXES)?;
+        let index = indexes
+            .items
+            .iter()
+            .find(|index| index.is_built && index.definition == query.index);
+        let Some(index) = index else { return Ok(None) };
+        let prefix = space.index_rows_prefix(class, index.number);
+        let stored = |range| PartitionRows::Stored {
+            rows: self.rows(range, query.is_reversed),
+            prefix_bytes: prefix.len(),
+        };
+        Ok(Some(
+            remaining_rows(&prefix, query)
+                .into_iter()
+                .map(stored)
+                .collect(),
+        ))
+    }
+
+    /// Computes the rows that a query finds from all objects of the class, in the order of the query. `None` beyond
+    /// [`SCAN_OBJECTS_MAX`] or [`SCAN_BYTES_MAX`].
+    fn scan_rows(
+        &self,
+        class: u64,
+        query: &QueryObjects,
+    ) -> Result<Option<PartitionRows<'_>>, OdgmError> {
+        // Scans have threads of their own, so large objects do not end them.
+        let (objects, more) = self.objects_within(class, "", "", SCAN_OBJECTS_MAX, usize::MAX)?;
+        if more {
+            return Ok(None);
+        }
+        let ranges = remaining_rows(SCAN_PREFIX, query);
+        let mut rows = Vec::new();
+        let mut read_bytes = 0;
+        for ObjectEntry { id: object, .. } in objects {
+            let head = self.head_of_row(class, &object)?;
+            let mut values = Vec::new();
+            for field in query.index.parsed_fields() {
+                let value = self.get(&self.space().field(
+                    class,
+                    &object,
+                    head.field_generation,
+                    field.key(),
+                ))?;
+                read_bytes += value.as_ref().map_or(0, |value| value.len());
+                if read_bytes > SCAN_BYTES_MAX {
+                    return Ok(None);
+                }
+                push_field(&mut values, field, value.as_deref());
+            }
+            let key = row_key(SCAN_PREFIX.to_vec(), &values, &object);
+            if ranges.iter().any(|range| range.contains(&key)) {
+                rows.push(ScannedRow { key, object });
+            }
+        }
+        rows.sort_unstable_by(|left, right| left.key.cmp(&right.key));
+        if query.is_reversed {
+            rows.reverse();
+        }
+        Ok(Some(PartitionRows::Computed(rows.into())))
+    }
+
+    /// An iterator over the keys of a range, at the first one, or at the last one if it is to run backwards.
+    fn rows(&self, range: Range<Vec<u8>>, is_reversed: bool) -> Scan<'_> {
+        let mut options = total_order(); // Prefix filters do not support the reverse order.
+        options.set_iterate_lower_bound(range.start.clone());
+        options.set_iterate_upper_bound(range.end.clone());
+        self.scan_source().scan_range(options, range, is_reversed)
+    }
+}
+
+/// The ranges of rows that the query finds after its position. None is empty. `prefix` is that of all rows of the index.
+fn remaining_rows(prefix: &[u8], query: &QueryObjects) -> Vec<Range<Vec<u8>>> {
+    let remaining = |Range { start, end }: Range<Vec<u8>>| {
+        if query.after.is_empty() {
+            return start..end;
+        }
+        let mut last = [prefix, &query.after].concat();
+        if query.is_reversed {
+            invert(&mut last[prefix.len()..]);
+            return start..end.min(last);
+        }
+        last.push(0); // the first key after it
+        start.max(last)..end
+    };
+    let ranges = matching_ranges(prefix, &query.index, &query.conditions).into_iter();
+    ranges
+        .map(remaining)
+        .filter(|range| !range.is_empty())
+        .collect()
+}

@@ -1,0 +1,133 @@
+//! The rows of indexes: they change with the objects, in the same commit. So an index is never behind.
+
+use oprc_types::wire::{FieldWrite, Tag};
+
+use super::records::{ClassIndexes, StoredIndex};
+use super::values::IndexValues;
+use crate::commit::{Change, Head};
+use crate::error::OdgmError;
+use crate::state_machine::committed_state::CommittedState;
+use crate::state_machine::state_write::StateWrite;
+use crate::storage::records::CommitRecord;
+
+/// Counted for each index in which a commit may move its object: each replica deletes one row and writes another.
+pub(super) const ROW_OVERHEAD_BYTES: usize = 256;
+
+/// The part of a commit that changes the fields of one object.
+#[derive(Debug, Clone, Copy)]
+pub struct ObjectWrite<'a> {
+    /// The number of the object's class.
+    pub class: u64,
+    /// The object's id.
+    pub object: &'a str,
+    /// See [`crate::Commit::base`].
+    pub base: Tag,
+    /// What happens to the object as a whole.
+    pub change: Change,
+    /// See [`crate::Commit::writes`].
+    pub writes: &'a [FieldWrite],
+}
+
+/// Moves an object in the indexes of its class as a commit demands. `state` is the one before the commit.
+///
+/// An index that is being built gets the rows of all changed objects too. If the object had no row yet, the
+/// deletion of the old one has no effect.
+pub(crate) fn write_index_rows<'a>(
+    state: &impl CommittedState,
+    commit: &'a CommitRecord,
+    before: Option<Head>,
+    after: Option<Head>,
+    writes: &mut Vec<StateWrite<'a>>,
+) -> Result<(), OdgmError> {
+    let class = commit.class;
+    let object = commit.object.as_str();
+    let keeps_fields =
+        before.map(|head| head.field_generation) == after.map(|head| head.field_generation);
+    let indexes = state.indexes(class)?;
+    let touched = touched_indexes(&indexes, keeps_fields, &commit.writes);
+    if touched.is_empty() {
+        return Ok(());
+    }
+    let mut old = IndexValues::new(touched.iter().map(|index| &index.definition));
+    if let Some(head) = before {
+        old.read(state, class, object, head)?;
+    }
+    let mut new = old.clone();
+    for field in new.fields_mut() {
+        match last_write(&commit.writes, field.key) {
+            Some(write) => field.set(write.value.as_deref()),
+            None if keeps_fields => {}
+            None => field.set(None),
+        }
+    }
+    for index in touched {
+        let old_values = before.map(|_| old.row(&index.definition));
+        let new_values = after.map(|_| new.row(&index.definition));
+        if old_values == new_values {
+            continue;
+        }
+        writes.extend(old_values.map(|values| StateWrite::DeleteIndexRow {
+            class,
+            index: index.number,
+            values,
+            object,
+        }));
+        writes.extend(new_values.map(|values| StateWrite::SetIndexRow {
+            class,
+            index: index.number,
+            values,
+            object,
+        }));
+    }
+    Ok(())
+}
+
+/// Estimates the bytes that [`write_index_rows`] reads, parses and writes for a write that is not proposed yet, besides those in
+/// the log entry.
+pub(crate) fn index_work(
+    state: &impl CommittedState,
+    indexes: &ClassIndexes,
+    write: ObjectWrite<'_>,
+) -> Result<usize, OdgmError> {
+    let exists = write.base != Tag::default();
+    let keeps_fields = exists && write.change == Change::Merge;
+    let touched = touched_indexes(indexes, keeps_fields, write.writes);
+    let mut bytes = 0;
+    if touched.is_empty() {
+        return Ok(bytes);
+    }
+    for index in &touched {
+        let paths = index.definition.fields.iter().map(String::len);
+        bytes += ROW_OVERHEAD_BYTES + paths.sum::<usize>();
+    }
+    let head = state.head(write.class, write.object)?.filter(|_| exists);
+    for field in IndexValues::new(touched.iter().map(|index| &index.definition)).fields() {
+        let stored = match head {
+            Some(head) => state.field_bytes(write.class, write.object, head, field.key)?,
+            None => 0,
+        };
+        let value = last_write(write.writes, field.key).and_then(|write| write.value.as_deref());
+        let written = value.map_or(0, <[u8]>::len);
+        bytes += field.work_bytes(stored);
+        bytes += field.work_bytes(written) - written;
+    }
+    Ok(bytes)
+}
+
+/// The indexes in which the object may move. `keeps_fields` says whether it keeps the fields that are not written.
+fn touched_indexes<'i>(
+    indexes: &'i ClassIndexes,
+    keeps_fields: bool,
+    writes: &[FieldWrite],
+) -> Vec<&'i StoredIndex> {
+    let is_touched = |index: &&StoredIndex| {
+        let mut fields = index.definition.parsed_fields();
+        !keeps_fields || fields.any(|field| last_write(writes, field.key()).is_some())
+    };
+    indexes.items.iter().filter(is_touched).collect()
+}
+
+/// The last write to a field, which is the one that counts.
+fn last_write<'w>(writes: &'w [FieldWrite], key: &str) -> Option<&'w FieldWrite> {
+    writes.iter().rfind(|write| write.key == key)
+}

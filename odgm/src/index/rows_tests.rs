@@ -1,0 +1,224 @@
+//! Indexes agree with the objects after any commits.
+
+#![allow(clippy::unwrap_used)]
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use oprc_types::catalog::Index;
+use oprc_types::limits::INDEXED_VALUE_BYTES_MAX;
+use oprc_types::wire::Tag;
+use proptest::prelude::*;
+
+use super::keys::push_field;
+use super::records::{ClassIndexes, StoredIndex};
+use super::rows::{ObjectWrite, ROW_OVERHEAD_BYTES, index_work, write_index_rows};
+use crate::commit::{Change, CommitReply, Head, StoredOutcome};
+use crate::error::OdgmError;
+use crate::state_machine::apply_tests::any_commit;
+use crate::state_machine::committed_state::CommittedState;
+use crate::state_machine::test_model::Model;
+use crate::storage::records::CommitRecord;
+use crate::testing::commit;
+
+fn index(number: u64, fields: &[&str]) -> StoredIndex {
+    StoredIndex {
+        number,
+        definition: Index {
+            name: format!("i{number}"),
+            fields: fields.iter().copied().map(str::to_owned).collect(),
+            times: Vec::new(),
+        },
+        is_built: true,
+        built_through: String::new(),
+    }
+}
+
+/// A partition with an index of one field and one of two.
+fn indexed() -> Model {
+    let items = vec![index(1, &["x"]), index(2, &["y", "-x"])];
+    Model::with_indexes(ClassIndexes { items })
+}
+
+/// A partition whose 16 indexes have 18 members of the field `d`. The object `a` has a document of `bytes` there.
+fn with_document(bytes: usize) -> Model {
+    let items = (0..16).map(|n| index(n, &[&format!("d#/a{n:x}"), "d#/b", "d#/c", "t"]));
+    let mut model = Model::with_indexes(ClassIndexes {
+        items: items.collect(),
+    });
+    let members = r#"{"a3":3,"b":"x"}"#;
+    let document = members.to_owned() + &" ".repeat(bytes - members.len());
+    let create = commit(
+        "a",
+        Tag::default(),
+        Change::Merge,
+        &[("d", Some(&document))],
+    );
+    model.apply(&[create], 1);
+    model
+}
+
+/// Records which fields are read.
+struct RecordedReads<'m> {
+    model: &'m Model,
+    keys: RefCell<Vec<String>>,
+}
+
+impl CommittedState for RecordedReads<'_> {
+    fn head(&self, class: u64, object: &str) -> Result<Option<Head>, OdgmError> {
+        self.model.head(class, object)
+    }
+
+    fn read_field<R>(
+        &self,
+        class: u64,
+        object: &str,
+        generation: u64,
+        key: &str,
+        read: impl FnOnce(Option<&[u8]>) -> R,
+    ) -> Result<R, OdgmError> {
+        self.keys.borrow_mut().push(key.to_owned());
+        self.model.read_field(class, object, generation, key, read)
+    }
+
+    fn indexes(&self, class: u64) -> Result<Arc<ClassIndexes>, OdgmError> {
+        self.model.indexes(class)
+    }
+
+    fn class_revision(&self, class: u64) -> Result<u64, OdgmError> {
+        self.model.class_revision(class)
+    }
+
+    fn stored_outcome(
+        &self,
+        class: u64,
+        object: &str,
+        invocation: &str,
+    ) -> Result<Option<StoredOutcome>, OdgmError> {
+        self.model.stored_outcome(class, object, invocation)
+    }
+}
+
+/// Checks that each index has one row for each object, with its values.
+fn check(model: &Model) {
+    let mut expected = Vec::new();
+    for index in &model.indexes.items {
+        for object in model.objects() {
+            let fields = model.fields(&object);
+            let mut values = Vec::new();
+            for field in index.definition.parsed_fields() {
+                let value = fields.iter().find(|(key, _)| key == field.key());
+                push_field(&mut values, field, value.map(|(_, value)| value.as_bytes()));
+            }
+            expected.push((index.number, values, object));
+        }
+    }
+    expected.sort();
+    assert_eq!(
+        model.index_rows.iter().cloned().collect::<Vec<_>>(),
+        expected
+    );
+}
+
+#[test]
+fn commits_of_one_entry_see_the_rows_of_earlier_ones() {
+    let mut model = indexed();
+    let at = |version| Tag {
+        incarnation: 5 << 12,
+        version,
+    };
+    let commits = [
+        commit(
+            "a",
+            Tag::default(),
+            Change::Merge,
+            &[("x", Some("1")), ("y", Some("1"))],
+        ),
+        commit(
+            "a",
+            at(1),
+            Change::Merge,
+            &[("x", Some("2")), ("z", Some("2"))],
+        ),
+        commit("a", at(2), Change::Merge, &[("z", Some("3"))]),
+        commit("a", at(3), Change::Replace, &[("y", Some("3"))]),
+        commit("b", Tag::default(), Change::Merge, &[("x", Some("4"))]),
+        commit("a", at(4), Change::Delete, &[]),
+    ];
+    for count in 1..=commits.len() {
+        let mut model = model.clone();
+        let replies = model.apply(&commits[..count], 5);
+        assert!(
+            replies
+                .iter()
+                .all(|reply| matches!(reply, CommitReply::Committed(_))),
+            "{replies:?}"
+        );
+        check(&model);
+    }
+    model.apply_together(&[commits[0].clone(), commits[4].clone()], 5);
+    assert_eq!(model.index_rows.len(), 4);
+    check(&model);
+}
+
+#[test]
+fn commit_reads_each_field_once_for_all_indexes() {
+    let mut model = with_document(100);
+    let write = commit("a", model.tag("a"), Change::Merge, &[("t", Some("1"))]);
+    let head = model.head(1, "a").unwrap();
+    let state = RecordedReads {
+        model: &model,
+        keys: RefCell::default(),
+    };
+    write_index_rows(&state, &write, head, head, &mut Vec::new()).unwrap();
+    assert_eq!(state.keys.into_inner(), ["d", "t"]);
+    model.apply(&[write], 2);
+    check(&model);
+}
+
+#[test]
+fn work_of_a_commit_includes_the_fields_that_it_does_not_write() {
+    const ROWS: usize = 16 * (ROW_OVERHEAD_BYTES + "d#/a0d#/bd#/ct".len());
+    let work = |model: &Model, commit: CommitRecord| {
+        let write = ObjectWrite {
+            class: 1,
+            object: "a",
+            base: commit.base,
+            change: commit.change(),
+            writes: &commit.writes,
+        };
+        index_work(model, &model.indexes, write).unwrap()
+    };
+    let model = with_document(1_000);
+    let base = model.tag("a");
+    let set = |base, key| commit("a", base, Change::Merge, &[(key, Some("12"))]);
+    assert_eq!(work(&model, set(base, "other")), 0);
+    assert_eq!(work(&model, set(base, "t")), ROWS + 18 * 1_000);
+    assert_eq!(work(&model, set(base, "d")), ROWS + 18 * 1_000 + 17 * 2);
+    let delete = || commit("a", base, Change::Delete, &[]);
+    assert_eq!(
+        work(&model, delete()),
+        ROWS + 18 * 1_000,
+        "as when the object expires"
+    );
+    let too_large = with_document(20 * INDEXED_VALUE_BYTES_MAX);
+    assert_eq!(
+        work(&too_large, delete()),
+        ROWS + 20 * INDEXED_VALUE_BYTES_MAX,
+        "it is read, and not parsed"
+    );
+}
+
+proptest! {
+    #[test]
+    fn indexes_agree_with_objects(commits in prop::collection::vec(any_commit(), 0..20)) {
+        let mut model = indexed();
+        for (index, commit) in (1..).zip(commits) {
+            let base = model.tag(&commit.object);
+            let commit = CommitRecord { term: 1, revision: 1, base, hold: None, ..commit };
+            let replies = model.apply(&[commit], index);
+            prop_assert!(matches!(replies[0], CommitReply::Committed(_)));
+            check(&model);
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Decides whether the locks of a partition permit a commit.
+
+use super::object_locks::{LOCK_BYTES_MAX, LOCKS_MAX, ObjectLocks};
+use super::records::LockChange;
+use crate::commit::{Change, Rejection};
+use crate::storage::records::CommitRecord;
+
+/// The room divided by this is reserved for each class: 1,024 turns and 1 MiB.
+const RESERVE_DIVISOR: u64 = 64;
+
+/// Returns why a commit may not take effect because of a lock. `None` if it may.
+pub(crate) fn check_lock(state: &impl ObjectLocks, commit: &CommitRecord) -> Option<Rejection> {
+    let held = state.lock_header(commit.class, &commit.object);
+    let continued = commit.hold.as_ref().and_then(LockChange::continued);
+    if let Some(id) = continued {
+        return held
+            .is_none_or(|held| held.id != id)
+            .then_some(Rejection::LockEnded);
+    }
+    if held.is_some_and(|held| !leaves_object(commit) || held.invocation == commit.invocation) {
+        return Some(Rejection::Locked);
+    }
+    if commit
+        .settle
+        .as_ref()
+        .is_some_and(|settle| state.is_message_locked(settle.key))
+    {
+        return Some(Rejection::Locked);
+    }
+    let begins = matches!(commit.hold, Some(LockChange::Begin(_)));
+    (begins && !has_room(state, commit.class)).then_some(Rejection::TooManyLocks)
+}
+
+/// Whether the commit only stores the outcome of a call that did nothing to the object, such as one that was
+/// cancelled. The holder may have been told that a timer exists, so no other commit may cancel it.
+fn leaves_object(commit: &CommitRecord) -> bool {
+    commit.change == Change::Keep as i32 && commit.ignores_version && commit.cancels.is_empty()
+}
+
+/// Whether a class may begin another lock. A lock that began may still grow: its turn must be finished.
+fn has_room(state: &impl ObjectLocks, class: u64) -> bool {
+    let all = state.lock_totals();
+    let own = state.class_lock_totals(class);
+    is_in_quota(own.turns, all.turns, LOCKS_MAX)
+        && is_in_quota(own.bytes, all.bytes, LOCK_BYTES_MAX)
+}
+
+/// A class may use as much room as is still free, so that one class alone can use half and
+/// leaves room for the next. Holds that grow can use up the free room. Therefore each class also has a reserve.
+///
+/// Source: Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches", 1998.
+fn is_in_quota(own: u64, all: u64, max: u64) -> bool {
+    own < max.saturating_sub(all).max(max / RESERVE_DIVISOR)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn class_may_use_as_much_as_is_free() {
+        for max in [LOCKS_MAX, LOCK_BYTES_MAX] {
+            // a class alone, one beside another at its limit, and one beside two
+            for others in [0, max / 2, max / 3 * 2] {
+                let share = (max - others) / 2;
+                assert!(
+                    is_in_quota(share - 1, others + share - 1, max),
+                    "{others} of {max}"
+                );
+                assert!(
+                    !is_in_quota(share, others + share, max),
+                    "{others} of {max}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn class_has_a_reserve_if_holds_of_others_have_grown() {
+        for (max, reserve) in [(LOCKS_MAX, 1_024), (LOCK_BYTES_MAX, 1 << 20)] {
+            assert!(is_in_quota(reserve - 1, 2 * max, max));
+            assert!(!is_in_quota(reserve, 2 * max, max));
+        }
+    }
+}

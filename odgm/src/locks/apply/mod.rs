@@ -1,0 +1,30 @@
+//! Durable turns: a turn that calls others holds its object, so that it can be finished after any failure.
+//!
+//! What a turn calls takes effect at once, but its own writes only when it commits. Without a lock, a turn that
+//! is lost in between leaves nothing at its own object: other turns run first, and a retry may take another
+//! branch although its earlier calls stand.
+//!
+//! A commit with [`LockChange::Begin`] holds the object before the first effect leaves the turn. From then on
+//! `apply` rejects every other commit to the object, until the turn's own commit ends the lock. The partition's
+//! next leader runs a durable turn again with the same inputs: the stored ones, and the object, which cannot
+//! change meanwhile. The host decides what the inputs are (`host/src/turn/durable`); here they are bytes.
+
+mod fence;
+#[cfg(test)]
+mod interleaving_long_suite;
+#[cfg(test)]
+mod model;
+mod object_locks;
+mod records;
+#[cfg(test)]
+mod simulation_tests;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use self::fence::check_lock;
+pub(crate) use self::object_locks::LockHeader;
+pub use self::object_locks::LockTotals;
+pub(crate) use self::object_locks::ObjectLocks;
+pub use self::records::{
+    BeginLock, LockChange, NewInputs, ObjectLock, PlannedOutcome, ReplaceTurn,
+};

@@ -1,0 +1,160 @@
+//! The durable turns of a partition (see [`crate::locks::apply`]), and the cancellation of calls.
+
+use bytes::Bytes;
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::ObjectId;
+
+use super::apply::{LockTotals, ObjectLock, ObjectLocks as _};
+use super::reads::LockedObject;
+use crate::commit::{Change, CommitOutcome, CommitReply, Rejection, StoredOutcome};
+use crate::error::OdgmError;
+use crate::partition::handle::Partition;
+use crate::partition::problems::not_leader;
+use crate::state_machine::CommittedState as _;
+use crate::storage::records::CommitRecord;
+
+/// Attempts to commit something beside an object while its class is deployed again and again.
+pub(crate) const ATTEMPTS_MAX: usize = 16;
+
+/// What became of a call that its caller no longer waits for.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Cancellation {
+    /// It has not taken effect, and never will.
+    Cancelled,
+    /// It took effect before. This is its outcome.
+    TookEffect(Box<StoredOutcome>),
+    /// It has called others itself, so it will be finished. Its outcome is not known yet.
+    Unfinished,
+}
+
+impl Partition {
+    /// The turn that holds an object. Cheap if there is none in the whole partition.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn object_lock(
+        &self,
+        class: u64,
+        object: &ObjectId,
+    ) -> Result<Option<ObjectLock>, OdgmError> {
+        self.state().metered_object_lock(class, object.as_str())
+    }
+
+    /// The invocation id of the turn that holds an object. This does not read the database.
+    pub fn held_invocation(&self, class: u64, object: &ObjectId) -> Option<String> {
+        let held = self.state().lock_header(class, object.as_str());
+        held.map(|held| held.invocation)
+    }
+
+    /// The stored inputs of a durable turn, in order.
+    ///
+    /// # Errors
+    /// The database cannot be read, or the turn has ended.
+    pub fn turn_inputs(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        held: &ObjectLock,
+    ) -> Result<Vec<Bytes>, OdgmError> {
+        self.state().turn_inputs(class, object.as_str(), held)
+    }
+
+    /// Up to `limit` locked objects after `after`, ordered by class and id. The page ends early if their turns are large, so only
+    /// an empty one is the last.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn object_locks(
+        &self,
+        after: Option<&LockedObject>,
+        limit: usize,
+    ) -> Result<Vec<LockedObject>, OdgmError> {
+        self.state().object_locks(after, limit)
+    }
+
+    /// Like [`Self::object_locks`] for one class, after the object `after`. Also returns whether more follow.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn class_object_locks(
+        &self,
+        class: u64,
+        after: &str,
+        limit: usize,
+    ) -> Result<(Vec<LockedObject>, bool), OdgmError> {
+        self.state().class_object_locks(class, after, limit)
+    }
+
+    /// When the oldest durable turn began, by the partition's clock. `None` if there is none.
+    pub fn oldest_lock_ms(&self) -> Option<u64> {
+        self.state().oldest_lock_ms()
+    }
+
+    /// Class and id of the objects that a call or a transaction with this id holds. This does not read the database.
+    pub fn locked_ids_of(&self, invocation: &str) -> Vec<(u64, String)> {
+        self.state().locked_ids_of(invocation)
+    }
+
+    /// Whether a turn holds this object. This does not read the database.
+    pub fn has_lock_on(&self, class: u64, object: &ObjectId) -> bool {
+        self.state().has_lock_on(class, object.as_str())
+    }
+
+    /// Class and id of up to `limit` locked objects after `after`, in this order. This does not read the database.
+    pub fn locked_ids(&self, after: Option<&(u64, String)>, limit: usize) -> Vec<(u64, String)> {
+        self.state().locked_ids(after, limit)
+    }
+
+    /// Number and size of the partition's durable turns.
+    pub fn lock_totals(&self) -> LockTotals {
+        self.state().lock_totals()
+    }
+
+    /// A commit that leaves an object as it is, whatever its version.
+    pub(crate) fn commit_beside_object(
+        &self,
+        class: u64,
+        object: &ObjectId,
+    ) -> Result<CommitRecord, Problem> {
+        Ok(CommitRecord {
+            term: self.leader_term()?,
+            class,
+            revision: self.state().class_revision(class)?,
+            object: object.as_str().to_owned(),
+            change: Change::Keep as i32,
+            ignores_version: true,
+            ..CommitRecord::default()
+        })
+    }
+
+    /// Makes sure that a call never takes effect, unless it has before. `outcome` is what a later attempt of the
+    /// call gets.
+    ///
+    /// # Errors
+    /// Those of [`Partition::commit`].
+    pub async fn cancel_call(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        invocation: &str,
+        outcome: CommitOutcome,
+    ) -> Result<Cancellation, Problem> {
+        for _ in 0..ATTEMPTS_MAX {
+            let record = CommitRecord {
+                invocation: invocation.to_owned(),
+                outcome: Some(outcome.clone()),
+                ..self.commit_beside_object(class, object)?
+            };
+            match self.commit_record(record).await? {
+                CommitReply::Committed(_) => return Ok(Cancellation::Cancelled),
+                CommitReply::Duplicate(stored) => return Ok(Cancellation::TookEffect(stored)),
+                CommitReply::Rejected(Rejection::Locked) => return Ok(Cancellation::Unfinished),
+                CommitReply::Rejected(Rejection::Term { .. }) => return Err(not_leader(None)),
+                // A new revision of the class was committed since it was read.
+                CommitReply::Rejected(_) => {}
+            }
+        }
+        let detail = "the class was deployed too often while the call was being cancelled";
+        Err(Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun))
+    }
+}

@@ -1,0 +1,178 @@
+//! Settles ready messages: decides what happens to a message after its turn.
+
+use oprc_types::error::{Code, Problem};
+use oprc_types::wire::{Outcome, TurnEffects};
+
+use super::message::{Message, MessageKind, ReadyKey, SettleAction, SettleMessage};
+use super::records::{InvocationFailure, ReadyRecord};
+use super::transaction::MessageTransaction;
+use super::{
+    dead_letters, delivery_queues, invocation_index, job_index, message_keys, outbox, replies,
+    workflows,
+};
+use crate::error::OdgmError;
+
+/// Settles a ready message. A message that was settled before does not change.
+pub(crate) fn settle(
+    messages: &mut MessageTransaction<'_>,
+    settle: &SettleMessage,
+) -> Result<(), OdgmError> {
+    let action = SettleAction::try_from(settle.action).map_err(|unknown| {
+        OdgmError::corrupt(
+            "a commit in the log",
+            format!("unknown settle action {unknown}"),
+        )
+    })?;
+    let key = message_keys::ready_message(settle.key);
+    let Some(ready) = messages.get::<ReadyRecord>(&key)? else {
+        return Ok(());
+    };
+    let ready = ReadyRecord {
+        lost_runs: settle.lost_runs,
+        ..ready
+    };
+    if !matches!(action, SettleAction::SetLostRuns | SettleAction::Publish) {
+        messages.delete(key.clone());
+    }
+    match action {
+        SettleAction::Publish => Ok(()),
+        SettleAction::SetLostRuns => {
+            messages.put(key, &ready);
+            job_index::update(messages, ready.job, |job| job.runs += 1)
+        }
+        SettleAction::Suspend => {
+            let missing = || OdgmError::corrupt("a commit in the log", "it has no suspension");
+            let suspension = settle.suspension.as_ref().ok_or_else(missing)?;
+            workflows::suspend(messages, ready, suspension)
+        }
+        SettleAction::Consumed => {
+            let message = delivery_queues::pop(messages, &ready)?;
+            replies::finish(messages, &message, settle.outcome.clone())
+        }
+        SettleAction::Retry => run_again(
+            messages,
+            settle,
+            &ReadyRecord {
+                attempts: ready.attempts + 1,
+                waiting_since_ms: None,
+                ..ready
+            },
+        ),
+        SettleAction::Postpone => run_again(messages, settle, &ready),
+        SettleAction::Forward | SettleAction::Dead => {
+            let message = delivery_queues::first(messages, &ready)?;
+            let is_cancelled = invocation_index::is_cancelled(messages, &message)?;
+            delivery_queues::pop(messages, &ready)?;
+            if is_cancelled {
+                // The mark would not stay with the call, so it could still run.
+                replies::finish(messages, &message, None)
+            } else if action == SettleAction::Forward {
+                job_index::remove(messages, &message)?;
+                outbox::route(messages, &message, settle.to_group)
+            } else {
+                give_up(messages, message, &ready, settle)
+            }
+        }
+    }
+}
+
+/// Ends the attempts of a message that has left its queue.
+///
+/// A sender that gets a reply handles the failure, so only effects that stand need a dead letter. A workflow that has begun is not
+/// over: it keeps its journal, and replies when its dead letter is finished or deleted.
+fn give_up(
+    messages: &mut MessageTransaction<'_>,
+    mut message: Message,
+    ready: &ReadyRecord,
+    settle: &SettleMessage,
+) -> Result<(), OdgmError> {
+    if message.kind() != MessageKind::ResumedWorkflow {
+        replies::finish(
+            messages,
+            &message,
+            settle.problem.clone().map(Outcome::failed),
+        )?;
+        if message.reply_to.take().is_some() && settle.effects.is_none() {
+            return Ok(());
+        }
+    }
+    if message.kind() == MessageKind::Task {
+        message.key.clear(); // another task may have it when the letter is retried
+    }
+    let letter = dead_letters::add(messages, message.clone(), ready, settle)?;
+    invocation_index::add_dead(messages, &message, letter);
+    job_index::update(messages, ready.job.clone(), |job| {
+        job.ready = None;
+        job.dead = Some(letter);
+        job.problem.clone_from(&settle.problem);
+    })
+}
+
+/// Whether [`settle`] reads the message itself.
+pub(crate) fn reads_message(settle: &SettleMessage) -> bool {
+    match settle.action() {
+        SettleAction::Retry | SettleAction::Postpone => settle.problem.is_some(),
+        SettleAction::Consumed
+        | SettleAction::Forward
+        | SettleAction::Dead
+        | SettleAction::Suspend => true,
+        SettleAction::SetLostRuns | SettleAction::Publish => false,
+    }
+}
+
+/// Makes a dead letter of a message whose durable turn ends with the purge of its class. Otherwise the next class of this name
+/// would run the message, and repeat its effects. An asynchronous call needs none: it never runs after a purge.
+pub(crate) fn settle_purged(
+    messages: &mut MessageTransaction<'_>,
+    key: ReadyKey,
+) -> Result<(), OdgmError> {
+    let Some(ready) = messages.get::<ReadyRecord>(&message_keys::ready_message(key))? else {
+        return Ok(());
+    };
+    if delivery_queues::first(messages, &ready)?
+        .async_invocation
+        .is_some()
+    {
+        return Ok(());
+    }
+    // The text becomes part of the state, so all builds must have the same one.
+    let detail = "the class was purged during the turn; what the turn did in other objects stands";
+    let dead = SettleMessage {
+        key,
+        action: SettleAction::Dead as i32,
+        problem: Some(Problem {
+            code: Code::Conflict as i32,
+            detail: detail.into(),
+            ..Problem::default()
+        }),
+        effects: Some(TurnEffects::default()),
+        ..SettleMessage::default()
+    };
+    settle(messages, &dead)
+}
+
+fn run_again(
+    messages: &mut MessageTransaction<'_>,
+    settle: &SettleMessage,
+    ready: &ReadyRecord,
+) -> Result<(), OdgmError> {
+    let ready = &ReadyRecord {
+        waiting_since_ms: settle.waiting_since_ms.or(ready.waiting_since_ms),
+        ..ready.clone()
+    };
+    let at_ms = settle.retry_at_ms.max(messages.now_ms()?);
+    let key = delivery_queues::put_ready(messages, at_ms, ready)?;
+    let Some(problem) = settle.problem.clone() else {
+        return Ok(());
+    };
+    let message = delivery_queues::first(messages, ready)?;
+    job_index::update(messages, job_index::key_of(&message), |job| {
+        job.problem = Some(problem.clone());
+    })?;
+    let failure = InvocationFailure {
+        ready: key,
+        attempts: ready.attempts,
+        problem,
+    };
+    invocation_index::set_failure(messages, &message, ready, failure)
+}

@@ -1,0 +1,36 @@
+//! Whether messages, timers and schedules are due, for tests of classes that wait for their effects.
+
+use super::apply::ReadyKey;
+use super::relay::has_due_schedule;
+use crate::error::OdgmError;
+use crate::node::Odgm;
+use crate::partition::handle::Partition;
+
+impl Odgm {
+    /// Whether messages, timers or schedules of this host's partitions are due or run now. A failed message that is
+    /// repeated later is not due.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn has_due_work(&self) -> Result<bool, OdgmError> {
+        let entries = || self.context.store.state.counters.entries.get();
+        let entries_before = entries();
+        let view = self.catalog().view();
+        for partition in self.partitions() {
+            if has_due_message(&partition)? || has_due_schedule(&partition, &view)? {
+                return Ok(true);
+            }
+        }
+        // meanwhile, a message may have moved to a partition that was looked at before
+        Ok(entries() != entries_before)
+    }
+}
+
+fn has_due_message(partition: &Partition) -> Result<bool, OdgmError> {
+    let state = partition.state();
+    // The message of a task stays ready while it runs.
+    let first = state.ready_entries(ReadyKey::default(), 1)?.pop();
+    let times_ms = [first.map(|entry| entry.key.at_ms), state.first_timer(0)?];
+    let now_ms = partition.now_ms();
+    Ok(state.outbox_depth()? > 0 || times_ms.into_iter().flatten().any(|at_ms| at_ms <= now_ms))
+}

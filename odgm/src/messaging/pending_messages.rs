@@ -1,0 +1,129 @@
+//! Limits the entries with messages that are pending in a log.
+//!
+//! Such entries do not pass the proposer, and an entry stays in the log after its caller has timed out. Without limits, the
+//! retries of the callers would arrive faster than a slow log commits them, and it would never recover. So an entry keeps what
+//! it gets here until it has an outcome.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use oprc_types::limits::{KIB, MIB};
+use parking_lot::Mutex;
+use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
+
+/// Size of a small batch, like a few ordinary messages.
+const SMALL_BATCH_BYTES_MAX: usize = 16 * KIB;
+/// Size of a medium batch, like a full batch of ordinary messages.
+const MEDIUM_BATCH_BYTES_MAX: usize = 256 * KIB;
+/// Pending bytes of the small batches of a log, and also of the medium ones.
+const SMALL_PENDING_BYTES_MAX: usize = MIB;
+/// Pending bytes of the large batches of a log. A single entry may be larger.
+const LARGE_PENDING_BYTES_MAX: usize = 2 * MIB;
+
+/// The byte budgets of one log. Batches wait only for those of a similar size.
+pub(crate) struct MessageBudgets {
+    small: ByteBudget,
+    medium: ByteBudget,
+    large: ByteBudget,
+}
+
+/// Limits the total size of some pending entries.
+struct ByteBudget {
+    bytes: Arc<Semaphore>,
+    bytes_max: usize,
+}
+
+/// One lock for each partition that sends to a partition. The sender's batch holds it from its arrival to its outcome.
+#[derive(Default)]
+pub(crate) struct SenderLocks(Mutex<HashMap<u64, Arc<AsyncMutex<()>>>>);
+
+impl MessageBudgets {
+    pub(crate) fn new() -> Self {
+        Self {
+            small: ByteBudget::new(SMALL_PENDING_BYTES_MAX),
+            medium: ByteBudget::new(SMALL_PENDING_BYTES_MAX),
+            large: ByteBudget::new(LARGE_PENDING_BYTES_MAX),
+        }
+    }
+
+    /// Waits until a delivered batch of this size may be proposed.
+    pub(super) async fn admit_batch(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let budget = if bytes <= SMALL_BATCH_BYTES_MAX {
+            &self.small
+        } else if bytes <= MEDIUM_BATCH_BYTES_MAX {
+            &self.medium
+        } else {
+            &self.large
+        };
+        budget.acquire(bytes).await
+    }
+}
+
+impl ByteBudget {
+    fn new(bytes_max: usize) -> Self {
+        Self {
+            bytes: Arc::new(Semaphore::new(bytes_max)),
+            bytes_max,
+        }
+    }
+
+    /// Waits until the budget has room for an entry of this size. Entries get it in the order of their calls.
+    async fn acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let permits = bytes.min(self.bytes_max) as u32;
+        self.bytes.clone().acquire_many_owned(permits).await.ok() // The semaphore is never closed.
+    }
+}
+
+impl SenderLocks {
+    /// Waits until no other batch of this sender waits or is pending.
+    pub(crate) async fn lock(&self, from_group: u64) -> OwnedMutexGuard<()> {
+        self.of(from_group).lock_owned().await
+    }
+
+    fn of(&self, from_group: u64) -> Arc<AsyncMutex<()>> {
+        let mut locks = self.0.lock();
+        locks.retain(|group, lock| *group == from_group || Arc::strong_count(lock) > 1);
+        locks.entry(from_group).or_default().clone()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn full_budget_keeps_out_only_batches_of_a_similar_size() {
+        let budgets = MessageBudgets::new();
+        let admit = |bytes| budgets.admit_batch(bytes).now_or_never().flatten();
+        let fill = |bytes| std::iter::from_fn(|| admit(bytes)).collect::<Vec<_>>();
+        let large = fill(LARGE_PENDING_BYTES_MAX / 2);
+        assert_eq!(large.len(), 2);
+        assert!(admit(MEDIUM_BATCH_BYTES_MAX + 1).is_none());
+        let medium = fill(MEDIUM_BATCH_BYTES_MAX);
+        assert_eq!(
+            medium.len() * MEDIUM_BATCH_BYTES_MAX,
+            SMALL_PENDING_BYTES_MAX
+        );
+        assert!(admit(SMALL_BATCH_BYTES_MAX + 1).is_none());
+        let small = fill(SMALL_BATCH_BYTES_MAX);
+        assert_eq!(small.len() * SMALL_BATCH_BYTES_MAX, SMALL_PENDING_BYTES_MAX);
+        assert!(admit(1).is_none());
+        drop(large);
+        assert_eq!(fill(LARGE_PENDING_BYTES_MAX + 1).len(), 1);
+    }
+
+    #[test]
+    fn lock_keeps_out_only_its_own_sender_and_is_forgotten() {
+        let locks = SenderLocks::default();
+        let lock = |from_group| locks.lock(from_group).now_or_never();
+        let first = lock(1).unwrap();
+        assert!(lock(2).is_some());
+        assert!(lock(1).is_none());
+        drop(first);
+        assert!(lock(1).is_some());
+        assert_eq!(locks.0.lock().len(), 1);
+    }
+}

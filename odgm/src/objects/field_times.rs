@@ -1,0 +1,159 @@
+//! The times at which fields expire.
+//!
+//! A timer deletes an expired field, but it can be late. So the time is also stored with the object, and reads compare it with the
+//! clock. Its record is a hidden field: the cache, snapshots and backups carry it like any other, and it goes with the object. Its
+//! key begins with a control character, so no guest or client can name it, and it sorts before all fields.
+
+use bytes::Bytes;
+use oprc_types::id::ObjectId;
+use oprc_types::limits::PAGE_ITEMS_MAX;
+use oprc_types::wire::{Field, FieldWrite};
+
+use super::field_range::FieldRange;
+use super::reader::Reader;
+use crate::commit::Head;
+use crate::error::OdgmError;
+
+/// The key of a record begins with this. The key of its field follows.
+const PREFIX: &str = "\u{1}";
+
+/// The write that sets when a field expires, in milliseconds since the Unix epoch. `None` removes the time.
+pub fn time_record(key: &str, at_ms: Option<u64>) -> FieldWrite {
+    FieldWrite {
+        key: format!("{PREFIX}{key}"),
+        value: at_ms.map(|at_ms| Bytes::copy_from_slice(&at_ms.to_be_bytes())),
+    }
+}
+
+/// Whether a stored key is that of a time, and not of a field.
+pub fn is_time_record(key: &str) -> bool {
+    key.starts_with(PREFIX)
+}
+
+/// The key of the field and its time, if `record` is a time.
+pub(crate) fn parse_time_record(record: &Field) -> Option<(&str, u64)> {
+    Some((record.key.strip_prefix(PREFIX)?, parse_time(&record.value)?))
+}
+
+fn parse_time(value: &[u8]) -> Option<u64> {
+    value.try_into().ok().map(u64::from_be_bytes)
+}
+
+/// In all methods, `head` is the object's head from the same reader, and times are milliseconds since the Unix epoch. They fail if
+/// the database cannot be read.
+#[expect(clippy::missing_errors_doc, reason = "it is the same for all")]
+impl Reader {
+    /// When a field expires. `None` if it has no time.
+    pub fn field_time(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        head: &Head,
+        key: &str,
+    ) -> Result<Option<u64>, OdgmError> {
+        let record = self.value(class, object, head, &[PREFIX, key].concat())?;
+        Ok(record.as_deref().and_then(parse_time))
+    }
+
+    /// Whether the time of a field is over at `now_ms`.
+    pub fn is_expired(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        head: &Head,
+        key: &str,
+        now_ms: u64,
+    ) -> Result<bool, OdgmError> {
+        Ok(self
+            .field_time(class, object, head, key)?
+            .is_some_and(|at_ms| at_ms <= now_ms))
+    }
+
+    /// The keys of all fields that have a time, with that time.
+    pub fn field_times(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        head: &Head,
+    ) -> Result<Vec<(String, u64)>, OdgmError> {
+        let mut times = Vec::new();
+        let mut after = String::new();
+        loop {
+            let range = FieldRange {
+                prefix: PREFIX,
+                after: &after,
+                ..FieldRange::first(PAGE_ITEMS_MAX, usize::MAX)
+            };
+            let (mut records, more) = self.records(class, object, head, range)?;
+            let found = records.iter().filter_map(parse_time_record);
+            times.extend(found.map(|(key, at_ms)| (key.to_owned(), at_ms)));
+            match records.pop() {
+                Some(last) if more => after = last.key,
+                _ => return Ok(times),
+            }
+        }
+    }
+
+    /// Like [`Self::field`], but `None` if the field has expired at `now_ms`.
+    pub fn live_field(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        head: &Head,
+        key: &str,
+        now_ms: u64,
+    ) -> Result<Option<Bytes>, OdgmError> {
+        match self.value(class, object, head, key)? {
+            Some(_) if self.is_expired(class, object, head, key, now_ms)? => Ok(None),
+            value => Ok(value),
+        }
+    }
+
+    /// Like [`Self::fields`], without those that have expired at `now_ms`. The page is empty only if no more follow.
+    pub fn live_fields(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        head: &Head,
+        range: FieldRange<'_>,
+        now_ms: u64,
+    ) -> Result<(Vec<Field>, bool), OdgmError> {
+        let page = |after: &str| self.fields(class, object, head, FieldRange { after, ..range });
+        self.live_page(class, object, head, range.after, now_ms, page)
+    }
+
+    /// Reads a page of fields with `page`, which gets the key to begin after, and removes those that have expired at `now_ms`. Reads
+    /// further pages until one has a field or is the last.
+    pub fn live_page<E: From<OdgmError>>(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        head: &Head,
+        after: &str,
+        now_ms: u64,
+        page: impl Fn(&str) -> Result<(Vec<Field>, bool), E>,
+    ) -> Result<(Vec<Field>, bool), E> {
+        let any_time = FieldRange {
+            prefix: PREFIX,
+            ..FieldRange::first(1, 0)
+        };
+        if self.records(class, object, head, any_time)?.0.is_empty() {
+            return page(after);
+        }
+        let mut after = after.to_owned();
+        loop {
+            let (fields, more) = page(&after)?;
+            let mut live = Vec::with_capacity(fields.len());
+            for field in fields {
+                if self.is_expired(class, object, head, &field.key, now_ms)? {
+                    after = field.key;
+                } else {
+                    live.push(field);
+                }
+            }
+            if !live.is_empty() || !more {
+                return Ok((live, more));
+            }
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! Garbage is deleted in batches, and nothing else is deleted.
+
+#![allow(clippy::unwrap_used)]
+
+use std::sync::Arc;
+
+use oprc_types::catalog::CLUSTER_VERSION;
+use oprc_types::limits::MIB;
+use oprc_types::wire::Tag;
+
+use super::*;
+use crate::commit::Change;
+use crate::objects::reader::Reader;
+use crate::storage::key_layout::KeySpace;
+use crate::storage::read_meter::skipped_keys;
+use crate::storage::records::AppliedRecord;
+use crate::testing::{TestDataDir, applied, commit, fields, pairs};
+
+/// Number of records of a class's objects.
+fn records(group: &GroupState, class: u64) -> usize {
+    group
+        .keys(&group.space().class_prefix(class), usize::MAX)
+        .unwrap()
+        .len()
+}
+
+/// Runs one round. Returns whether more may be left.
+fn collect_once(group: &GroupState) -> bool {
+    collect(group).unwrap()
+}
+
+/// Stores an orphan whose fields have these sizes.
+fn put_orphan(group: &GroupState, class: u64, object: &str, sizes: &[usize]) {
+    let space = group.space();
+    let mut batch = WriteBatch::default();
+    batch.put(space.orphan(class, object, 1), []);
+    for (number, bytes) in sizes.iter().enumerate() {
+        let key = space.field(class, object, 1, &number.to_string());
+        batch.put(key, vec![0_u8; *bytes]);
+    }
+    group.db().write(batch).unwrap();
+}
+
+#[test]
+fn batch_ends_by_its_records_or_by_the_bytes_that_it_has_read() {
+    let dir = TestDataDir::new();
+    let large = vec![MIB; BATCH_BYTES as usize / MIB];
+    let cases = [
+        (1, vec![1; BATCH_RECORDS - 4], 0),
+        (2, vec![1; BATCH_RECORDS - 3], 1),
+        (3, large[1..].to_vec(), 0),
+        (4, large, 1),
+    ];
+    for (id, sizes, left) in cases {
+        let group = dir.group(id);
+        put_orphan(&group, 1, "a", &sizes);
+        put_orphan(&group, 1, "b", &[1]);
+        put_orphan(&group, 1, "c", &[1]);
+        collect_once(&group);
+        assert_eq!(records(&group, 1), left, "case {id}");
+    }
+}
+
+#[test]
+fn orphan_with_more_bytes_than_a_batch_is_deleted_as_one_range() {
+    let dir = TestDataDir::new();
+    for (id, extra) in [(1, vec![]), (2, vec![1]), (3, vec![MIB; 4])] {
+        let group = dir.group(id);
+        let mut sizes = vec![MIB; BATCH_BYTES as usize / MIB];
+        sizes.extend(&extra);
+        put_orphan(&group, 1, "a", &sizes);
+        let before = bytes_read();
+        collect_once(&group);
+        assert!(bytes_read() - before < BATCH_BYTES + 2 * MIB_U64);
+        let range = group.db.dense_deletions.take();
+        assert_eq!(range.is_none(), extra.is_empty(), "case {id}");
+        assert_eq!(records(&group, 1), 0);
+    }
+}
+
+#[test]
+fn only_orphaned_fields_are_deleted() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    let writes: Vec<_> = ["f1", "f2", "f3", "f4", "f5"]
+        .map(|key| (key, Some("old")))
+        .to_vec();
+    let mut tag = applied(
+        &group,
+        1,
+        commit("a", Tag::default(), Change::Merge, &writes),
+    );
+    tag = applied(
+        &group,
+        2,
+        commit("a", tag, Change::Replace, &[("f1", Some("new"))]),
+    );
+    let deleted = applied(
+        &group,
+        3,
+        commit("b", Tag::default(), Change::Merge, &writes),
+    );
+    applied(&group, 4, commit("b", deleted, Change::Delete, &[]));
+    assert_eq!(records(&group, 1), 1 + 1 + 5 + 5);
+
+    assert!(!collect_once(&group));
+    assert_eq!(records(&group, 1), 2);
+    assert!(
+        group
+            .keys(&group.space().orphans_prefix(), 1)
+            .unwrap()
+            .is_empty()
+    );
+    let reader = Reader::newest(group);
+    assert_eq!(fields(&reader, "a"), pairs(&[("f1", "new")]));
+    assert_eq!(tag.version, 2);
+}
+
+#[test]
+fn fields_of_a_large_object_are_deleted_as_one_range() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    let keys: Vec<_> = (0..RANGE_FIELDS_MIN).map(|n| format!("f{n}")).collect();
+    let writes: Vec<_> = keys.iter().map(|key| (&**key, Some("old"))).collect();
+    let tag = applied(
+        &group,
+        1,
+        commit("a", Tag::default(), Change::Merge, &writes),
+    );
+    applied(
+        &group,
+        2,
+        commit("a", tag, Change::Replace, &[("f1", Some("new"))]),
+    );
+    let skipped_before = skipped_keys();
+    while collect_once(&group) {}
+    let skipped = skipped_keys() - skipped_before;
+    assert!(skipped < 10, "stepped over {skipped} deleted keys");
+    assert!(group.db.dense_deletions.take().is_some());
+    assert_eq!(records(&group, 1), 2);
+    assert!(
+        group
+            .keys(&group.space().orphans_prefix(), 1)
+            .unwrap()
+            .is_empty()
+    );
+    assert_eq!(fields(&Reader::newest(group), "a"), pairs(&[("f1", "new")]));
+}
+
+#[test]
+fn many_deleted_markers_are_compacted() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    let prefix = group.space().class_orphans_prefix(1);
+    let mut batch = WriteBatch::default();
+    for number in 0..=SKIPPED_KEYS_MAX {
+        batch.delete([&prefix[..], &number.to_be_bytes()].concat());
+    }
+    group.db().write(batch).unwrap();
+    assert!(!collect_once(&group));
+    assert!(group.db.dense_deletions.take().unwrap().contains(&prefix));
+}
+
+#[test]
+fn state_that_a_snapshot_has_replaced_is_deleted() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    applied(
+        &group,
+        1,
+        commit("a", Tag::default(), Change::Merge, &[("x", Some("1"))]),
+    );
+    let replaced = group.space();
+    let current = group.new_generation().unwrap();
+    group
+        .activate(
+            current,
+            &AppliedRecord {
+                format: CLUSTER_VERSION,
+                ..AppliedRecord::default()
+            },
+        )
+        .unwrap();
+    // A part of the next snapshot.
+    let next = KeySpace {
+        generation: current.generation + 1,
+        ..current
+    };
+    let mut batch = WriteBatch::default();
+    batch.put(next.head(1, "a"), []);
+    group.db().write(batch).unwrap();
+    let records =
+        || [replaced, next].map(|space| group.keys(&space.class_prefix(1), 9).unwrap().len());
+    assert_eq!(records(), [2, 1]);
+    collect_once(&group);
+    assert_eq!(records(), [0, 1]);
+}
+
+#[tokio::test]
+async fn collector_runs_when_notified_and_stops_when_cancelled() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    let garbage = Arc::new(Notify::new());
+    let stop = CancellationToken::new();
+    let states = {
+        let group = group.clone();
+        move || vec![group.clone()]
+    };
+    let running = tokio::spawn(run(garbage.clone(), states, stop.clone()));
+    let tag = applied(
+        &group,
+        1,
+        commit("a", Tag::default(), Change::Merge, &[("x", Some("1"))]),
+    );
+    applied(&group, 2, commit("a", tag, Change::Delete, &[]));
+    garbage.notify_one();
+    while records(&group, 1) > 0 {
+        tokio::task::yield_now().await;
+    }
+    stop.cancel();
+    running.await.unwrap();
+}

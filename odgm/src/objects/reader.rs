@@ -1,0 +1,457 @@
+//! Reads of a partition's committed state: heads, fields, pages of fields and of objects, stored outcomes.
+//!
+//! Each call is a short blocking read, mostly from memory.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use oprc_types::id::{FieldKey, ObjectId};
+use oprc_types::limits::{KIB, MIB};
+use oprc_types::wire::{Field, ObjectEntry};
+use prost::Message as _;
+use rocksdb::DBPinnableSlice;
+
+use super::cache::{CachedObject, WHOLE_BYTES_MAX, WHOLE_FIELDS_MAX};
+use super::field_range::FieldRange;
+use crate::commit::{Head, StoredOutcome};
+use crate::error::OdgmError;
+use crate::idempotency::records::StoredOutcomeRecord;
+use crate::messaging::apply::{ReadyKey, TimerTotals, message_keys};
+use crate::storage::database_snapshot::DatabaseSnapshot;
+use crate::storage::group_state::{GroupState, decode};
+use crate::storage::key_layout::KeySpace;
+use crate::storage::read_meter;
+use crate::storage::read_meter::LOOKUP_BYTES;
+use crate::storage::scan::{Scan, ScanSource};
+use crate::storage::state_key::StateKey;
+
+/// Fields that a listing of objects steps over before it seeks to the next object. A step is cheap and most
+/// objects are small. A seek costs a search, but some objects have millions of fields.
+const STEPS_BEFORE_SEEK: usize = 8;
+/// Size of the values that a page of objects steps over. The database reads them, because they lie between the heads.
+const SKIPPED_BYTES_MAX: usize = 8 * MIB;
+/// An object is not cached whole if reading it costs more, because of its deleted fields.
+const LOAD_BYTES_MAX: u64 = 512 * KIB as u64;
+
+/// Sorts after the hidden records of an object, and before the keys of all fields: see `field_times.rs`.
+const AFTER_HIDDEN_RECORDS: &str = "\u{2}";
+
+/// Reads one partition.
+///
+/// A reader from [`crate::Partition::reader`] reads the newest state at each call. One from
+/// [`crate::Partition::snapshot`] reads the same state at all calls. Several reads that must be consistent
+/// need the latter: otherwise the object may change between two calls, or its old fields may be
+/// garbage-collected. For reads of a single object, [`crate::Partition::object_snapshot`] is cheaper.
+#[derive(Clone)]
+pub struct Reader(Source);
+
+#[derive(Clone)]
+enum Source {
+    Newest(Arc<GroupState>),
+    Snapshot {
+        snapshot: Arc<DatabaseSnapshot>,
+        space: KeySpace,
+    },
+    Object(ObjectView),
+}
+
+/// One state of an object, which is whole in memory. Everything else is read from the newest state.
+#[derive(Clone)]
+struct ObjectView {
+    group: Arc<GroupState>,
+    class: u64,
+    object: ObjectId,
+    cached: Arc<CachedObject>,
+}
+
+impl Reader {
+    /// Reads the newest state at each call.
+    pub(crate) fn newest(group: Arc<GroupState>) -> Self {
+        Self(Source::Newest(group))
+    }
+
+    /// Reads the current state at all calls.
+    pub(crate) fn snapshot(group: &GroupState) -> Self {
+        // The generation must be read first. If another one is activated in between, the snapshot still
+        // contains this one.
+        let space = group.space();
+        Self::in_snapshot(Arc::new(DatabaseSnapshot::take(group.db())), space)
+    }
+
+    /// Reads one generation in a snapshot, which was taken after the generation was read.
+    pub(crate) fn in_snapshot(snapshot: Arc<DatabaseSnapshot>, space: KeySpace) -> Self {
+        Self(Source::Snapshot { snapshot, space })
+    }
+
+    /// Reads the current state of an object at all calls, from memory if it is there.
+    pub(crate) fn object_snapshot(
+        group: &Arc<GroupState>,
+        class: u64,
+        object: &ObjectId,
+    ) -> Result<Self, OdgmError> {
+        let newest = Self::newest(group.clone());
+        let cached = match newest.cached(class, object) {
+            None => newest.load(class, object)?,
+            cached => cached,
+        };
+        let Some(cached) = cached.filter(|cached| cached.is_whole()) else {
+            return Ok(Self::snapshot(group));
+        };
+        Ok(Self(Source::Object(ObjectView {
+            group: group.clone(),
+            class,
+            object: object.clone(),
+            cached,
+        })))
+    }
+
+    /// The object's version and the generation of its fields. `None` if the object does not exist.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn head(&self, class: u64, object: &ObjectId) -> Result<Option<Head>, OdgmError> {
+        let cached = match self.cached(class, object) {
+            None => self.load(class, object)?,
+            cached => cached,
+        };
+        match cached {
+            Some(cached) => Ok(Some(cached.head())),
+            None => self.stored_head(class, object),
+        }
+    }
+
+    /// An object, if it is in memory.
+    fn cached(&self, class: u64, object: &ObjectId) -> Option<Arc<CachedObject>> {
+        match &self.0 {
+            Source::Object(view) if view.class == class && view.object == *object => {
+                Some(view.cached.clone())
+            }
+            Source::Newest(group) | Source::Object(ObjectView { group, .. }) => {
+                group.cached.object(class, object.as_str())
+            }
+            Source::Snapshot { .. } => None,
+        }
+    }
+
+    /// Loads an object into memory, if it is read often and does not change meanwhile.
+    fn load(&self, class: u64, object: &ObjectId) -> Result<Option<Arc<CachedObject>>, OdgmError> {
+        let Source::Newest(group) = &self.0 else {
+            return Ok(None);
+        };
+        let Some(load) = group.cached.begin_load(class, object.as_str()) else {
+            return Ok(None);
+        };
+        let Some(head) = self.stored_head(class, object)? else {
+            return Ok(None);
+        };
+        let range = FieldRange::first(WHOLE_FIELDS_MAX, WHOLE_BYTES_MAX);
+        let read = || self.stored_fields(class, object, &head, range);
+        let page = read_meter::read_within(LOAD_BYTES_MAX, read).transpose()?;
+        let (fields, more) = page.unwrap_or((Vec::new(), true));
+        let loaded = CachedObject::with_fields(head, fields, more);
+        Ok(group.cached.end_load(&load, class, object.as_str(), loaded))
+    }
+
+    fn stored_head(&self, class: u64, object: &ObjectId) -> Result<Option<Head>, OdgmError> {
+        let key = self.space().head(class, object.as_str());
+        self.get(&key)?
+            .map(|bytes| decode(&bytes, "an object's head"))
+            .transpose()
+    }
+
+    /// The stored outcome of a call. `None` if the call has not taken effect, or its outcome has expired.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn stored_outcome(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        invocation: &str,
+    ) -> Result<Option<StoredOutcome>, OdgmError> {
+        let space = self.space();
+        let Some(bytes) = self.get(&space.stored_outcome(class, object.as_str(), invocation))?
+        else {
+            return Ok(None);
+        };
+        let record: StoredOutcomeRecord = decode(&bytes, "the stored outcome of a call")?;
+        Ok(Some(record.into()))
+    }
+
+    /// A field's value. `None` if the object has no such field. `head` is the object's head from the same
+    /// reader.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn field(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        head: &Head,
+        key: &FieldKey,
+    ) -> Result<Option<Bytes>, OdgmError> {
+        self.value(class, object, head, key.as_str())
+    }
+
+    /// As [`Self::field`], for a key that may be invalid: no object has it.
+    pub(crate) fn value(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        head: &Head,
+        key: &str,
+    ) -> Result<Option<Bytes>, OdgmError> {
+        if let Some(cached) = self.cached(class, object)
+            && let Some(fields) = cached.fields(head.field_generation)
+        {
+            read_meter::check()?;
+            let value = fields.get(key).cloned();
+            read_meter::count(key.len() + value.as_ref().map_or(0, Bytes::len));
+            return Ok(value);
+        }
+        let key = self
+            .space()
+            .field(class, object.as_str(), head.field_generation, key);
+        Ok(self.get(&key)?.map(|bytes| Bytes::copy_from_slice(&bytes)))
+    }
+
+    /// Whether the object has a timer of this name.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn has_timer(&self, class: u64, object: &ObjectId, name: &str) -> Result<bool, OdgmError> {
+        Ok(self.timer_due_ms(class, object, name)?.is_some())
+    }
+
+    /// When the object's timer of this name is due, by the partition's clock. `None` if there is none.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn timer_due_ms(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        name: &str,
+    ) -> Result<Option<u64>, OdgmError> {
+        let key =
+            self.space()
+                .message_record(&message_keys::timer_name(class, object.as_str(), name));
+        let at = self
+            .get(&key)?
+            .map(|bytes| decode::<ReadyKey>(&bytes, "the name of a timer"))
+            .transpose()?;
+        Ok(at.map(|at| at.at_ms))
+    }
+
+    /// Number and size of the object's messages that are not due yet.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn timer_totals(&self, class: u64, object: &str) -> Result<TimerTotals, OdgmError> {
+        let key = self
+            .space()
+            .message_record(&message_keys::timer_totals(class, object));
+        let totals = self
+            .get(&key)?
+            .map(|bytes| decode(&bytes, "the number of an object's timers"));
+        Ok(totals.transpose()?.unwrap_or_default())
+    }
+
+    /// Returns a page of the object's fields in key order, and whether more follow.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn fields(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        head: &Head,
+        range: FieldRange<'_>,
+    ) -> Result<(Vec<Field>, bool), OdgmError> {
+        let after = range.after.max(AFTER_HIDDEN_RECORDS);
+        self.records(class, object, head, FieldRange { after, ..range })
+    }
+
+    /// Like [`Self::fields`], with the hidden records before the fields.
+    pub(crate) fn records(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        head: &Head,
+        range: FieldRange<'_>,
+    ) -> Result<(Vec<Field>, bool), OdgmError> {
+        if let Some(cached) = self.cached(class, object)
+            && let Some(fields) = cached.fields(head.field_generation)
+        {
+            return Ok(fields.page(range));
+        }
+        self.stored_fields(class, object, head, range)
+    }
+
+    fn stored_fields(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        head: &Head,
+        range: FieldRange<'_>,
+    ) -> Result<(Vec<Field>, bool), OdgmError> {
+        let FieldRange {
+            prefix,
+            after,
+            items,
+            bytes,
+        } = range;
+        let space = self.space();
+        let all = space.fields_prefix(class, object.as_str(), head.field_generation, "");
+        let first = space.fields_prefix(class, object.as_str(), head.field_generation, prefix);
+        let mut start = space.field(class, object.as_str(), head.field_generation, after);
+        if after.is_empty() || start < first {
+            start.clone_from(&first);
+        } else {
+            start.push(0); // the first key that is greater than `after`
+        }
+        let mut records = self.scan(start, first)?;
+        let mut page = Vec::new();
+        let mut total = 0;
+        while let Some((key, value)) = records.item() {
+            read_meter::count(key.len() + value.len());
+            total += key.len() - all.len() + value.len();
+            if page.len() == items || (total > bytes && !page.is_empty()) {
+                return Ok((page, true));
+            }
+            let key = std::str::from_utf8(&key[all.len()..])
+                .map_err(|error| OdgmError::corrupt("a field's key", error))?;
+            page.push(Field {
+                key: key.to_owned(),
+                value: Bytes::copy_from_slice(value),
+            });
+            read_meter::check()?;
+            records.advance();
+        }
+        records
+            .status()
+            .map_err(OdgmError::database("read the state"))?;
+        Ok((page, false))
+    }
+
+    /// Returns a page of the class's objects in id order, and whether more follow.
+    ///
+    /// The page has at most `items` objects whose ids begin with `prefix` and are greater than `after`; an
+    /// empty `after` means from the beginning. It ends early if the objects are large, but is not empty then.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn objects(
+        &self,
+        class: u64,
+        prefix: &str,
+        after: &str,
+        items: usize,
+    ) -> Result<(Vec<ObjectEntry>, bool), OdgmError> {
+        self.objects_within(class, prefix, after, items, SKIPPED_BYTES_MAX)
+    }
+
+    /// As [`Self::objects`]. The page ends early after values of more than `bytes_max`.
+    pub(crate) fn objects_within(
+        &self,
+        class: u64,
+        prefix: &str,
+        after: &str,
+        items: usize,
+        bytes_max: usize,
+    ) -> Result<(Vec<ObjectEntry>, bool), OdgmError> {
+        let space = self.space();
+        let first = space.objects_prefix(class, prefix);
+        let start = if after.is_empty() {
+            first.clone()
+        } else {
+            end_of_object(space, class, after).max(first.clone())
+        };
+        let mut records = self.scan(start, first)?;
+        let mut page: Vec<ObjectEntry> = Vec::new();
+        let mut steps = 0;
+        let mut bytes = 0;
+        while let Some((key, value)) = records.item() {
+            read_meter::count(key.len() + value.len());
+            read_meter::check()?;
+            bytes += value.len();
+            let (_, parsed) = StateKey::parse(key)
+                .ok_or_else(|| OdgmError::corrupt("a state key", "its form"))?;
+            match parsed {
+                StateKey::Head { object, .. } => {
+                    if page.len() == items || (bytes > bytes_max && !page.is_empty()) {
+                        return Ok((page, true));
+                    }
+                    let head = Head::decode(value)
+                        .map_err(|error| OdgmError::corrupt("an object's head", error))?;
+                    page.push(ObjectEntry {
+                        id: object,
+                        tag: head.tag,
+                    });
+                    steps = 0;
+                    records.advance();
+                }
+                StateKey::Field { object, .. } if steps == STEPS_BEFORE_SEEK => {
+                    steps = 0;
+                    records.seek(&end_of_object(space, class, &object));
+                }
+                _ => {
+                    steps += 1;
+                    records.advance();
+                }
+            }
+        }
+        records
+            .status()
+            .map_err(OdgmError::database("read the state"))?;
+        Ok((page, false))
+    }
+
+    pub(crate) fn space(&self) -> KeySpace {
+        match &self.0 {
+            Source::Newest(group) | Source::Object(ObjectView { group, .. }) => group.space(),
+            Source::Snapshot { space, .. } => *space,
+        }
+    }
+
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, OdgmError> {
+        read_meter::check()?;
+        let file_bytes = read_meter::file_bytes();
+        let value = match &self.0 {
+            Source::Newest(group) | Source::Object(ObjectView { group, .. }) => group.db().get(key),
+            Source::Snapshot { snapshot, .. } => snapshot
+                .view()
+                .get_pinned(key)
+                .map_err(OdgmError::database("read the state")),
+        }?;
+        // An absent key that passes a filter costs the block of the next record.
+        let block_bytes = || (read_meter::file_bytes() - file_bytes) as usize;
+        read_meter::count(LOOKUP_BYTES + value.as_deref().map_or_else(block_bytes, <[u8]>::len));
+        Ok(value)
+    }
+
+    /// The records from `start` to the last one whose key begins with `prefix`, which must end within an id or a field's name.
+    fn scan(&self, start: Vec<u8>, mut prefix: Vec<u8>) -> Result<Scan<'_>, OdgmError> {
+        read_meter::check()?;
+        read_meter::count(LOOKUP_BYTES);
+        prefix.push(u8::MAX); // behind all text
+        Ok(self.scan_source().scan_between(start..prefix))
+    }
+
+    pub(crate) fn scan_source(&self) -> ScanSource<'_> {
+        match &self.0 {
+            Source::Newest(group) | Source::Object(ObjectView { group, .. }) => group.db().newest(),
+            Source::Snapshot { snapshot, .. } => ScanSource {
+                db: snapshot.db(),
+                snapshot: Some(snapshot.view()),
+            },
+        }
+    }
+}
+
+/// A key after all records of an object and before those of the next one.
+fn end_of_object(space: KeySpace, class: u64, object: &str) -> Vec<u8> {
+    let mut key = space.object_prefix(class, object);
+    key.push(u8::MAX);
+    key
+}

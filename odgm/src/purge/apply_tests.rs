@@ -1,0 +1,281 @@
+//! A purge deletes what belongs to its class, and nothing else. Afterwards no commit to the class takes effect.
+
+#![allow(clippy::unwrap_used)]
+
+use std::sync::Arc;
+
+use oprc_types::catalog::CLUSTER_VERSION;
+use oprc_types::wire::Tag;
+
+use super::*;
+use crate::commit::{Change, CommitReply, Rejection};
+use crate::locks::apply::{BeginLock, LockChange};
+use crate::messaging::apply::{Message, MessageTransaction, OutgoingMessage, purge_timers, send};
+use crate::storage::records::{AppliedRecord, CommitRecord, LogIdRecord};
+use crate::testing::{TestDataDir, applied, apply_at, commit, message_entry};
+
+/// Applies a step of a purge as the entry at `index`.
+fn purge(group: &Arc<GroupState>, index: u64, purge: &PurgeClass) {
+    let mut messages = MessageTransaction::new(&**group, group.space().group, index, 0);
+    purge_timers(&mut messages, purge.class, &purge.timers).unwrap();
+    let mut batch = WriteBatch::default();
+    group.put_purge(&mut batch, purge).unwrap();
+    group.put_messages(&mut batch, messages);
+    let last_applied = Some(LogIdRecord { term: 1, index });
+    group
+        .write(
+            batch,
+            &AppliedRecord {
+                format: CLUSTER_VERSION,
+                last_applied,
+                ..AppliedRecord::default()
+            },
+        )
+        .unwrap();
+}
+
+/// Number of records of a class's objects.
+fn records(group: &GroupState, class: u64) -> usize {
+    group
+        .keys(&group.space().class_prefix(class), usize::MAX)
+        .unwrap()
+        .len()
+}
+
+fn create(class: u64, object: &str) -> CommitRecord {
+    CommitRecord {
+        class,
+        ..commit(object, Tag::default(), Change::Merge, &[("x", Some("1"))])
+    }
+}
+
+#[test]
+fn purged_class_is_empty_and_rejects_commits() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    for (index, class) in (1..).zip([1, 2, 3]) {
+        let tag = applied(&group, index, create(class, "a"));
+        let second = commit("a", tag, Change::Replace, &[("x", Some("2"))]);
+        applied(&group, index + 10, CommitRecord { class, ..second });
+    }
+    assert_eq!(group.unpurged_classes().unwrap(), [1, 2, 3]);
+    let step = PurgeClass {
+        class: 2,
+        revision: 9,
+        ..PurgeClass::default()
+    };
+    purge(&group, 20, &step);
+    assert_eq!([1, 2, 3].map(|class| records(&group, class)), [3, 0, 3]);
+    assert_eq!(
+        group.unpurged_classes().unwrap(),
+        [1, 2, 3],
+        "timers may be left"
+    );
+    purge(
+        &group,
+        21,
+        &PurgeClass {
+            is_last: true,
+            ..step.clone()
+        },
+    );
+    assert_eq!(group.unpurged_classes().unwrap(), [1, 3]);
+    // a turn that began before the purge, and another leader that repeats the purge
+    let late = apply_at(&group, 22, &[create(2, "b"), create(3, "b")]);
+    assert_eq!(
+        late[0],
+        CommitReply::Rejected(Rejection::Revision { current: 9 })
+    );
+    assert!(matches!(late[1], CommitReply::Committed(_)));
+    purge(&group, 23, &step);
+    assert_eq!(
+        (group.unpurged_classes().unwrap(), records(&group, 2)),
+        (vec![1, 3], 0)
+    );
+}
+
+#[test]
+fn object_of_a_turn_that_ends_during_the_purge_is_deleted() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    let hold = LockChange::Begin(BeginLock {
+        id: 7,
+        ..BeginLock::default()
+    });
+    let begin = CommitRecord {
+        class: 2,
+        hold: Some(hold),
+        ..commit("a", Tag::default(), Change::Keep, &[])
+    };
+    applied(&group, 1, begin);
+    let step = PurgeClass {
+        class: 2,
+        revision: 9,
+        ..PurgeClass::default()
+    };
+    purge(&group, 2, &step);
+    assert_eq!(group.locked_objects(2, 9, usize::MAX).unwrap(), ["a"]);
+    applied(
+        &group,
+        3,
+        CommitRecord {
+            hold: Some(LockChange::End(7)),
+            ..create(2, "a")
+        },
+    );
+    assert!(records(&group, 2) > 0);
+    purge(
+        &group,
+        4,
+        &PurgeClass {
+            is_last: true,
+            ..step
+        },
+    );
+    assert_eq!(
+        (records(&group, 2), group.unpurged_classes().unwrap()),
+        (0, vec![])
+    );
+}
+
+#[test]
+fn only_timers_of_the_class_are_deleted() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    message_entry(&group, 1, 1_000, |messages| {
+        for n in 0..10 {
+            let message = Message {
+                from_class: "S".into(),
+                from_object: format!("s{n}"),
+                class: "R".into(),
+                object: "r".into(),
+                method: "m".into(),
+                ..Message::default()
+            };
+            let outgoing = OutgoingMessage {
+                message,
+                to_group: 1,
+                due_ms: 9_000,
+                key: Some("k".into()),
+            };
+            send(messages, 1 + n % 2, &outgoing).unwrap();
+        }
+    });
+    let search = |classes: &[u64], from, items, bytes| {
+        let classes: BTreeSet<u64> = classes.iter().copied().collect();
+        group
+            .timers_of_classes(&classes, from, items, bytes)
+            .unwrap()
+    };
+    let both = search(&[1, 2], ReadyKey::default(), 99, usize::MAX).found;
+    assert_eq!([both[&1].len(), both[&2].len()], [5, 5]);
+    let mut found = Vec::new();
+    let mut next = Some(ReadyKey::default());
+    while let Some(from) = next {
+        let scan = search(&[2], from, 3, usize::MAX);
+        assert!(scan.found.values().flatten().count() <= 3);
+        found.extend(scan.found.into_values().flatten());
+        next = scan.next;
+    }
+    assert_eq!(found, both[&2]);
+    let first = search(&[2], ReadyKey::default(), 99, 1);
+    assert!(
+        first.found.is_empty(),
+        "a timer of class 1 uses up the size"
+    );
+    let second = search(&[2], first.next.unwrap(), 99, 1);
+    assert_eq!(second.found[&2], found[..1]);
+    let all = group
+        .scan(
+            &message_keys::timers_prefix(),
+            &message_keys::timers_prefix(),
+            99,
+        )
+        .unwrap();
+    let all: Vec<ReadyKey> = all
+        .iter()
+        .filter_map(|(key, _)| message_keys::parse_timer(key))
+        .collect();
+    let step = PurgeClass {
+        class: 2,
+        revision: 9,
+        timers: all,
+        is_last: true,
+        ..PurgeClass::default()
+    };
+    purge(&group, 2, &step);
+    assert_eq!(
+        group.queue_depths(99, 0).unwrap().timers,
+        5,
+        "those of class 1 remain"
+    );
+    let left = search(&[2], ReadyKey::default(), 99, usize::MAX);
+    assert!(left.found.is_empty());
+}
+
+#[test]
+fn purged_class_counts_until_its_objects_and_due_timers_are_gone() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    for class in [1, 2] {
+        applied(&group, class, create(class, "a"));
+    }
+    message_entry(&group, 3, 1_000, |messages| {
+        send(messages, 2, &OutgoingMessage::expiry("C", "a", 1, 9_000)).unwrap();
+    });
+    let counted = || [1, 2, 3].map(|class| !group.usage().of(class).is_zero());
+    assert_eq!(counted(), [true, true, false]);
+    let step = |class, is_last| PurgeClass {
+        class,
+        revision: 9,
+        is_last,
+        ..PurgeClass::default()
+    };
+    purge(&group, 4, &step(1, false));
+    purge(&group, 5, &step(2, true));
+    assert_eq!(counted(), [false, true, false]);
+    let timer = group.first_timer_in(ReadyKey::default()..ReadyKey::END);
+    let timers = vec![timer.unwrap().unwrap().key];
+    purge(
+        &group,
+        6,
+        &PurgeClass {
+            timers,
+            ..step(2, true)
+        },
+    );
+    assert_eq!(counted(), [false; 3]);
+}
+
+#[test]
+fn class_with_only_a_schedule_is_found() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    for (class, name) in [(2, "a"), (2, "b"), (300, "a")] {
+        let key = message_keys::schedule(class, name);
+        let key = group.space().message_record(&key);
+        group.db.db.put(key, [8, 1]).unwrap();
+    }
+    assert_eq!(group.classes_with_schedules().unwrap(), [2, 300]);
+}
+
+#[test]
+fn object_locks_of_one_entry_have_a_limited_size_with_their_timers() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    for (id, object) in (1..).zip(["a", "b", "c"]) {
+        let hold = Some(LockChange::Begin(BeginLock {
+            id,
+            turn: vec![0; 100].into(),
+            ..BeginLock::default()
+        }));
+        let unchanged = commit(object, Tag::default(), Change::Keep, &[]);
+        applied(&group, id, CommitRecord { hold, ..unchanged });
+    }
+    let count = |bytes| group.locked_objects(1, 9, bytes).unwrap().len();
+    assert_eq!([300, 299, 1].map(count), [3, 2, 1]);
+    message_entry(&group, 4, 1_000, |messages| {
+        send(messages, 1, &OutgoingMessage::expiry("C", "c", 1, 9_000)).unwrap();
+    });
+    assert_eq!(count(300), 2);
+}

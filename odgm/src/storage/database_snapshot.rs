@@ -5,6 +5,7 @@ use std::sync::Arc;
 use rocksdb::ReadOptions;
 use self_cell::self_cell;
 
+use super::scan::ScanSource;
 use super::state_db::{StateDb, StateIterator};
 
 type Borrowed<'db> = rocksdb::Snapshot<'db>;
@@ -27,6 +28,14 @@ impl DatabaseSnapshot {
     /// The state database, for reads of its newest state.
     pub(crate) fn db(&self) -> &Arc<StateDb> {
         self.borrow_owner()
+    }
+
+    /// For reads of the snapshot.
+    pub(crate) fn source(&self) -> ScanSource<'_> {
+        ScanSource {
+            db: self.db(),
+            snapshot: Some(self.view()),
+        }
     }
 
     /// An iterator over the records of the snapshot.

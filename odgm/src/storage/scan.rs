@@ -1,19 +1,198 @@
-//! An iterator over the state that accounts for the deleted keys that it steps over.
+//! The one way to get and to scan records of the state.
 //!
+//! ```text
+//! let state = db.newest();                                  // or `snapshot.source()`
+//! let head: Option<Head> = state.get(&key)?;
+//! let all: Vec<Outbox> = state.prefix(prefix).values().collect::<Result<_, _>>()?;
+//! let last = state.range(from..to).reversed().keys().next().transpose()?;
+//! let (items, has_more) = state.prefix(prefix).after(&key).page(100, bytes_max, |_, value| decode(value))?;
+//!
+//! let mut records = state.prefix(prefix).starting_at(key);  // without copies; also has `seek`
+//! while let Some((key, value)) = records.next_record()? { .. }
+//! ```
+//!
+//! A scan checks the status of the database and the [`read_meter`], and counts its bytes there.
 //! Any number of deleted keys can lie between two records, so a single move can take 100 ms. Therefore these keys
 //! count in the [`read_meter`], its limit also ends a move, and a range with many of them is compacted.
 
+use std::any::type_name;
+use std::iter::from_fn;
 use std::mem::take;
 use std::ops::{Deref, Range};
 
-use rocksdb::{ErrorKind, ReadOptions, Snapshot};
+use prost::Message;
+use rocksdb::{DBPinnableSlice, ErrorKind, ReadOptions, Snapshot};
 
 use super::dense_deletions::SKIPPED_KEYS_MAX;
 use super::key_encoding::prefix_end;
+use super::key_layout::STATE_PREFIX_BYTES;
 use super::read_meter::{self, SKIPPED_KEY_BYTES, skipped_keys};
 use super::state_db::{StateDb, StateIterator, scan_through};
+use crate::error::OdgmError;
 
-/// A positioned iterator. It has no `DerefMut`, so each move is counted.
+/// A key and its value.
+pub(crate) type RawRecord<'r> = (&'r [u8], &'r [u8]);
+
+/// Decodes a record. An error names its type.
+pub(crate) fn decode<R: Message + Default>(bytes: &[u8]) -> Result<R, OdgmError> {
+    R::decode(bytes).map_err(|error| OdgmError::corrupt(type_name::<R>(), error))
+}
+
+impl<'db> ScanSource<'db> {
+    /// The record of a key.
+    pub(crate) fn get<R: Message + Default>(self, key: &[u8]) -> Result<Option<R>, OdgmError> {
+        self.get_bytes(key)?.map(|bytes| decode(&bytes)).transpose()
+    }
+
+    /// The value of a key.
+    pub(crate) fn get_bytes(self, key: &[u8]) -> Result<Option<DBPinnableSlice<'db>>, OdgmError> {
+        let value = match self.snapshot {
+            Some(snapshot) => snapshot.get_pinned(key),
+            None => self.db.db.get_pinned(key),
+        };
+        value.map_err(OdgmError::database("read the state"))
+    }
+
+    /// The records whose keys begin with `prefix`.
+    pub(crate) fn prefix(self, prefix: Vec<u8>) -> Records<'db> {
+        let end = prefix_end(prefix.clone()).unwrap_or_default();
+        self.range(prefix..end)
+    }
+
+    /// The records of a range of keys, which may span classes and groups.
+    pub(crate) fn range(self, range: Range<Vec<u8>>) -> Records<'db> {
+        Records {
+            source: self,
+            range,
+            is_reversed: false,
+            fills_cache: true,
+            cursor: None,
+            is_sought: false,
+        }
+    }
+}
+
+/// A scan. It reads nothing before the first record is requested, and nothing behind the last requested one.
+pub(crate) struct Records<'db> {
+    source: ScanSource<'db>,
+    range: Range<Vec<u8>>,
+    is_reversed: bool,
+    fills_cache: bool,
+    cursor: Option<Scan<'db>>,
+    is_sought: bool,
+}
+
+impl Records<'_> {
+    /// Leaves out the keys below `key`.
+    pub(crate) fn starting_at(mut self, key: Vec<u8>) -> Self {
+        self.range.start = take(&mut self.range.start).max(key);
+        self
+    }
+
+    /// Leaves out the keys up to and including `key`.
+    pub(crate) fn after(self, key: &[u8]) -> Self {
+        self.starting_at([key, &[0]].concat())
+    }
+
+    /// Begins with the last record.
+    pub(crate) fn reversed(mut self) -> Self {
+        self.is_reversed = true;
+        self
+    }
+
+    /// Keeps what is read out of the block cache. For records that are read only once.
+    pub(crate) fn uncached(mut self) -> Self {
+        self.fills_cache = false;
+        self
+    }
+
+    /// Lets a forward scan continue with the first record from `key` on.
+    pub(crate) fn seek(&mut self, key: Vec<u8>) {
+        match &mut self.cursor {
+            Some(cursor) => {
+                cursor.seek(&key);
+                self.is_sought = true;
+            }
+            None => self.range.start = key,
+        }
+    }
+
+    /// The next key and value, without a copy.
+    pub(crate) fn next_record(&mut self) -> Result<Option<RawRecord<'_>>, OdgmError> {
+        read_meter::check()?;
+        if self.range.is_empty() {
+            return Ok(None);
+        }
+        if let Some(cursor) = &mut self.cursor
+            && !take(&mut self.is_sought)
+            && cursor.valid()
+        {
+            cursor.advance();
+        }
+        let cursor = self.cursor.get_or_insert_with(|| {
+            let Range { start, end } = self.range.clone();
+            let mut options = ReadOptions::default();
+            let class = start.get(..STATE_PREFIX_BYTES);
+            options.set_total_order_seek(
+                self.is_reversed || class.is_none_or(|class| !end.starts_with(class)),
+            );
+            options.set_iterate_range(start..end);
+            options.fill_cache(self.fills_cache);
+            self.source
+                .scan_range(options, self.range.clone(), self.is_reversed)
+        });
+        let Some((key, value)) = cursor.records.item() else {
+            cursor
+                .status()
+                .map_err(OdgmError::database("read the state"))?;
+            return Ok(None);
+        };
+        read_meter::count(key.len() + value.len());
+        Ok(Some((key, value)))
+    }
+
+    /// What `read` makes of each key and value. Stop at the first error: one of the database repeats.
+    pub(crate) fn map<T>(
+        mut self,
+        mut read: impl FnMut(&[u8], &[u8]) -> Result<T, OdgmError>,
+    ) -> impl Iterator<Item = Result<T, OdgmError>> {
+        from_fn(move || {
+            let record = self.next_record().transpose()?;
+            Some(record.and_then(|(key, value)| read(key, value)))
+        })
+    }
+
+    /// The keys.
+    pub(crate) fn keys(self) -> impl Iterator<Item = Result<Vec<u8>, OdgmError>> {
+        self.map(|key, _| Ok(key.to_vec()))
+    }
+
+    /// The decoded values.
+    pub(crate) fn values<R: Message + Default>(self) -> impl Iterator<Item = Result<R, OdgmError>> {
+        self.map(|_, value| decode(value))
+    }
+
+    /// Up to `limit` items, and whether more follow. Their values have at most `bytes_max`, unless the first one is larger.
+    pub(crate) fn page<T>(
+        mut self,
+        limit: usize,
+        bytes_max: usize,
+        mut read: impl FnMut(&[u8], &[u8]) -> Result<T, OdgmError>,
+    ) -> Result<(Vec<T>, bool), OdgmError> {
+        let mut items = Vec::new();
+        let mut bytes = 0;
+        while let Some((key, value)) = self.next_record()? {
+            bytes += value.len();
+            if items.len() == limit || (bytes > bytes_max && !items.is_empty()) {
+                return Ok((items, true));
+            }
+            items.push(read(key, value)?);
+        }
+        Ok((items, false))
+    }
+}
+
+/// To be removed, with `scan*` and `StateDb::records`: use [`Records`]. It has no `DerefMut`, so each move is counted.
 pub(crate) struct Scan<'db> {
     db: &'db StateDb,
     records: StateIterator<'db>,

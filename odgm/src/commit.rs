@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use oprc_types::error::Problem;
-use oprc_types::id::ObjectId;
 use oprc_types::wire::{Emitted, FieldWrite, Invoked, Tag, Written};
+use prost::Message as _;
 
+use crate::error::OdgmError;
 use crate::locks::apply::LockChange;
-use crate::messaging::apply::MessageEffects;
+use crate::messaging::apply::{MessageEffects, OutgoingMessage, ReleasedCall, SettleMessage};
 
 /// Maximum number of commits in one Raft entry. A new object's incarnation consists of the entry's position in the
 /// log and the commit's position in the entry, so there can be no more commits than positions.
@@ -14,33 +15,103 @@ pub(crate) const ENTRY_COMMITS_MAX: usize = 1 << INCARNATION_POSITION_BITS;
 /// The low bits of an incarnation, which contain the position in the entry. The others contain the position of the entry in the log.
 pub(crate) const INCARNATION_POSITION_BITS: u32 = 12;
 
-/// The result of one turn. It is written as a whole, or not at all.
-#[derive(Debug, Clone)]
+/// The result of one turn. It is written as a whole, or not at all. The log stores it in this form.
+#[derive(Clone, PartialEq, prost::Message)]
 pub struct Commit {
     /// The term in which the turn ran, from [`crate::Partition::leader_term`].
+    #[prost(uint64, tag = "1")]
     pub term: u64,
     /// The number of the object's class.
+    #[prost(uint64, tag = "2")]
     pub class: u64,
     /// The revision of the class whose code ran.
+    #[prost(uint64, tag = "3")]
     pub revision: u64,
     /// The object.
-    pub object: ObjectId,
+    #[prost(string, tag = "4")]
+    pub object: String,
     /// The version of the object that the turn has read; `(0, 0)` if the object did not exist.
+    #[prost(message, required, tag = "5")]
     pub base: Tag,
-    /// What happens to the object as a whole.
-    pub change: Change,
+    /// What happens to the object as a whole: a [`Change`].
+    #[prost(enumeration = "Change", tag = "6")]
+    pub change: i32,
     /// Fields to set, in this order. A field without a value is deleted. Empty with [`Change::Delete`].
+    #[prost(message, repeated, tag = "7")]
     pub writes: Vec<FieldWrite>,
     /// The invocation id, unique for the object.
+    #[prost(string, tag = "8")]
     pub invocation: String,
     /// The outcome to store for retries. With it, the call takes effect once, however often it is committed.
+    #[prost(message, optional, tag = "9")]
     pub outcome: Option<CommitOutcome>,
     /// Custom events that the guest has emitted.
+    #[prost(message, repeated, tag = "16")]
     pub emitted: Vec<Emitted>,
-    /// Messages to send, timers to cancel, and the message that the turn has processed.
-    pub messages: MessageEffects,
+    /// See [`MessageEffects::sends`].
+    #[prost(message, repeated, tag = "12")]
+    pub sends: Vec<OutgoingMessage>,
+    /// See [`MessageEffects::cancels`].
+    #[prost(string, repeated, tag = "13")]
+    pub cancels: Vec<String>,
+    /// See [`MessageEffects::settle`].
+    #[prost(message, optional, tag = "14")]
+    pub settle: Option<SettleMessage>,
+    /// See [`MessageEffects::released`].
+    #[prost(message, optional, boxed, tag = "25")]
+    pub released: Option<Box<ReleasedCall>>,
+    /// The turn neither read nor changed the object, so `base` is not compared with the object's version.
+    #[prost(bool, tag = "17")]
+    pub ignores_version: bool,
+    /// The commit cancels the asynchronous call `invocation`.
+    #[prost(bool, tag = "27")]
+    pub cancels_invocation: bool,
     /// Begins or ends the lock of the object.
+    #[prost(oneof = "LockChange", tags = "20, 21, 22, 23")]
     pub hold: Option<LockChange>,
+}
+
+impl Commit {
+    /// Replaces what the commit does with messages and timers. Cuts long texts in the problem of a settled message.
+    #[must_use]
+    pub fn with_messages(self, messages: MessageEffects) -> Self {
+        Self {
+            sends: messages.sends,
+            cancels: messages.cancels,
+            settle: messages.settle.map(SettleMessage::shortened),
+            released: messages.released,
+            ..self
+        }
+    }
+
+    /// The stored form of a commit that is to take effect later; see [`Self::from_bytes`].
+    pub fn to_bytes(&self) -> Bytes {
+        self.encode_to_vec().into()
+    }
+
+    /// Reads the form of [`Self::to_bytes`].
+    ///
+    /// # Errors
+    /// [`OdgmError::Corrupt`] if this build cannot read it.
+    pub fn from_bytes(bytes: &Bytes) -> Result<Self, OdgmError> {
+        Self::decode(bytes.clone()).map_err(|error| OdgmError::corrupt("a stored commit", error))
+    }
+
+    /// Whether the commit may cancel or send all timers of its object.
+    pub(crate) fn ends_all_timers(&self) -> bool {
+        self.change == Change::Delete as i32 || matches!(self.hold, Some(LockChange::End(_)))
+    }
+
+    /// The names of the timers that the commit cancels or replaces.
+    pub(crate) fn timer_names(&self) -> impl Iterator<Item = &str> {
+        let replaced = self.sends.iter().filter_map(|sent| sent.key.as_deref());
+        self.cancels.iter().map(String::as_str).chain(replaced)
+    }
+
+    /// The size in the log.
+    pub(crate) fn bytes(&self) -> usize {
+        self.encoded_len()
+    }
 }
 
 /// The outcome of a call, stored under its invocation id and returned to retries.

@@ -13,7 +13,7 @@ use super::*;
 use crate::commit::{Change, Commit, CommitReply};
 use crate::config::OdgmConfig;
 use crate::locks::apply::{BeginLock, LockChange};
-use crate::messaging::apply::{AcceptMessages, Message, MessageEffects};
+use crate::messaging::apply::{AcceptMessages, Message};
 use crate::partition::group_command::run_command;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::{SharedOperation, SplitLog};
@@ -37,18 +37,14 @@ fn set(partition: &Partition, object: &str, base: Tag, value: u64) -> Commit {
         term: partition.leader_term().unwrap(),
         class: 1,
         revision: 1,
-        object: id(object),
+        object: object.into(),
         base,
-        change: Change::Merge,
+        change: Change::Merge as i32,
         writes: vec![FieldWrite {
             key: "value".into(),
             value,
         }],
-        invocation: String::new(),
-        outcome: None,
-        emitted: Vec::new(),
-        messages: MessageEffects::default(),
-        hold: None,
+        ..Commit::default()
     }
 }
 
@@ -113,7 +109,7 @@ async fn full_disk_rejects_a_large_end_of_a_lock_unless_it_was_prepared() {
     let partition = odgm.partitions().remove(0);
     let group = partition.group();
     let begin = Commit {
-        change: Change::Keep,
+        change: Change::Keep as i32,
         writes: Vec::new(),
         hold: Some(LockChange::Begin(BeginLock {
             id: 7,

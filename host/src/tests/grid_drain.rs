@@ -33,8 +33,8 @@ async fn drained_partition_rejects_commits_until_the_next_deployment() {
         partition.commit(Commit {
             term: partition.leader_term().unwrap(),
             revision,
-            change: Change::Merge,
-            ..empty_commit(location.class, object.clone(), String::new())
+            change: Change::Merge as i32,
+            ..empty_commit(location.class, &object, String::new())
         })
     };
     let late = commit(host.revision).await.unwrap();

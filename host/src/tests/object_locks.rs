@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use oprc_odgm::{BeginLock, Change, Commit, CommitReply, LockChange, MessageEffects, Partition};
+use oprc_odgm::{BeginLock, Change, Commit, CommitReply, LockChange, Partition};
 use oprc_types::catalog::{Class, ClassSettings, StuckTurnPolicy};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, ObjectId};
@@ -100,15 +100,12 @@ pub(super) async fn hold(
         term: partition.leader_term().unwrap(),
         class: class.id,
         revision: class.revision,
-        object: ObjectId::parse(object).unwrap(),
+        object: object.into(),
         base: Tag::default(),
-        change: Change::Keep,
-        writes: Vec::new(),
+        change: Change::Keep as i32,
         invocation: invocation.into(),
-        outcome: None,
-        emitted: Vec::new(),
-        messages: MessageEffects::default(),
         hold: Some(LockChange::Begin(begin)),
+        ..Commit::default()
     };
     assert_eq!(
         partition.commit(commit).await.unwrap(),

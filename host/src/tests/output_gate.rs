@@ -200,12 +200,12 @@ async fn turns_built_on_failed_commits_run_again() {
                 term: partition.leader_term().unwrap(),
                 revision: host.revision,
                 base: host.tag(),
-                change: Change::Merge,
+                change: Change::Merge as i32,
                 writes: vec![FieldWrite {
                     key: "other".into(),
                     value: Some(Bytes::new()),
                 }],
-                ..empty_commit(class, ObjectId::parse("o").unwrap(), String::new())
+                ..empty_commit(class, &ObjectId::parse("o").unwrap(), String::new())
             };
             match partition.commit(commit).await.unwrap() {
                 CommitReply::Committed(_) => done += 1,

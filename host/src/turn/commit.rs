@@ -9,8 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_odgm::{
-    Change, Commit, CommitReply, Head, MessageEffects, OtherCommit, PendingCommit, Rejection,
-    StoredOutcome,
+    Change, Commit, CommitReply, Head, OtherCommit, PendingCommit, Rejection, StoredOutcome,
 };
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::error::{Code, Execution, Problem};
@@ -55,20 +54,13 @@ pub(super) struct ParticipantTurn {
 }
 
 /// A commit that changes nothing. Set what it is to change, and its term, which is 0.
-pub(crate) fn empty_commit(class: u64, object: ObjectId, invocation: String) -> Commit {
+pub(crate) fn empty_commit(class: u64, object: &ObjectId, invocation: String) -> Commit {
     Commit {
-        term: 0,
         class,
-        revision: 0,
-        object,
-        base: Tag::default(),
-        change: Change::Keep,
-        writes: Vec::new(),
+        object: object.as_str().to_owned(),
+        change: Change::Keep as i32,
         invocation,
-        outcome: None,
-        emitted: Vec::new(),
-        messages: MessageEffects::default(),
-        hold: None,
+        ..Commit::default()
     }
 }
 
@@ -84,16 +76,17 @@ pub(super) fn commit_of(
         term: snapshot.term,
         class: snapshot.location.class,
         revision: snapshot.location.revision,
-        object: snapshot.object.clone(),
+        object: snapshot.object.as_str().to_owned(),
         base: snapshot.base(),
-        change: write_set.change.change,
+        change: write_set.change.change as i32,
         writes: write_set.change.writes,
         invocation: invocation.to_owned(),
         outcome: write_set.outcome,
         emitted: write_set.events,
-        messages: write_set.messages,
         hold: write_set.hold,
+        ..Commit::default()
     }
+    .with_messages(write_set.messages)
 }
 
 /// Commits a write set that was computed from `snapshot`, in one log entry with those of the `participants`. `tasks` runs what

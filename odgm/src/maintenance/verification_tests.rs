@@ -19,7 +19,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::commit::{Change, Commit, CommitReply};
 use crate::config::{JoinConfig, OdgmConfig};
-use crate::messaging::apply::MessageEffects;
 use crate::node::Odgm;
 use crate::partition::handle::Partition;
 use crate::state_machine::CommittedState as _;
@@ -220,18 +219,14 @@ fn creation(term: u64, object: &str) -> Commit {
         term,
         class: 1,
         revision: 1,
-        object: id(object),
+        object: object.into(),
         base: Tag::default(),
-        change: Change::Merge,
+        change: Change::Merge as i32,
         writes: vec![FieldWrite {
             key: "x".into(),
             value: Some(RIGHT.into()),
         }],
-        invocation: String::new(),
-        outcome: None,
-        emitted: Vec::new(),
-        messages: MessageEffects::default(),
-        hold: None,
+        ..Commit::default()
     }
 }
 

@@ -129,7 +129,7 @@ impl Partition {
     /// # Errors
     /// `disk-full` or `overloaded` at a limit of the class; `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
     pub async fn commit(&self, commit: Commit) -> Result<CommitReply, Problem> {
-        self.commit_record(commit.into()).await
+        self.commit_record(commit).await
     }
 
     pub(crate) async fn commit_record(&self, commit: CommitRecord) -> Result<CommitReply, Problem> {
@@ -183,10 +183,9 @@ impl Partition {
 
     /// Arranges commits by partition: those to this one, beginning with `first`, and the other parts. No part is empty.
     fn parts(&self, first: Commit, rest: Vec<OtherCommit>) -> (Vec<CommitRecord>, Vec<OtherPart>) {
-        let mut own = vec![CommitRecord::from(first)];
+        let mut own = vec![first];
         let mut others: Vec<OtherPart> = Vec::new();
         for OtherCommit { partition, commit } in rest {
-            let commit = CommitRecord::from(commit);
             let number = partition.group();
             if number == self.group() {
                 own.push(commit);

@@ -30,20 +30,22 @@ fn partition(host: &Host) -> Arc<Partition> {
 async fn commit_to(partition: &Partition, object: &str) -> Result<CommitReply, Problem> {
     let record = commit(object, Tag::default(), Change::Merge, &[("x", Some("1"))]);
     partition
-        .commit(crate::commit::Commit {
-            term: partition.leader_term()?,
-            class: record.class,
-            revision: record.revision,
-            object: oprc_types::id::ObjectId::parse(object).unwrap(),
-            base: Tag::default(),
-            change: Change::Merge,
-            writes: record.writes,
-            invocation: String::new(),
-            outcome: None,
-            emitted: Vec::new(),
-            messages: crate::messaging::apply::MessageEffects::default(),
-            hold: None,
-        })
+        .commit(
+            crate::commit::Commit {
+                term: partition.leader_term()?,
+                class: record.class,
+                revision: record.revision,
+                object: object.into(),
+                base: Tag::default(),
+                change: Change::Merge as i32,
+                writes: record.writes,
+                invocation: String::new(),
+                outcome: None,
+                emitted: Vec::new(),
+                hold: None,
+            }
+            .with_messages(crate::messaging::apply::MessageEffects::default()),
+        )
         .await
 }
 

@@ -87,9 +87,9 @@ fn holding(
         class: class.id,
         revision: class.revision,
         hold: Some(hold),
-        messages: sending(sends),
         ..commit(partition, object, Tag::default(), Change::Keep, Vec::new())
     }
+    .with_messages(sending(sends))
 }
 
 async fn begin_lock(
@@ -115,7 +115,7 @@ async fn class_has_one_large_commit_in_the_log_at_a_time() {
         ..with(&partition, object, sending(Vec::new()))
     };
     let (first, second) = (large("a"), large("b"));
-    let object = first.object.clone();
+    let object = crate::common::id(&first.object);
     let _first = partition.submit(first).await.unwrap();
     let second = partition.submit(second).await.unwrap();
     let head = partition.reader().head(red.id, &object).unwrap();
@@ -169,7 +169,10 @@ async fn overdue_timers_all_fire_in_order() {
 
 /// Commits to an object of a class, at its current version.
 async fn change(partition: &Partition, class: &Class, commit: Commit) -> Result<(), Code> {
-    let head = partition.reader().head(class.id, &commit.object).unwrap();
+    let head = partition
+        .reader()
+        .head(class.id, &crate::common::id(&commit.object))
+        .unwrap();
     let commit = Commit {
         class: class.id,
         revision: class.revision,

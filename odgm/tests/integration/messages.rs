@@ -154,16 +154,14 @@ async fn only_the_first_turn_of_a_message_takes_effect() {
             sends,
             ..settlement.clone()
         };
-        Commit {
-            messages,
-            ..commit(
-                &partition,
-                "r",
-                tag(&partition.reader(), "r"),
-                Change::Merge,
-                vec![write("n", Some("1"))],
-            )
-        }
+        commit(
+            &partition,
+            "r",
+            tag(&partition.reader(), "r"),
+            Change::Merge,
+            vec![write("n", Some("1"))],
+        )
+        .with_messages(messages)
     };
     let before = turn();
     assert!(matches!(
@@ -222,12 +220,11 @@ async fn commit_with_only_messages_does_not_change_the_object() {
     let here = partition.group();
     committed(&partition, with(&partition, "s", MessageEffects::default())).await;
     let before = tag(&partition.reader(), "s");
-    let untouched = |base, sends| Commit {
-        messages: MessageEffects {
+    let untouched = |base, sends| {
+        commit(&partition, "s", base, Change::Keep, Vec::new()).with_messages(MessageEffects {
             sends,
             ..MessageEffects::default()
-        },
-        ..commit(&partition, "s", base, Change::Keep, Vec::new())
+        })
     };
     let reply = partition
         .commit(untouched(before, vec![outgoing("s", "r", here, "x")]))
@@ -243,7 +240,7 @@ async fn commit_with_only_messages_does_not_change_the_object() {
         CommitReply::Rejected(Rejection::Base { current: before })
     );
     let absent = Commit {
-        object: crate::common::id("absent"),
+        object: "absent".into(),
         ..untouched(Tag::default(), Vec::new())
     };
     assert_eq!(

@@ -11,8 +11,7 @@ use crate::common::{id, write};
 use futures::future::join_all;
 use oprc_mesh::testing::LocalNetwork;
 use oprc_odgm::{
-    Change, Commit, CommitOutcome, CommitReply, JoinConfig, MessageEffects, Odgm, OdgmConfig,
-    Partition,
+    Change, Commit, CommitOutcome, CommitReply, JoinConfig, Odgm, OdgmConfig, Partition,
 };
 use oprc_types::catalog::CatalogView;
 use oprc_types::wire::{AuditedOperation, Consistency, SplitLog, Tag};
@@ -173,18 +172,16 @@ fn increment_of(term: u64, base: Tag, nth: u64) -> Commit {
         term,
         class: 1,
         revision: 1,
-        object: id("counter"),
+        object: "counter".into(),
         base,
-        change: Change::Merge,
+        change: Change::Merge as i32,
         writes: vec![write("nth", Some(&nth.to_string()))],
         invocation: nth.to_string(),
         outcome: Some(CommitOutcome {
             retention_ms: 600_000,
             ..CommitOutcome::default()
         }),
-        emitted: Vec::new(),
-        messages: MessageEffects::default(),
-        hold: None,
+        ..Commit::default()
     }
 }
 

@@ -239,7 +239,7 @@ fn decision(
     Ok(Commit {
         term: snapshot.term,
         hold: Some(begin_lock(new_lock_id(), &snapshot.class, invoke, record)),
-        ..empty_commit(NO_CLASS, object, transaction.id.clone())
+        ..empty_commit(NO_CLASS, &object, transaction.id.clone())
     })
 }
 

@@ -75,7 +75,7 @@ async fn fence(partition: &Partition, request: DrainPartition) -> Result<(), Pro
     let commit = Commit {
         term: partition.leader_term()?,
         revision: request.revision,
-        ..empty_commit(request.class, object, String::new())
+        ..empty_commit(request.class, &object, String::new())
     };
     // Not `submit`: a purge is the remedy for a full disk.
     let pending = partition.submit_prepared(commit, Vec::new()).await?;

@@ -60,7 +60,7 @@ pub(in crate::turn) async fn finish_transaction(
             }
             finished?;
             // The term is set when it is proposed.
-            let end = empty_commit(key.class, key.object.clone(), held.invocation.clone());
+            let end = empty_commit(key.class, &key.object, held.invocation.clone());
             (end, false)
         }
     };

@@ -85,20 +85,16 @@ async fn store(
         let lock = new_lock_id();
         let record = PreparedChange {
             transaction: transaction.clone(),
-            commit: change.clone().into_bytes(),
+            commit: change.to_bytes(),
         };
         let record = TransactionRecord::Prepared(record);
 
-        // The timers must exist now, because the change can no longer be rejected later.
-        let messages = MessageEffects {
-            cancels: change.messages.cancels.clone(),
-            ..MessageEffects::default()
-        };
         let unchanged = commit_of(&snapshot, WriteSet::unchanged(), &transaction.id);
         commits.push(Commit {
             hold: Some(begin_lock(lock, &snapshot.class, call, record)),
-            messages,
-            ..unchanged
+            // The timers must exist now, because the change can no longer be rejected later.
+            cancels: change.cancels.clone(),
+            ..unchanged.with_messages(MessageEffects::default())
         });
         prepared.push(PreparedObject {
             ticket: turn.ticket,
@@ -201,10 +197,10 @@ pub(in crate::turn) async fn end_locks(
         commit.term = term;
         commit.hold = Some(LockChange::End(lock));
         if !is_committed {
-            commit.change = Change::Keep;
+            commit.set_change(Change::Keep);
             commit.writes.clear();
             commit.emitted.clear();
-            commit.messages = MessageEffects::default();
+            commit = commit.with_messages(MessageEffects::default());
         }
         tickets.push(ticket);
         commits.push(commit);

@@ -58,7 +58,7 @@ pub(crate) enum TransactionRecord {
 pub(crate) struct PreparedChange {
     #[prost(message, required, tag = "1")]
     pub(crate) transaction: Transaction,
-    /// See [`oprc_odgm::Commit::into_bytes`].
+    /// See [`oprc_odgm::Commit::to_bytes`].
     #[prost(bytes = "bytes", tag = "2")]
     pub(crate) commit: Bytes,
 }

@@ -373,7 +373,7 @@ impl DurableTurn {
                 self.turns.queue.admit(self.key.class, &self.key.name)?;
             }
             // If a timer has fired since the guest cancelled it, the turn must run again now, and not after its effects.
-            commit.messages.cancels = self.journal.found_timers();
+            commit.cancels = self.journal.found_timers();
         }
         commit.hold = Some(change);
         let mut proposal = Proposal::new(self.location.partition.submit(commit).await?);

@@ -23,7 +23,7 @@ pub(crate) use self::catalog_commands::{
 pub(crate) use self::catalog_state::{
     CatalogItem, CatalogRecord, ClassRecord, Counters, LastChanges,
 };
-pub(crate) use self::commits::{CommitBatch, CommitRecord};
+pub(crate) use self::commits::CommitBatch;
 pub(crate) use self::raft::{
     AppliedRecord, LogIdRecord, MembershipRecord, NumberRecord, PurgedRecord, TombstoneRecord,
     VoteRecord, VoterSet,
@@ -34,3 +34,4 @@ pub(crate) use self::shared_logs::{
     SharedOperation, SplitLog,
 };
 pub(crate) use self::verification::{VerificationRecord, VerifyReplicas};
+pub(crate) use crate::commit::Commit as CommitRecord;

@@ -33,16 +33,14 @@ pub(crate) fn outgoing(from: &str, to: &str, to_group: u64, payload: &str) -> Ou
 /// A commit that writes a field and has these effects.
 pub(crate) fn with(partition: &Partition, object: &str, messages: MessageEffects) -> Commit {
     let base = tag(&partition.reader(), object);
-    Commit {
-        messages,
-        ..commit(
-            partition,
-            object,
-            base,
-            Change::Merge,
-            vec![write("sent", Some("1"))],
-        )
-    }
+    commit(
+        partition,
+        object,
+        base,
+        Change::Merge,
+        vec![write("sent", Some("1"))],
+    )
+    .with_messages(messages)
 }
 
 pub(crate) fn sending(sends: Vec<OutgoingMessage>) -> MessageEffects {

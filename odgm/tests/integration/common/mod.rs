@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_odgm::{
-    Change, Commit, CommitReply, FieldRange, MessageEffects, NewRevision, Odgm, OdgmConfig,
-    Partition, Reader, Rejection,
+    Change, Commit, CommitReply, FieldRange, NewRevision, Odgm, OdgmConfig, Partition, Reader,
+    Rejection,
 };
 use oprc_types::catalog::ClassSettings;
 use oprc_types::id::{ClassName, Digest, ObjectId};
@@ -72,15 +72,12 @@ pub(crate) fn commit(
         term: partition.leader_term().unwrap(),
         class: 1,
         revision: 1,
-        object: id(object),
+        object: object.into(),
         base,
-        change,
+        change: change as i32,
         writes,
         invocation: "test".into(),
-        outcome: None,
-        emitted: Vec::new(),
-        messages: MessageEffects::default(),
-        hold: None,
+        ..Commit::default()
     }
 }
 

@@ -13,44 +13,34 @@
 //! After a crash, the state database has the content of its last flush. The later entries are replayed from
 //! the log.
 
-mod backup;
-mod bootstrap;
 mod catalog;
 mod class_storage;
-mod clock;
+mod cluster;
 mod commit;
 mod config;
-mod controller;
 mod error;
 mod events;
 mod group_metrics;
 mod idempotency;
 mod index;
-mod leadership_drain;
-mod load_statistics;
 mod locks;
-mod maintenance;
 mod messaging;
 mod metrics;
 mod node;
 mod objects;
 mod partition;
-mod peers;
-mod placement;
 mod purge;
-mod quorum_loss_recovery;
 mod raft;
-mod restored_cluster;
+mod recovery;
 mod startup;
 mod state_machine;
 mod storage;
 #[cfg(test)]
 mod testing;
-mod wrong_clock_handover;
 
 pub use catalog::client::Catalog;
 pub use catalog::new_revision::NewRevision;
-pub use clock::{Sleeper, advance_clock};
+pub use cluster::clock::{Sleeper, advance_clock};
 pub use commit::{
     Change, Commit, CommitOutcome, CommitReply, Head, Rejection, StoredOutcome, StoredResult,
 };
@@ -83,9 +73,10 @@ pub use objects::field_times::{is_time_record, time_record};
 pub use objects::reader::Reader;
 pub use partition::handle::Partition;
 pub use partition::submission::{CommitEnd, OtherCommit, PendingCommit};
-pub use quorum_loss_recovery::SurvivingHost;
-pub use raft::{AwakeGuard, BackupObjects, ObjectPart, ReplayedLogs, RestoredLog};
-pub use restored_cluster::RestoredCluster;
+pub use raft::{AwakeGuard, ReplayedLogs, RestoredLog};
+pub use recovery::backup_objects::{BackupObjects, ObjectPart};
+pub use recovery::quorum_loss::SurvivingHost;
+pub use recovery::restored_cluster::RestoredCluster;
 pub use startup::OpenedDataDir;
 pub use storage::log_writer::LogStats;
 pub use storage::{

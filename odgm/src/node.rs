@@ -18,19 +18,19 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::backup::{HostBackup, read_entries};
-use crate::bootstrap::{Bootstrap, join_cluster, wait_for_rejection};
 use crate::catalog::CATALOG_GROUP;
 use crate::catalog::client::Catalog;
+use crate::cluster::bootstrap::{Bootstrap, join_cluster, wait_for_rejection};
+use crate::cluster::leadership_drain::{LedGroup, drain};
+use crate::cluster::peers::peer_requests::PeerRequests;
 use crate::error::OdgmError;
-use crate::leadership_drain::{LedGroup, drain};
-use crate::maintenance::begin_verification;
 use crate::messaging::relay::while_leading;
 use crate::partition::handle::Partition;
 use crate::partition::leadership::HostLeaderships;
 use crate::partition::local_partitions::LocalPartitions;
-use crate::peers::peer_requests::PeerRequests;
 use crate::raft::{Group, GroupContext, RpcReceiver};
+use crate::recovery::backup::{HostBackup, read_entries};
+use crate::recovery::replica_verification::begin_verification;
 use crate::storage::log_writer::LogStats;
 
 /// The Object Data Grid Manager of a host: its partitions and its copy of the catalog.

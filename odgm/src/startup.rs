@@ -12,15 +12,20 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::backup::HostBackup;
-use crate::bootstrap::Bootstrap;
 use crate::catalog::client::Catalog;
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
+use crate::cluster::bootstrap::Bootstrap;
+use crate::cluster::controller::{ManagedGroup, PlanConfig, Reconciler, ReconcilerSignals};
+use crate::cluster::load_monitor::LoadMonitor;
+use crate::cluster::peers::no_peers::NoPeers;
+use crate::cluster::peers::peer_client::PeerClient;
+use crate::cluster::peers::peer_requests::PeerRequests;
+use crate::cluster::shared_logs::manage_logs;
+use crate::cluster::stall_monitor::monitor_stalls;
+use crate::cluster::wrong_clock_handover;
 use crate::config::{JoinConfig, OdgmConfig};
-use crate::controller::{ManagedGroup, PlanConfig, Reconciler, ReconcilerSignals};
 use crate::error::OdgmError;
 use crate::index::builder::maintain_indexes;
-use crate::maintenance::{LoadMonitor, ReplicaVerification, manage_logs, monitor_stalls};
 use crate::messaging::relay::{
     RelayContext, fire_timers, relay_messages, run_schedules, while_leading,
 };
@@ -28,18 +33,16 @@ use crate::node::{Odgm, led_groups};
 use crate::objects::garbage_collector;
 use crate::partition::leadership::HostLeaderships;
 use crate::partition::local_partitions::LocalPartitions;
-use crate::peers::no_peers::NoPeers;
-use crate::peers::peer_client::PeerClient;
-use crate::peers::peer_requests::PeerRequests;
 use crate::purge::leader::purge_classes;
 use crate::raft::{
     Group, GroupContext, GroupKind, RaftRpc, checkpoint, finish_destroying_replicas,
 };
+use crate::recovery::backup::HostBackup;
+use crate::recovery::replica_verification::ReplicaVerification;
 use crate::storage::cluster_identity::ClusterIdentity;
 use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::{CheckpointLimits, LogWriter};
 use crate::storage::{Store, compaction};
-use crate::wrong_clock_handover;
 
 /// Pause before the next attempt to delete data that other hosts may still need.
 const LEFTOVERS_RETRY_MS: u64 = 2_000;

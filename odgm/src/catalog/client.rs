@@ -24,8 +24,8 @@ use super::new_revision::NewRevision;
 use super::shared_catalog::SharedCatalog;
 use super::stale_deployments;
 use super::state::CatalogState;
+use crate::cluster::peers::peer_client::PeerClient;
 use crate::partition::problems::read_failed;
-use crate::peers::peer_client::PeerClient;
 use crate::raft::Group;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::{

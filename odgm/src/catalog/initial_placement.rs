@@ -1,7 +1,7 @@
 //! Distributes new logs over the hosts.
 //!
 //! Replicas compute the placement from the log, so this algorithm must never change. The catalog's leader
-//! improves placements later with [`crate::placement`], which may change.
+//! improves placements later with [`crate::cluster::placement`], which may change.
 
 use std::collections::BTreeMap;
 

@@ -33,12 +33,12 @@ impl AppendFlowControl {
 }
 
 impl HostWindow {
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.0.load(Ordering::Relaxed) >= WINDOW_BYTES
     }
 
     /// Adds the bytes of a request, even if the window is full.
-    pub(super) fn add(&self, bytes: usize) -> InFlightBytes {
+    pub(crate) fn add(&self, bytes: usize) -> InFlightBytes {
         self.0.fetch_add(bytes, Ordering::Relaxed);
         InFlightBytes {
             window: self.clone(),

@@ -25,13 +25,13 @@ pub(super) struct ArchivedEntries {
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct EntryRun {
     #[prost(uint64, tag = "1")]
-    pub(super) log: u64,
+    pub(crate) log: u64,
     /// The index of the first entry.
     #[prost(uint64, tag = "2")]
-    pub(super) first: u64,
+    pub(crate) first: u64,
     /// The entries as the log stores them.
     #[prost(bytes = "bytes", repeated, tag = "3")]
-    pub(super) entries: Vec<Bytes>,
+    pub(crate) entries: Vec<Bytes>,
 }
 
 impl Group {

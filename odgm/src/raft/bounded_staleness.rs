@@ -49,7 +49,7 @@ impl Staleness {
     }
 
     /// Records the last applied index.
-    pub(super) fn update(&self, applied: u64) {
+    pub(crate) fn update(&self, applied: u64) {
         self.0.lock().update(applied);
     }
 }

@@ -37,7 +37,7 @@ pub(super) struct Elections {
 }
 
 impl Elections {
-    pub(super) fn new(node: u64, raft: &Raft<TypeConfig, EntryApplier>) -> Self {
+    pub(crate) fn new(node: u64, raft: &Raft<TypeConfig, EntryApplier>) -> Self {
         Self {
             node,
             raft: raft.clone(),
@@ -97,7 +97,7 @@ impl Elections {
     }
 
     /// Begins an election with a pre-vote. It has no effect while this replica or a majority has granted a lease.
-    pub(super) async fn begin(self: Arc<Self>) {
+    pub(crate) async fn begin(self: Arc<Self>) {
         // An error means that the group has stopped.
         let _ = self.raft.trigger().elect(true).await;
     }

@@ -18,12 +18,12 @@ use tokio::sync::{Notify, watch};
 
 use super::log_codec;
 use super::partition_applier::numbers;
-use super::replica_verifier::{BegunVerification, ReplicaVerifier};
 use super::shared_log::{LogStates, SharedLog};
 use super::snapshot::{Snapshot, SnapshotBuilder, SnapshotData};
 use super::types::{Command, LogId, RaftEntry, Reply, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::catalog::SharedCatalog;
 use crate::error::OdgmError;
+use crate::recovery::replica_verifier::{BegunVerification, ReplicaVerifier};
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::{CatalogChange, SharedEntry, VerificationRecord, VerifyReplicas};
 use crate::storage::{GroupState, PartitionStates};
@@ -38,7 +38,7 @@ pub(crate) enum GroupKind {
 }
 
 /// openraft's state machine for one group.
-pub(super) struct EntryApplier {
+pub(crate) struct EntryApplier {
     group: Arc<GroupState>,
     kind: GroupKind,
     poison: Poison,
@@ -59,7 +59,7 @@ pub(super) struct EntryApplier {
 
 impl EntryApplier {
     /// Continues after the last applied entry of a group.
-    pub(super) fn open(
+    pub(crate) fn open(
         group: &Arc<GroupState>,
         kind: GroupKind,
         poison: &Poison,
@@ -107,7 +107,7 @@ impl EntryApplier {
         }
     }
 
-    pub(super) fn verifier(&self) -> &Arc<ReplicaVerifier> {
+    pub(crate) fn verifier(&self) -> &Arc<ReplicaVerifier> {
         &self.verifier
     }
 

@@ -35,7 +35,7 @@ impl CachedEntry {
 
 impl EntryCache {
     /// Adds the next entry of the log.
-    pub(super) fn push(&mut self, entry: RaftEntry, bytes: usize) {
+    pub(crate) fn push(&mut self, entry: RaftEntry, bytes: usize) {
         if self
             .entries
             .back()
@@ -94,7 +94,7 @@ impl EntryCache {
     }
 
     /// The index of the first cached entry. Older ones must be read from the disk.
-    pub(super) fn first(&self) -> Option<u64> {
+    pub(crate) fn first(&self) -> Option<u64> {
         self.entries.front().map(CachedEntry::index)
     }
 
@@ -108,7 +108,7 @@ impl EntryCache {
 
     /// The cached entries in `range`. Stops before the total exceeds `bytes_max`, but returns at least one
     /// entry if there is one.
-    pub(super) fn read(&self, range: Range<u64>, bytes_max: usize) -> Vec<RaftEntry> {
+    pub(crate) fn read(&self, range: Range<u64>, bytes_max: usize) -> Vec<RaftEntry> {
         let Some(first) = self.first() else {
             return Vec::new();
         };

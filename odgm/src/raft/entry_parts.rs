@@ -95,7 +95,7 @@ impl PartBuffer {
     ///
     /// # Errors
     /// The reason as text: the entry is too large, or it needs room on the disk and `has_room` is false.
-    pub(super) fn add(
+    pub(crate) fn add(
         &self,
         leader: u64,
         part: &EntryPart,
@@ -133,7 +133,7 @@ impl PartBuffer {
     ///
     /// # Errors
     /// The reason as text: parts are missing.
-    pub(super) fn take(&self, leader: u64, parts: AppendParts) -> Result<Append, String> {
+    pub(crate) fn take(&self, leader: u64, parts: AppendParts) -> Result<Append, String> {
         let AppendParts { append, bytes } = parts;
         let id = EntryId {
             leader,

@@ -17,7 +17,7 @@ use super::rpc_conversion::{
 use super::rpc_messages::{
     Append, AppendParts, Appended, Ballot, Body, Chunk, EntryPart, GroupMessage, Transfer, Voted,
 };
-use crate::clock::HostClock;
+use crate::cluster::clock::HostClock;
 use crate::storage::records::{AppliedRecord, LogIdRecord, VoteRecord};
 
 fn stored_entry() -> impl Strategy<Value = Bytes> {

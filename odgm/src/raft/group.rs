@@ -29,7 +29,6 @@ use super::log_store::LogStore;
 use super::network::Network;
 use super::peer_states::PeerStates;
 use super::quorum_contact::{QuorumContact, VoterRole};
-use super::replica_verifier::ReplicaVerifier;
 use super::request_handler::RequestHandler;
 use super::rpc::RaftRpc;
 use super::running_tasks::RunningTasks;
@@ -37,8 +36,9 @@ use super::shared_log::LogStates;
 use super::snapshot_receiver::SnapshotReceiver;
 use super::split_log_start;
 use super::types::{ReadError, TypeConfig};
-use crate::clock::PartitionClock;
+use crate::cluster::clock::PartitionClock;
 use crate::error::OdgmError;
+use crate::recovery::replica_verifier::ReplicaVerifier;
 use crate::storage::failure_latch::Poison;
 use crate::storage::{GroupState, PartitionStates};
 
@@ -224,11 +224,11 @@ impl Group {
         &self.hibernation
     }
 
-    pub(super) fn raft(&self) -> &Raft<TypeConfig, EntryApplier> {
+    pub(crate) fn raft(&self) -> &Raft<TypeConfig, EntryApplier> {
         &self.raft
     }
 
-    pub(super) fn log(&self) -> &GroupLog {
+    pub(crate) fn log(&self) -> &GroupLog {
         &self.log
     }
 
@@ -240,7 +240,7 @@ impl Group {
         &self.peers
     }
 
-    pub(super) fn verifier(&self) -> &Arc<ReplicaVerifier> {
+    pub(crate) fn verifier(&self) -> &Arc<ReplicaVerifier> {
         &self.verifier
     }
 

@@ -19,8 +19,8 @@ const LOST: &str = "part of the data directory was lost or replaced";
 
 /// The log of one group, shared by its writer and its readers.
 pub(super) struct GroupLog {
-    pub(super) group: u64,
-    pub(super) db: Arc<LogDb>,
+    pub(crate) group: u64,
+    pub(crate) db: Arc<LogDb>,
     pub(super) poison: Poison,
     pub(super) writer: LogWriter,
     /// The last entry of an earlier replica that this host has destroyed.
@@ -31,18 +31,18 @@ pub(super) struct GroupLog {
 
 /// The part of a log that is in memory.
 pub(super) struct LogMemory {
-    pub(super) vote: Option<RaftVote>,
+    pub(crate) vote: Option<RaftVote>,
     /// The last purged entry.
     pub(super) purged: Option<LogId>,
     /// The last entry; the last purged one if there is none after it.
-    pub(super) last: Option<LogId>,
+    pub(crate) last: Option<LogId>,
     pub(super) cache: EntryCache,
     pub(super) sizes: LogSizes,
 }
 
 impl GroupLog {
     /// Reads the vote and the ends of the log.
-    pub(super) fn open(
+    pub(crate) fn open(
         db: &Arc<LogDb>,
         writer: &LogWriter,
         poison: &Poison,

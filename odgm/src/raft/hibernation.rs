@@ -68,7 +68,7 @@ struct IdleSince {
 pub struct AwakeGuard(Arc<Hibernation>);
 
 impl AwakeGuard {
-    pub(super) fn new(hibernation: &Arc<Hibernation>) -> Self {
+    pub(crate) fn new(hibernation: &Arc<Hibernation>) -> Self {
         hibernation.users.fetch_add(1, Ordering::SeqCst);
         hibernation.wake();
         Self(hibernation.clone())
@@ -91,7 +91,7 @@ pub(super) struct SleepProposal {
 }
 
 impl Hibernation {
-    pub(super) fn new(group: u64, node: u64, raft: &Raft<TypeConfig, EntryApplier>) -> Self {
+    pub(crate) fn new(group: u64, node: u64, raft: &Raft<TypeConfig, EntryApplier>) -> Self {
         Self {
             group,
             node,

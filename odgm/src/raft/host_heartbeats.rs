@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::rpc_messages::Heartbeat;
-use crate::clock::HostClock;
-use crate::load_statistics::MachineLoads;
+use crate::cluster::clock::HostClock;
+use crate::cluster::load_statistics::MachineLoads;
 
 /// The heartbeats that this host sends and receives.
 pub(super) struct HostHeartbeats {
@@ -35,7 +35,7 @@ struct LastContact {
 }
 
 impl HostHeartbeats {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             process: RandomState::new().hash_one(()),
             started: Instant::now(),
@@ -54,7 +54,7 @@ impl HostHeartbeats {
     }
 
     /// A heartbeat of this host, for the current time.
-    pub(super) fn own(&self) -> Heartbeat {
+    pub(crate) fn own(&self) -> Heartbeat {
         let at_ms = self.started.elapsed().as_millis() as u64;
         Heartbeat {
             process: self.process,
@@ -65,7 +65,7 @@ impl HostHeartbeats {
     }
 
     /// Records a message of another host, and its heartbeat if it is one.
-    pub(super) fn record(&self, from: u64, heartbeat: Option<Heartbeat>) {
+    pub(crate) fn record(&self, from: u64, heartbeat: Option<Heartbeat>) {
         let at = Instant::now();
         // hosts also send heartbeats to themselves
         if let Some(heartbeat) = heartbeat.filter(|heartbeat| heartbeat.process != self.process) {

@@ -10,7 +10,7 @@ use super::super::config::lease;
 use super::super::log_codec::vote_record;
 use super::*;
 use crate::catalog::SharedCatalog;
-use crate::leadership_drain::{LedGroup, drain};
+use crate::cluster::leadership_drain::{LedGroup, drain};
 use crate::partition::handle::Partition;
 use crate::partition::leadership::HostLeaderships;
 use crate::partition::local_log::LocalLog;

@@ -7,11 +7,11 @@ use oprc_mesh::Priority;
 use oprc_types::id::NodeId;
 
 use super::group::Group;
-use super::replica_verifier::{BegunVerification, ChecksumState};
 use super::rpc_client::Destination;
 use super::snapshot::{Snapshot, SnapshotData};
 use super::snapshot_sender::{self, SnapshotReceiverGuard};
 use crate::error::OdgmError;
+use crate::recovery::replica_verifier::{BegunVerification, ChecksumState};
 
 impl Group {
     /// Fails if this replica is quarantined, because its state differed from that of most others.

@@ -24,10 +24,10 @@ pub(crate) struct LeaderWatch {
     /// The term of the last applied entry.
     pub(super) applied_term: watch::Receiver<u64>,
     /// See [`crate::storage::GroupState::watch_quarantine`].
-    pub(super) quarantine: watch::Receiver<Option<u64>>,
+    pub(crate) quarantine: watch::Receiver<Option<u64>>,
     pub(super) partitions: watch::Receiver<LogStates>,
     /// See [`Self::of_partition`].
-    pub(super) partition: Option<u64>,
+    pub(crate) partition: Option<u64>,
 }
 
 impl LeaderWatch {

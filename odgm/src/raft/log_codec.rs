@@ -30,7 +30,7 @@ const KIND_CATALOG: u8 = 3;
 const KIND_VERIFY: u8 = 4;
 const KIND_SHARED: u8 = 5;
 
-pub(super) fn log_id(record: LogIdRecord) -> LogId {
+pub(crate) fn log_id(record: LogIdRecord) -> LogId {
     let leader = leader_id_std::LeaderId::new(record.term, 0).to_committed();
     LogId::new(leader, record.index)
 }
@@ -42,7 +42,7 @@ pub(super) fn log_id_record(id: &LogId) -> LogIdRecord {
     }
 }
 
-pub(super) fn vote(record: VoteRecord) -> RaftVote {
+pub(crate) fn vote(record: VoteRecord) -> RaftVote {
     RaftVote {
         leader_id: leader_id_std::LeaderId::new(record.term, record.node),
         committed: record.committed,
@@ -80,7 +80,7 @@ fn membership_record(membership: &Membership) -> MembershipRecord {
 }
 
 /// The last applied entry and the membership of a record.
-pub(super) fn applied(record: &AppliedRecord) -> (Option<LogId>, StoredMembership) {
+pub(crate) fn applied(record: &AppliedRecord) -> (Option<LogId>, StoredMembership) {
     let members = record
         .membership
         .as_ref()

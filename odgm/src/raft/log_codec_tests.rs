@@ -46,7 +46,7 @@ fn cross_partition_commit() -> Command {
 }
 
 /// One entry of each kind that this build writes.
-pub(super) fn entries() -> Vec<RaftEntry> {
+pub(crate) fn entries() -> Vec<RaftEntry> {
     let voters = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([3, 4])];
     let commits = vec![commit(
         "a",

@@ -40,7 +40,7 @@ impl LogPins {
     }
 
     /// Whether the group's log is pinned.
-    pub(super) fn contains(&self, group: u64) -> bool {
+    pub(crate) fn contains(&self, group: u64) -> bool {
         let mut pins = self.0.lock();
         pins.retain(|_, pin| {
             pin.transfers > 0 || pin.until.is_some_and(|until| Instant::now() < until)

@@ -24,7 +24,7 @@ const CHUNK_BYTES: usize = 1024 * 1024;
 pub(super) struct LogReader(Arc<GroupLog>);
 
 impl LogReader {
-    pub(super) fn new(log: Arc<GroupLog>) -> Self {
+    pub(crate) fn new(log: Arc<GroupLog>) -> Self {
         Self(log)
     }
 }
@@ -32,7 +32,7 @@ impl LogReader {
 impl GroupLog {
     /// Reads the entries with `start <= index < end` that the log has, in order and without a gap. Stops
     /// before the total exceeds `bytes_max`, but returns at least one entry if there is one.
-    pub(super) fn read(
+    pub(crate) fn read(
         &self,
         start: u64,
         end: u64,

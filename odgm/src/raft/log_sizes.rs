@@ -24,7 +24,7 @@ impl LogSizes {
     }
 
     /// Adds the next entry.
-    pub(super) fn push(&mut self, index: u64, bytes: usize) {
+    pub(crate) fn push(&mut self, index: u64, bytes: usize) {
         // after a snapshot has replaced the whole log, entries continue at another index
         if self.first + self.bytes.len() as u64 != index {
             *self = Self {

@@ -23,7 +23,7 @@ pub(super) struct LogStore(Arc<GroupLog>);
 
 impl LogStore {
     /// Opens the log of a group.
-    pub(super) fn open(
+    pub(crate) fn open(
         db: &Arc<LogDb>,
         writer: &LogWriter,
         poison: &Poison,
@@ -33,7 +33,7 @@ impl LogStore {
     }
 
     /// The log, for others than openraft.
-    pub(super) fn log(&self) -> &Arc<GroupLog> {
+    pub(crate) fn log(&self) -> &Arc<GroupLog> {
         &self.0
     }
 

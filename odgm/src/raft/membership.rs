@@ -1,4 +1,4 @@
-//! The members of a group, and single steps to change them. [`crate::controller`] decides which step comes
+//! The members of a group, and single steps to change them. [`crate::cluster::controller`] decides which step comes
 //! next.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,8 +6,6 @@
 mod append_flow_control;
 mod archive_pin;
 mod archived_entries;
-mod backup_objects;
-mod backup_piece;
 mod bounded_staleness;
 pub(crate) mod checkpoint;
 mod config;
@@ -15,7 +13,7 @@ mod config;
 mod cross_partition_tests;
 mod destroy_replica;
 mod elections;
-mod entry_applier;
+pub(crate) mod entry_applier;
 mod entry_cache;
 #[cfg(test)]
 mod entry_cache_tests;
@@ -31,7 +29,7 @@ mod host_heartbeats;
 mod leader_lease;
 mod leader_verification;
 mod leader_watch;
-mod log_codec;
+pub(crate) mod log_codec;
 #[cfg(test)]
 mod log_codec_tests;
 mod log_pins;
@@ -47,31 +45,28 @@ mod peer_states;
 mod proposal;
 mod quorum_contact;
 mod replayed_logs;
-mod replica_verifier;
 #[cfg(test)]
 mod replication_tests;
 mod request_handler;
 mod restored_log;
 mod rollback_detector;
-mod rpc;
+pub(crate) mod rpc;
 mod rpc_client;
 mod rpc_conversion;
-mod rpc_messages;
+pub(crate) mod rpc_messages;
 mod running_tasks;
-mod shared_log;
+pub(crate) mod shared_log;
 #[cfg(test)]
-mod shared_log_tests;
-mod snapshot;
+pub(crate) mod shared_log_tests;
+pub(crate) mod snapshot;
 mod snapshot_receiver;
 mod snapshot_sender;
 #[cfg(test)]
 mod snapshot_tests;
 mod sole_voter;
 mod split_log_start;
-mod state_checksum;
-mod types;
+pub(crate) mod types;
 
-pub use self::backup_objects::{BackupObjects, ObjectPart};
 pub(crate) use self::destroy_replica::{
     delete_tombstone, destroy_replica, finish_interrupted as finish_destroying_replicas, is_stored,
 };
@@ -82,7 +77,6 @@ pub use self::hibernation::AwakeGuard;
 pub(crate) use self::leader_watch::{LeaderStatus, LeaderWatch};
 pub(crate) use self::membership::{Members, MembershipError};
 pub use self::replayed_logs::ReplayedLogs;
-pub(crate) use self::replica_verifier::{BegunVerification, ChecksumState};
 pub use self::restored_log::RestoredLog;
 pub(crate) use self::rpc::{RaftRpc, RpcReceiver};
 pub(crate) use self::running_tasks::RunningTasks;

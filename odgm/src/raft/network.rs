@@ -48,7 +48,7 @@ type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 /// Creates the connections of one group.
 pub(super) struct Network {
     pub(super) rpc: Arc<RaftRpc>,
-    pub(super) group: u64,
+    pub(crate) group: u64,
     /// Set when the group has started.
     pub(super) quorum_contact: Arc<OnceLock<QuorumContact>>,
     pub(super) peers: PeerStates,

@@ -36,7 +36,7 @@ pub(super) struct PartitionApplier {
 }
 
 impl PartitionApplier {
-    pub(super) fn open(state: &Arc<GroupState>, garbage: &Arc<Notify>) -> Result<Self, OdgmError> {
+    pub(crate) fn open(state: &Arc<GroupState>, garbage: &Arc<Notify>) -> Result<Self, OdgmError> {
         Ok(Self {
             state: state.clone(),
             events: state.event_bounds()?,
@@ -47,7 +47,7 @@ impl PartitionApplier {
         })
     }
 
-    pub(super) fn state(&self) -> &Arc<GroupState> {
+    pub(crate) fn state(&self) -> &Arc<GroupState> {
         &self.state
     }
 

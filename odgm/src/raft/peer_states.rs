@@ -26,7 +26,7 @@ struct HostSets {
 
 impl PeerStates {
     /// Records what the replica on `node` has replied.
-    pub(super) fn record(&self, node: u64, reply: &Appended) {
+    pub(crate) fn record(&self, node: u64, reply: &Appended) {
         let mut hosts = self.0.lock();
         update(&mut hosts.quarantined, node, reply.is_quarantined);
         update(&mut hosts.full, node, reply.disk() == DiskState::Full);

@@ -35,7 +35,7 @@ pub(super) enum VoterRole {
 
 impl VoterRole {
     /// The role of `node`. Does not allocate, because each read calls it.
-    pub(super) fn of(membership: &StoredMembership, node: u64) -> Self {
+    pub(crate) fn of(membership: &StoredMembership, node: u64) -> Self {
         let sets = membership.membership().get_joint_config();
         if !sets.iter().any(|set| set.contains(&node)) {
             Self::NonVoter
@@ -48,7 +48,7 @@ impl VoterRole {
 }
 
 impl QuorumContact {
-    pub(super) fn new(node: u64, raft: &Raft<TypeConfig, EntryApplier>, peers: PeerStates) -> Self {
+    pub(crate) fn new(node: u64, raft: &Raft<TypeConfig, EntryApplier>, peers: PeerStates) -> Self {
         Self {
             node,
             server: raft.server_metrics(),

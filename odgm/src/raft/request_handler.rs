@@ -29,15 +29,15 @@ use crate::storage::records::LogIdRecord;
 
 /// One replica, as other hosts see it.
 pub(super) struct RequestHandler {
-    pub(super) raft: Raft<TypeConfig, EntryApplier>,
+    pub(crate) raft: Raft<TypeConfig, EntryApplier>,
     pub(super) poison: Poison,
     pub(super) snapshot_receiver: SnapshotReceiver,
-    pub(super) parts: PartBuffer,
+    pub(crate) parts: PartBuffer,
     pub(super) staleness: Arc<Staleness>,
     pub(super) heartbeats: Arc<HostHeartbeats>,
     pub(super) elections: Arc<Elections>,
     pub(super) hibernation: Arc<Hibernation>,
-    pub(super) state: Arc<GroupState>,
+    pub(crate) state: Arc<GroupState>,
     /// The last entry of an earlier replica that this host has destroyed. That replica may have acknowledged
     /// entries, so a candidate whose log ends before this one gets no vote.
     pub(super) last_destroyed: Option<LogIdRecord>,

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use openraft::storage::RaftStateMachine as _;
 use prost::Message as _;
 
-use super::backup_piece::BackupPiece;
 use super::entry_applier::{EntryApplier, GroupKind};
 use super::group_context::GroupContext;
 use super::log_codec;
@@ -21,6 +20,7 @@ use super::snapshot_receiver::SnapshotReceiver;
 use super::types::{Membership, SnapshotMeta, StoredMembership};
 use crate::error::OdgmError;
 use crate::locks::apply::ObjectLock;
+use crate::recovery::backup_piece::BackupPiece;
 use crate::storage::GroupState;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::records::LogIdRecord;

@@ -24,8 +24,8 @@ use super::rollback_detector::RollbackDetector;
 use super::rpc_client::{Destination, HELD_BACK, RpcClient};
 use super::rpc_messages::{Body, GroupMessage, Refused, UNKNOWN_REQUEST};
 use super::snapshot_sender::SnapshotSenders;
-use crate::clock::HostClock;
-use crate::load_statistics::MachineLoads;
+use crate::cluster::clock::HostClock;
+use crate::cluster::load_statistics::MachineLoads;
 
 /// A host sends each other host this many heartbeats in one lease.
 const HEARTBEATS_PER_LEASE: u32 = 4;
@@ -119,7 +119,7 @@ impl RaftRpc {
         self.client.peers()
     }
 
-    pub(super) fn client(&self) -> &Arc<RpcClient> {
+    pub(crate) fn client(&self) -> &Arc<RpcClient> {
         &self.client
     }
 
@@ -228,7 +228,7 @@ impl RaftRpc {
     }
 
     /// Runs a task of a group. [`Self::drain`] waits for it.
-    pub(super) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn_on(work, &self.runtime);
     }
 

@@ -43,12 +43,12 @@ pub(super) struct PendingRequest {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Destination {
     pub(super) node: u64,
-    pub(super) group: u64,
+    pub(crate) group: u64,
     pub(super) priority: Priority,
 }
 
 impl RpcClient {
-    pub(super) fn new(peers: Arc<dyn PeerNetwork>) -> Self {
+    pub(crate) fn new(peers: Arc<dyn PeerNetwork>) -> Self {
         Self {
             peers,
             cluster: AtomicU64::new(0),
@@ -95,7 +95,7 @@ impl RpcClient {
     }
 
     /// Sends a request. If it cannot be sent, the reply is [`Body::Refused`].
-    pub(super) fn request(self: &Arc<Self>, to: Destination, body: Body) -> PendingRequest {
+    pub(crate) fn request(self: &Arc<Self>, to: Destination, body: Body) -> PendingRequest {
         let number = self.next_number();
         let (sender, reply) = oneshot::channel();
         self.pending.lock().insert(number, sender);
@@ -133,7 +133,7 @@ impl RpcClient {
     }
 
     /// Hands a reply to the request with this number, unless the request was dropped.
-    pub(super) fn complete(&self, number: u64, reply: Body) {
+    pub(crate) fn complete(&self, number: u64, reply: Body) {
         let sender = self.pending.lock().remove(&number);
         if let Some(sender) = sender {
             let _ = sender.send(reply);

@@ -20,15 +20,15 @@ pub(super) const UNKNOWN_REQUEST: &str = "this host does not know this kind of r
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct GroupMessage {
     #[prost(uint64, tag = "1")]
-    pub(super) group: u64,
+    pub(crate) group: u64,
     /// The sender's cluster; 0 if it has none yet. Group numbers of different clusters are unrelated.
     #[prost(uint64, tag = "2")]
     pub(super) cluster: u64,
     /// The number of the request, which its reply repeats; 0 if no reply is expected.
     #[prost(uint64, tag = "3")]
-    pub(super) number: u64,
+    pub(crate) number: u64,
     #[prost(message, optional, tag = "4")]
-    pub(super) writes: Option<WriteReport>,
+    pub(crate) writes: Option<WriteReport>,
     /// `None` if this build does not know it. Then the request is rejected, and its sender considers this
     /// host unreachable.
     #[prost(
@@ -43,7 +43,7 @@ pub(super) struct GroupMessage {
 pub(super) struct WriteReport {
     /// The number of the sender's start.
     #[prost(uint64, tag = "1")]
-    pub(super) start: u64,
+    pub(crate) start: u64,
     /// The sender's count at this start.
     #[prost(uint64, tag = "2")]
     pub(super) at_start: u64,
@@ -109,7 +109,7 @@ pub(super) enum MessageError {
 
 impl GroupMessage {
     /// Parses a message.
-    pub(super) fn parse(bytes: Bytes) -> Result<Self, MessageError> {
+    pub(crate) fn parse(bytes: Bytes) -> Result<Self, MessageError> {
         let message = Self::decode(bytes)?;
         match message.body.as_ref().map_or(0, Body::term) {
             term if term >= TERM_END => Err(MessageError::Term(term)),
@@ -159,17 +159,17 @@ impl Body {
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Append {
     #[prost(message, required, tag = "1")]
-    pub(super) vote: VoteRecord,
+    pub(crate) vote: VoteRecord,
     #[prost(message, optional, tag = "2")]
     pub(super) prev: Option<LogIdRecord>,
     #[prost(message, optional, tag = "3")]
     pub(super) committed: Option<LogIdRecord>,
     /// The index of the first entry. The others follow without a gap.
     #[prost(uint64, tag = "4")]
-    pub(super) first: u64,
+    pub(crate) first: u64,
     /// Encoded as in the log.
     #[prost(bytes = "bytes", repeated, tag = "5")]
-    pub(super) entries: Vec<Bytes>,
+    pub(crate) entries: Vec<Bytes>,
     /// A heartbeat of the receiving host, which the leader had received before it made this request.
     #[prost(message, optional, tag = "6")]
     pub(super) seen: Option<Heartbeat>,
@@ -197,10 +197,10 @@ impl Append {
 pub(super) struct EntryPart {
     /// The term of the leader that sends it.
     #[prost(uint64, tag = "1")]
-    pub(super) term: u64,
+    pub(crate) term: u64,
     /// The index of the entry.
     #[prost(uint64, tag = "2")]
-    pub(super) index: u64,
+    pub(crate) index: u64,
     /// The position of `data` in the encoded entry.
     #[prost(uint64, tag = "3")]
     pub(super) offset: u64,
@@ -216,7 +216,7 @@ pub(super) struct EntryPart {
 pub(super) struct Received {
     /// How much of the entry the replica has in memory.
     #[prost(uint64, tag = "1")]
-    pub(super) bytes: u64,
+    pub(crate) bytes: u64,
 }
 
 /// Append the entry that was sent in parts. The reply is [`Appended`].
@@ -227,7 +227,7 @@ pub(super) struct AppendParts {
     pub(super) append: Append,
     /// The size of the entry.
     #[prost(uint64, tag = "2")]
-    pub(super) bytes: u64,
+    pub(crate) bytes: u64,
 }
 
 /// Identifies a heartbeat of a host by its time.
@@ -235,10 +235,10 @@ pub(super) struct AppendParts {
 pub(super) struct Heartbeat {
     /// A random number of the sending process.
     #[prost(fixed64, tag = "1")]
-    pub(super) process: u64,
+    pub(crate) process: u64,
     /// Milliseconds since that process started.
     #[prost(uint64, tag = "2")]
-    pub(super) at_ms: u64,
+    pub(crate) at_ms: u64,
     /// The sender's system clock, in milliseconds since the Unix epoch; 0 in a heartbeat that is returned.
     #[prost(uint64, tag = "3")]
     pub(super) system_ms: u64,
@@ -252,7 +252,7 @@ pub(super) struct Heartbeat {
 pub(super) struct Appended {
     /// All entries are durable.
     #[prost(bool, tag = "1")]
-    pub(super) all: bool,
+    pub(crate) all: bool,
     /// The log does not contain `prev`.
     #[prost(bool, tag = "3")]
     pub(super) conflict: bool,
@@ -263,7 +263,7 @@ pub(super) struct Appended {
     #[prost(bool, tag = "5")]
     pub(super) is_quarantined: bool,
     #[prost(enumeration = "DiskState", tag = "6")]
-    pub(super) disk: i32,
+    pub(crate) disk: i32,
 }
 
 /// The disk of a replica's host.
@@ -280,10 +280,10 @@ pub(super) enum DiskState {
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Ballot {
     #[prost(message, required, tag = "1")]
-    pub(super) vote: VoteRecord,
+    pub(crate) vote: VoteRecord,
     /// The last entry of the candidate's log.
     #[prost(message, optional, tag = "2")]
-    pub(super) last: Option<LogIdRecord>,
+    pub(crate) last: Option<LogIdRecord>,
     /// The vote of the leader that has asked the candidate to take over. Its followers grant the vote despite their lease.
     #[prost(message, optional, tag = "3")]
     pub(super) transfer_from: Option<VoteRecord>,
@@ -294,24 +294,24 @@ pub(super) struct Ballot {
 pub(super) struct Voted {
     /// The replica's own vote.
     #[prost(message, required, tag = "1")]
-    pub(super) vote: VoteRecord,
+    pub(crate) vote: VoteRecord,
     #[prost(bool, tag = "2")]
     pub(super) granted: bool,
     /// The last entry of the replica's log.
     #[prost(message, optional, tag = "3")]
-    pub(super) last: Option<LogIdRecord>,
+    pub(crate) last: Option<LogIdRecord>,
 }
 
 /// The leader transfers its leadership to `to`.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Transfer {
     #[prost(message, required, tag = "1")]
-    pub(super) from: VoteRecord,
+    pub(crate) from: VoteRecord,
     #[prost(uint64, tag = "2")]
-    pub(super) to: u64,
+    pub(crate) to: u64,
     /// The last entry of the leader's log, which `to` must have.
     #[prost(message, optional, tag = "3")]
-    pub(super) last: Option<LogIdRecord>,
+    pub(crate) last: Option<LogIdRecord>,
 }
 
 /// Reply to [`Transfer`]. If it was not accepted, `vote` or `last` is the reason.
@@ -321,10 +321,10 @@ pub(super) struct Transferred {
     pub(super) accepted: bool,
     /// The replica follows another leader.
     #[prost(message, optional, tag = "2")]
-    pub(super) vote: Option<VoteRecord>,
+    pub(crate) vote: Option<VoteRecord>,
     /// The last entry of the replica's log, which is behind.
     #[prost(message, optional, tag = "3")]
-    pub(super) last: Option<LogIdRecord>,
+    pub(crate) last: Option<LogIdRecord>,
 }
 
 /// A piece of a snapshot.
@@ -332,28 +332,28 @@ pub(super) struct Transferred {
 pub(super) struct Chunk {
     /// The vote of the leader that sends it.
     #[prost(message, required, tag = "1")]
-    pub(super) vote: VoteRecord,
+    pub(crate) vote: VoteRecord,
     /// The sender's number for the transfer, which distinguishes its pieces from those of others.
     #[prost(uint64, tag = "2")]
     pub(super) transfer: u64,
     /// The number of the piece, from 0.
     #[prost(uint64, tag = "3")]
-    pub(super) piece: u64,
+    pub(crate) piece: u64,
     /// Records in key order, over all pieces. The keys lack group and generation.
     #[prost(message, repeated, tag = "4")]
-    pub(super) records: Vec<Pair>,
+    pub(crate) records: Vec<Pair>,
     /// In the last piece: the last applied entry and the membership.
     #[prost(message, optional, tag = "5")]
-    pub(super) end: Option<AppliedRecord>,
+    pub(crate) end: Option<AppliedRecord>,
 }
 
 /// A record of a snapshot.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Pair {
+pub(crate) struct Pair {
     #[prost(bytes = "bytes", tag = "1")]
-    pub(super) key: Bytes,
+    pub(crate) key: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
-    pub(super) value: Bytes,
+    pub(crate) value: Bytes,
 }
 
 /// Reply to [`Chunk`]: the piece is durable, and after the last one the snapshot is installed.
@@ -361,7 +361,7 @@ pub(super) struct Pair {
 pub(super) struct Stored {
     /// After the last piece: the replica's vote.
     #[prost(message, optional, tag = "1")]
-    pub(super) vote: Option<VoteRecord>,
+    pub(crate) vote: Option<VoteRecord>,
 }
 
 /// An empty message.
@@ -372,10 +372,10 @@ pub(super) struct Nothing {}
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Sleep {
     #[prost(message, required, tag = "1")]
-    pub(super) vote: VoteRecord,
+    pub(crate) vote: VoteRecord,
     /// The last entry of the leader's log, which the member must have applied.
     #[prost(message, optional, tag = "2")]
-    pub(super) last: Option<LogIdRecord>,
+    pub(crate) last: Option<LogIdRecord>,
 }
 
 /// See [`Body::Refused`].

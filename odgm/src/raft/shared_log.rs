@@ -47,7 +47,7 @@ enum PartitionsChange {
 }
 
 impl SharedLog {
-    pub(super) fn open(
+    pub(crate) fn open(
         log: &Arc<GroupState>,
         states: &Arc<PartitionStates>,
         garbage: &Arc<Notify>,
@@ -68,7 +68,7 @@ impl SharedLog {
     }
 
     /// The partitions that use the log. There are none until the first ones are added.
-    pub(super) fn states(&self) -> LogStates {
+    pub(crate) fn states(&self) -> LogStates {
         let states = self
             .partitions
             .iter()
@@ -98,7 +98,7 @@ impl SharedLog {
     }
 
     /// Adds the writes of an entry to its batch. Returns the reply.
-    pub(super) fn apply(
+    pub(crate) fn apply(
         &mut self,
         batch: &mut WriteBatch,
         entry: &SharedEntry,
@@ -300,7 +300,7 @@ impl SharedLog {
     }
 
     /// Replaces the state of the log and of its partitions by a received snapshot, in one write. Blocks.
-    pub(super) fn install(
+    pub(crate) fn install(
         &mut self,
         to: &SnapshotTarget,
         applied: &AppliedRecord,

@@ -15,10 +15,10 @@ use super::log_codec::{self, log_id};
 use super::rpc_messages::Pair;
 use super::snapshot::{Snapshot, SnapshotData, SnapshotTarget};
 use super::snapshot_receiver::SnapshotReceiver;
-use super::state_checksum;
 use super::types::{Command, Membership, RaftEntry, Reply};
 use crate::commit::{Change, CommitReply, Rejection};
 use crate::objects::reader::Reader;
+use crate::recovery::state_checksum;
 use crate::storage::StateView;
 use crate::storage::records::{
     CommitBatch, LogIdRecord, LogPartitions, PartitionCommits, SharedCommits, SharedEntry,
@@ -26,10 +26,10 @@ use crate::storage::records::{
 };
 use crate::testing::{TestDataDir, commit, fields, pairs};
 
-pub(super) const LOG: u64 = 8;
+pub(crate) const LOG: u64 = 8;
 pub(super) const NEW_LOG: u64 = 9;
 
-pub(super) fn open(dir: &TestDataDir, log: u64) -> EntryApplier {
+pub(crate) fn open(dir: &TestDataDir, log: u64) -> EntryApplier {
     let kind = GroupKind::SharedLog(dir.store.partitions.clone());
     EntryApplier::open(&dir.group(log), kind, &dir.poison, &Arc::default()).unwrap()
 }
@@ -127,14 +127,14 @@ pub(super) fn numbers(log: &EntryApplier) -> Vec<u64> {
 }
 
 /// The value of an object in a partition; empty if there is no such object.
-pub(super) fn value(dir: &TestDataDir, partition: u64, object: &str) -> Vec<(String, String)> {
+pub(crate) fn value(dir: &TestDataDir, partition: u64, object: &str) -> Vec<(String, String)> {
     fields(
         &Reader::newest(dir.store.partitions.state(partition).unwrap()),
         object,
     )
 }
 
-pub(super) fn flush(dir: &TestDataDir) {
+pub(crate) fn flush(dir: &TestDataDir) {
     dir.store
         .state
         .flush_through(dir.store.state.sequence())
@@ -255,7 +255,7 @@ pub(super) async fn receive(
 }
 
 /// Installs a snapshot that another host has built.
-pub(super) async fn install(built: Snapshot, to: &TestDataDir, log: &mut EntryApplier) {
+pub(crate) async fn install(built: Snapshot, to: &TestDataDir, log: &mut EntryApplier) {
     let SnapshotData::Local(view) = built.snapshot else {
         panic!("a built snapshot is local")
     };
@@ -273,7 +273,7 @@ async fn send(from: &TestDataDir, to: &TestDataDir, log: &mut EntryApplier) -> R
         .map_err(|error| error.to_string())
 }
 
-pub(super) async fn checksum(dir: &TestDataDir) -> u64 {
+pub(crate) async fn checksum(dir: &TestDataDir) -> u64 {
     let view = dir.group(LOG).view();
     state_checksum::compute(view, CancellationToken::new())
         .await

@@ -47,7 +47,7 @@ pub(super) enum SnapshotData {
 #[derive(Clone)]
 pub(super) struct SnapshotTarget {
     /// The new generation of the group.
-    pub(super) log: KeySpace,
+    pub(crate) log: KeySpace,
     /// The partitions with records, if the group is a shared log.
     pub(super) partitions: BTreeMap<u64, PartitionTarget>,
 }
@@ -56,13 +56,13 @@ pub(super) struct SnapshotTarget {
 #[derive(Clone)]
 pub(super) struct PartitionTarget {
     /// Its new generation.
-    pub(super) space: KeySpace,
+    pub(crate) space: KeySpace,
     /// Keeps the state open: to open it would delete the new generation.
     pub(super) _state: Arc<GroupState>,
 }
 
 /// Splits the key of a record into the partition of a shared log, if it belongs to one, and the rest.
-pub(super) fn split_key(key: &[u8]) -> (Option<u64>, &[u8]) {
+pub(crate) fn split_key(key: &[u8]) -> (Option<u64>, &[u8]) {
     let marked = key
         .strip_prefix(&PARTITION_MARK)
         .and_then(|rest| rest.split_first_chunk::<8>());
@@ -81,9 +81,9 @@ struct StatePart {
 
 /// A record of the state database. Its key lacks group and generation, because the generation differs between
 /// replicas. See [`split_key`] for shared logs.
-pub(super) struct Record {
-    pub(super) key: Vec<u8>,
-    pub(super) value: Vec<u8>,
+pub(crate) struct Record {
+    pub(crate) key: Vec<u8>,
+    pub(crate) value: Vec<u8>,
 }
 
 impl StateView {
@@ -93,12 +93,12 @@ impl StateView {
     }
 
     /// See [`oprc_types::wire::ReplicaChecksum::is_independent`].
-    pub(super) fn is_independent(&self) -> Result<bool, OdgmError> {
+    pub(crate) fn is_independent(&self) -> Result<bool, OdgmError> {
         GroupState::is_independent_in(&self.view, self.space)
     }
 
     /// The last applied entry and the membership.
-    pub(super) fn applied(&self) -> Result<AppliedRecord, OdgmError> {
+    pub(crate) fn applied(&self) -> Result<AppliedRecord, OdgmError> {
         GroupState::applied_in(&self.view, self.space)
     }
 
@@ -162,7 +162,7 @@ impl StateView {
     /// Reads records in key order, from the first one after `after`. Stops before the total exceeds
     /// `bytes_max`, but returns at least one record if there is one. The last applied entry is left out,
     /// because each replica writes its own. Blocks.
-    pub(super) fn read(
+    pub(crate) fn read(
         &self,
         after: Option<&[u8]>,
         bytes_max: usize,
@@ -281,7 +281,7 @@ pub(super) struct SnapshotBuilder {
 }
 
 impl SnapshotBuilder {
-    pub(super) fn new(group: &Arc<GroupState>, is_built: &Arc<AtomicBool>) -> Self {
+    pub(crate) fn new(group: &Arc<GroupState>, is_built: &Arc<AtomicBool>) -> Self {
         let (data, flush_through) = match group.take_checkpoint() {
             Some(checkpoint) => (checkpoint, None),
             None => (group.view(), Some(group.db().sequence())),

@@ -40,7 +40,7 @@ struct Transfer {
 }
 
 impl SnapshotReceiver {
-    pub(super) fn new(group: &Arc<GroupState>, partitions: &Arc<PartitionStates>) -> Self {
+    pub(crate) fn new(group: &Arc<GroupState>, partitions: &Arc<PartitionStates>) -> Self {
         Self {
             group: group.clone(),
             partitions: partitions.clone(),
@@ -125,7 +125,7 @@ impl SnapshotReceiver {
     }
 
     /// Stores records. Returns where the snapshot is then: a partition gets a new generation with its first record.
-    pub(super) async fn store(
+    pub(crate) async fn store(
         &self,
         mut to: SnapshotTarget,
         records: Vec<Pair>,

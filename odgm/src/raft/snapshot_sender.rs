@@ -75,7 +75,7 @@ impl Drop for SnapshotReceiverGuard {
 impl SnapshotSenders {
     /// Begins a transfer to a replica. Returns `None` during another one, because a replica that receives two
     /// snapshots at a time completes neither.
-    pub(super) fn begin(&self, group: u64, node: u64) -> Option<SnapshotReceiverGuard> {
+    pub(crate) fn begin(&self, group: u64, node: u64) -> Option<SnapshotReceiverGuard> {
         let receiver = (group, node);
         let is_new = self.receivers.lock().insert(receiver);
         is_new.then(|| SnapshotReceiverGuard {

@@ -22,9 +22,9 @@ use super::records::{AppliedRecord, GenerationRecord, LogPartitions, NumberRecor
 use super::state_db::{StateDb, scan_through, total_order};
 use super::state_key::StateKey;
 use super::usage_index::{UsageIndex, UsageTable};
+use crate::cluster::load_statistics::CommitRate;
 use crate::error::OdgmError;
 use crate::events::notify::EventNotify;
-use crate::load_statistics::CommitRate;
 use crate::locks::lock_index::LockIndex;
 use crate::messaging::notify::MessageNotify;
 use crate::objects::cached_state::CachedState;
@@ -53,7 +53,7 @@ pub(crate) struct GroupState {
     pub(crate) cached: CachedState,
     pub(crate) unpurged: Mutex<UnpurgedClasses>,
     /// See `verification_state.rs`.
-    pub(super) quarantine: watch::Sender<Option<u64>>,
+    pub(crate) quarantine: watch::Sender<Option<u64>>,
 }
 
 /// The state of a group at one time. While a view lives, the database keeps the old versions that it sees.

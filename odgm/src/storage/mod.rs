@@ -40,7 +40,6 @@ pub(crate) mod state_key;
 mod state_machine_io;
 mod store;
 mod usage_index;
-mod verification_state;
 
 pub use self::call_pages::{ListedOutcome, PageRange, RecordPage};
 pub(crate) use self::data_dir::random_id;

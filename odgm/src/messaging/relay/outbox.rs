@@ -18,11 +18,11 @@ use tokio::time::{Instant, sleep};
 
 use super::accept_delivery::accept_delivery;
 use crate::catalog::SharedCatalog;
+use crate::cluster::peers::peer_client::{PeerClient, unexpected_reply};
 use crate::error::OdgmError;
 use crate::messaging::apply::{MessageOperation, TrimOutbox};
 use crate::partition::handle::Partition;
 use crate::partition::local_partitions::LocalPartitions;
-use crate::peers::peer_client::{PeerClient, unexpected_reply};
 
 /// Messages in one batch.
 const BATCH_ITEMS: usize = 512;

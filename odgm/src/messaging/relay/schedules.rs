@@ -14,7 +14,7 @@ use oprc_types::wire::PayloadForm;
 
 use super::schedule_agenda::{PlannedSchedule, ScheduleAgenda};
 use crate::catalog::SharedCatalog;
-use crate::clock::Sleeper;
+use crate::cluster::clock::Sleeper;
 use crate::error::OdgmError;
 use crate::messaging::apply::{Message, MessageOperation, RunSchedule};
 use crate::partition::handle::Partition;

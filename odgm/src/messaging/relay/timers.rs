@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use oprc_telemetry::failpoint::failpoint;
 
-use crate::clock::Sleeper;
+use crate::cluster::clock::Sleeper;
 use crate::error::OdgmError;
 use crate::messaging::apply::{FireTimers, MessageOperation, ReadyKey};
 use crate::partition::handle::Partition;

@@ -21,7 +21,7 @@ use super::membership_steps::{
 use super::node_liveness::NodeLiveness;
 use super::placement_plan::{PlanConfig, plan};
 use crate::catalog::CATALOG_GROUP;
-use crate::placement::catalog_members;
+use crate::cluster::placement::catalog_members;
 use crate::raft::RunningTasks;
 use crate::storage::records::{CatalogCommand, MembersReport};
 

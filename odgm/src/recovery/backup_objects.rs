@@ -11,11 +11,11 @@ use oprc_types::wire::Field;
 use prost::Message as _;
 
 use super::backup_piece::BackupPiece;
-use super::rpc_messages::Pair;
-use super::snapshot::split_key;
 use crate::commit::Head;
 use crate::error::OdgmError;
 use crate::objects::field_times::parse_time_record;
+use crate::raft::rpc_messages::Pair;
+use crate::raft::snapshot::split_key;
 use crate::storage::records::{CatalogItem, CatalogRecord};
 use crate::storage::state_key::StateKey;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use oprc_types::catalog::{CatalogView, NodeState, PartitionInfo};
 use oprc_types::id::NodeId;
 
-use crate::load_statistics::ProcessorLoad;
+use super::load_statistics::ProcessorLoad;
 use crate::raft::Members;
 use crate::storage::records::SplitLogCommand;
 
@@ -31,7 +31,7 @@ const LAG_ENTRIES_MAX: u64 = 64;
 /// What the leader of a log knows about its replicas.
 #[derive(Debug, Clone)]
 pub(super) struct Replication {
-    pub(super) members: Members,
+    pub(crate) members: Members,
     /// The last index that each member has; 0 if that is not known.
     pub(super) progress: BTreeMap<u64, u64>,
     pub(super) last_index: u64,
@@ -65,11 +65,11 @@ pub(super) type LedLogs = BTreeMap<u64, Replication>;
 /// What a host knows about the load of the last minute.
 #[derive(Debug, Clone)]
 pub(super) struct ClusterLoad {
-    pub(super) own: ProcessorLoad,
+    pub(crate) own: ProcessorLoad,
     /// The processor load of the other hosts' machines, in percent.
     pub(super) machines: BTreeMap<u64, u32>,
     /// The commits per minute of each partition that this host leads.
-    pub(super) commits: BTreeMap<u64, u64>,
+    pub(crate) commits: BTreeMap<u64, u64>,
     /// Time since the cluster got its newest log.
     pub(super) since_last_split: Duration,
 }

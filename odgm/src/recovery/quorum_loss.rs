@@ -8,10 +8,10 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
+use crate::cluster::peers::no_peers::NoPeers;
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 use crate::node::Odgm;
-use crate::peers::no_peers::NoPeers;
 use crate::raft::{
     GroupContext, become_sole_voter, finish_destroying_replicas, groups_with_entries,
     unapplied_changes,

@@ -23,7 +23,7 @@ use crate::storage::GroupState;
 use crate::storage::key_layout::KeySpace;
 
 /// Computes and compares the checksums of one replica.
-pub(super) struct ReplicaVerifier {
+pub(crate) struct ReplicaVerifier {
     state: Arc<GroupState>,
     latest: Mutex<Option<OwnChecksum>>,
     /// See [`Self::demand`]; 0 if there was no demand.
@@ -82,7 +82,7 @@ impl OwnChecksum {
 }
 
 impl ReplicaVerifier {
-    pub(super) fn new(state: &Arc<GroupState>) -> Arc<Self> {
+    pub(crate) fn new(state: &Arc<GroupState>) -> Arc<Self> {
         Arc::new(Self {
             state: state.clone(),
             latest: Mutex::default(),
@@ -93,7 +93,7 @@ impl ReplicaVerifier {
     }
 
     /// Begins to compute the checksum of the state as it is now, after the entry that began a verification.
-    pub(super) fn begin(self: &Arc<Self>, begun: BegunVerification) {
+    pub(crate) fn begin(self: &Arc<Self>, begun: BegunVerification) {
         let view = self.state.view();
         let computation = self.stop.child_token();
         *self.latest.lock() = Some(OwnChecksum {
@@ -138,7 +138,7 @@ impl ReplicaVerifier {
     }
 
     /// Records the result of a verification.
-    pub(super) fn end(&self, result: &Verification) {
+    pub(crate) fn end(&self, result: &Verification) {
         let mut latest = self.latest.lock();
         let Some(own) = latest
             .as_mut()
@@ -171,7 +171,7 @@ impl ReplicaVerifier {
     }
 
     /// The latest verification, if its result is not recorded yet.
-    pub(super) fn unfinished(&self) -> Option<BegunVerification> {
+    pub(crate) fn unfinished(&self) -> Option<BegunVerification> {
         self.latest
             .lock()
             .as_ref()
@@ -180,12 +180,12 @@ impl ReplicaVerifier {
     }
 
     /// The index of the entry that began the latest verification.
-    pub(super) fn latest(&self) -> Option<u64> {
+    pub(crate) fn latest(&self) -> Option<u64> {
         self.latest.lock().as_ref().map(|own| own.begun.index)
     }
 
     /// The checksum of this replica's state after the entry `index`. `applied` is the last applied entry.
-    pub(super) fn checksum_after(&self, index: u64, applied: u64) -> ChecksumState {
+    pub(crate) fn checksum_after(&self, index: u64, applied: u64) -> ChecksumState {
         match &*self.latest.lock() {
             Some(own) if own.begun.index == index => own.checksum,
             // A quarantined replica applies no further entry.
@@ -198,7 +198,7 @@ impl ReplicaVerifier {
 
     /// Demands a verification that begins after the entry `last`, which is the last one in the log. Returns the least
     /// index of the entry that begins it. A demand that still waits is not replaced: repeated ones delay nothing.
-    pub(super) fn demand(&self, last: u64) -> u64 {
+    pub(crate) fn demand(&self, last: u64) -> u64 {
         if !self.is_demanded() {
             self.demanded
                 .store(last.max(self.latest().unwrap_or(0)) + 1, Ordering::Release);
@@ -207,18 +207,18 @@ impl ReplicaVerifier {
     }
 
     /// Whether no verification has begun since it was demanded.
-    pub(super) fn is_demanded(&self) -> bool {
+    pub(crate) fn is_demanded(&self) -> bool {
         self.demanded.load(Ordering::Acquire) > self.latest().unwrap_or(0)
     }
 
     /// Runs a task until the group stops.
-    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks
             .spawn(self.stop.clone().run_until_cancelled_owned(task));
     }
 
     /// Cancels all computations and tasks, and waits for their end.
-    pub(super) async fn stop(&self) {
+    pub(crate) async fn stop(&self) {
         self.stop.cancel();
         self.tasks.close();
         self.tasks.wait().await;

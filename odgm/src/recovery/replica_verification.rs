@@ -28,10 +28,11 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::replica_repair::{end_quarantine_of_last_replica, repair};
+use super::replica_verifier::{BegunVerification, ChecksumState};
 use super::verification_schedule::{ScheduledGroup, is_due, next_groups};
+use crate::cluster::peers::peer_client::{PeerClient, unexpected_reply};
 use crate::partition::group_command::run_command;
-use crate::peers::peer_client::{PeerClient, unexpected_reply};
-use crate::raft::{BegunVerification, ChecksumState, Command, Group};
+use crate::raft::{Command, Group};
 use crate::storage::records::VerifyReplicas;
 
 /// Interval at which the groups are examined.

@@ -6,12 +6,12 @@ use std::time::Duration;
 use oprc_mesh::PeerNetwork;
 use oprc_types::catalog::{CLUSTER_VERSION, Node};
 
+use super::quorum_loss::continue_alone;
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
+use crate::cluster::peers::no_peers::NoPeers;
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 use crate::node::Odgm;
-use crate::peers::no_peers::NoPeers;
-use crate::quorum_loss_recovery::continue_alone;
 use crate::raft::{GroupContext, GroupKind, ReplayedLogs, RestoredLog, groups_with_entries};
 use crate::storage::random_id;
 use crate::storage::records::KeepHost;

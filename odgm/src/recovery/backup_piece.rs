@@ -7,9 +7,9 @@ use bytes::Bytes;
 use prost::Message;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::rpc_messages::Pair;
-use super::snapshot::Record;
 use crate::error::OdgmError;
+use crate::raft::rpc_messages::Pair;
+use crate::raft::snapshot::Record;
 use crate::storage::StateView;
 
 /// The average size of a piece beyond [`PIECE_BYTES_MIN`].
@@ -25,7 +25,7 @@ const READ_BYTES: usize = 128 * 1024;
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct BackupPiece {
     #[prost(message, repeated, tag = "1")]
-    pub(super) records: Vec<Pair>,
+    pub(crate) records: Vec<Pair>,
 }
 
 impl BackupPiece {

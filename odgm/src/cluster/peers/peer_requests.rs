@@ -18,7 +18,8 @@ use crate::messaging::relay::accept_delivery;
 use crate::partition::group_command::run_command;
 use crate::partition::local_partitions::LocalPartitions;
 use crate::partition::problems::{not_leader, read_failed};
-use crate::raft::{ChecksumState, Command, Group, RaftRpc};
+use crate::raft::{Command, Group, RaftRpc};
+use crate::recovery::replica_verifier::ChecksumState;
 use crate::storage::cluster_identity::ClusterIdentity;
 
 /// The parts of the host that handle requests.

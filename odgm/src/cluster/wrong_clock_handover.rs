@@ -1,6 +1,6 @@
 //! Keeps a host with a wrong clock from leading groups.
 //!
-//! Entries of such a host would carry the right time, because [`crate::clock`] corrects it. But its guests read the
+//! Entries of such a host would carry the right time, because [`crate::cluster::clock`] corrects it. But its guests read the
 //! system clock, and so do the checks of keys and tokens. Therefore other hosts lead until the clock is set.
 
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use oprc_types::id::NodeId;
 use tokio_util::sync::CancellationToken;
 
-use crate::leadership_drain::{LedGroup, drain};
+use super::leadership_drain::{LedGroup, drain};
 use crate::raft::RaftRpc;
 
 /// Interval of the checks.

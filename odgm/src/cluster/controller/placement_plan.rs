@@ -7,7 +7,7 @@ use oprc_types::catalog::{CatalogView, Node, NodeState, PartitionInfo};
 use tokio::time::Instant;
 
 use super::node_liveness::{NodeLiveness, state_changes};
-use crate::placement::{Freedom, PartitionPlacement, place_partitions};
+use crate::cluster::placement::{Freedom, PartitionPlacement, place_partitions};
 use crate::storage::records::{CatalogCommand, PartitionAssignment};
 
 /// Changes of preferred leaders in one plan.

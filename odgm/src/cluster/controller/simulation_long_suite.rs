@@ -17,7 +17,7 @@ use super::membership_steps::{
 use super::node_liveness::NodeLiveness;
 use super::placement_plan::{PlanConfig, plan};
 use crate::catalog::test_catalog::TestCatalog;
-use crate::placement::catalog_members;
+use crate::cluster::placement::catalog_members;
 use crate::raft::Members;
 use crate::storage::records::{CatalogCommand, DeployRecord, MembersReport, NodeStateChange};
 

@@ -12,9 +12,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::snapshot::{Record, split_key};
 use crate::commit::Head;
 use crate::error::OdgmError;
+use crate::raft::snapshot::{Record, split_key};
 use crate::storage::StateView;
 use crate::storage::state_key::StateKey;
 
@@ -30,7 +30,7 @@ static PERMITS: Semaphore = Semaphore::const_new(1);
 ///
 /// # Errors
 /// The database cannot be read.
-pub(super) async fn compute(
+pub(crate) async fn compute(
     view: StateView,
     stop: CancellationToken,
 ) -> Result<Option<u64>, OdgmError> {

@@ -8,7 +8,7 @@ use oprc_types::id::NodeId;
 use oprc_types::wire::{PeerOperation, SendState};
 use tokio::time::{Instant, timeout};
 
-use crate::peers::peer_client::PeerClient;
+use crate::cluster::peers::peer_client::PeerClient;
 use crate::raft::Group;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

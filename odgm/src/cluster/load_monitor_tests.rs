@@ -5,9 +5,9 @@ use std::time::Duration;
 use oprc_types::catalog::PartitionInfo;
 
 use super::*;
-use crate::load_statistics::ProcessorLoad;
-use crate::maintenance::verification_tests::{Cluster, until};
+use crate::cluster::load_statistics::ProcessorLoad;
 use crate::node::Odgm;
+use crate::recovery::verification_tests::{Cluster, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn busy_host_splits_its_log_and_an_idle_one_becomes_the_preferred_leader() {

@@ -7,11 +7,11 @@ use prost::Message as _;
 use rocksdb::WriteBatch;
 use tokio::sync::watch;
 
-use super::database_snapshot::DatabaseSnapshot;
-use super::group_state::{GroupState, decode, get};
-use super::key_layout::KeySpace;
-use super::records::{NumberRecord, VerificationRecord};
 use crate::error::OdgmError;
+use crate::storage::database_snapshot::DatabaseSnapshot;
+use crate::storage::group_state::{GroupState, decode, get};
+use crate::storage::key_layout::KeySpace;
+use crate::storage::records::{NumberRecord, VerificationRecord};
 
 const LAST_VERIFICATION: &str = "the last verification";
 
@@ -89,7 +89,7 @@ impl GroupState {
     }
 
     /// Reads the mark of the current generation.
-    pub(super) fn load_quarantine(&self) -> Result<(), OdgmError> {
+    pub(crate) fn load_quarantine(&self) -> Result<(), OdgmError> {
         let mark: Option<NumberRecord> = get(&self.db, &self.space().quarantine(), "a quarantine")?;
         let mark = mark.map(|mark| mark.value);
         self.quarantine

@@ -45,8 +45,8 @@ impl OperationHandler for Grid {
     }
 }
 
-pub(super) struct Cluster {
-    pub(super) hosts: Vec<Arc<Odgm>>,
+pub(crate) struct Cluster {
+    pub(crate) hosts: Vec<Arc<Odgm>>,
     network: LocalNetwork,
     _dirs: Vec<TempDir>,
 }
@@ -71,7 +71,7 @@ impl Cluster {
     }
 
     /// Three hosts whose partitions share this number of logs; with 16, each has its own.
-    pub(super) async fn with_logs(seed: u64, logs: u32) -> Self {
+    pub(crate) async fn with_logs(seed: u64, logs: u32) -> Self {
         let network = LocalNetwork::new(seed);
         let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
         let hosts = join_all(dirs.iter().map(|dir| start_host(&network, dir, logs))).await;
@@ -206,7 +206,7 @@ impl Cluster {
         }
     }
 
-    pub(super) async fn stop(self) {
+    pub(crate) async fn stop(self) {
         for host in &self.hosts {
             self.network.leave(host.node_id());
             timeout(TIMEOUT, host.shutdown()).await.unwrap();

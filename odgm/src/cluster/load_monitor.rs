@@ -11,8 +11,8 @@ use tokio_util::sync::CancellationToken;
 use super::automatic_split::{
     ClusterLoad, LedLogs, Replication, StoredSizes, choose_split_by_load, choose_split_by_size,
 };
+use super::load_statistics::{ProcessorMonitor, SAMPLE_INTERVAL};
 use crate::catalog::client::Catalog;
-use crate::load_statistics::{ProcessorMonitor, SAMPLE_INTERVAL};
 use crate::partition::local_partitions::LocalPartitions;
 use crate::raft::RaftRpc;
 use crate::storage::records::{CatalogCommand, SplitLogCommand};

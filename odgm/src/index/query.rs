@@ -82,9 +82,10 @@ impl QueryReader {
             let reader = &self.partitions[row.partition];
             let id = std::str::from_utf8(&row.object)
                 .map_err(|error| OdgmError::corrupt("an index row", error))?;
-            let head = reader.head_of_row(class, id)?;
             let object =
                 ObjectId::parse(id).map_err(|error| OdgmError::corrupt("an index row", error))?;
+            let reader = reader.clone().pin(class, &object)?;
+            let head = reader.head_of_row(class, &object)?;
             let is_expired = |key: &str| reader.is_expired(class, &object, &head, key, self.now_ms);
             // The row has the old value of an expired field until the field is deleted.
             let mut compared = query
@@ -104,7 +105,7 @@ impl QueryReader {
                 ..QueryMatch::default()
             };
             value_bytes +=
-                reader.add_fields(&mut found, class, &head, &query.fields, is_expired)?;
+                reader.add_fields(&mut found, class, &object, &head, &query.fields, is_expired)?;
             page.push(found);
             rows.advance()?;
         }
@@ -156,6 +157,7 @@ impl Reader {
         &self,
         found: &mut QueryMatch,
         class: u64,
+        object: &ObjectId,
         head: &Head,
         keys: &[String],
         is_expired: impl Fn(&str) -> Result<bool, OdgmError>,
@@ -163,10 +165,7 @@ impl Reader {
         let mut read_bytes = 0;
         let mut left = QUERY_VALUES_BYTES_MAX;
         for key in keys {
-            let stored = self
-                .space()
-                .field(class, &found.object.id, head.field_generation, key);
-            let Some(value) = self.get(&stored)? else {
+            let Some(value) = self.value(class, object, head, key)? else {
                 continue;
             };
             read_bytes += value.len();
@@ -180,7 +179,7 @@ impl Reader {
                 left -= value.len();
                 found.fields.push(Field {
                     key: key.clone(),
-                    value: Bytes::copy_from_slice(&value),
+                    value,
                 });
             }
         }

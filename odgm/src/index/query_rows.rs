@@ -21,6 +21,7 @@ use crate::storage::group_state::decode;
 use crate::storage::read_meter;
 use crate::storage::scan::Scan;
 use crate::storage::state_db::total_order;
+use oprc_types::id::ObjectId;
 
 /// Stands for the prefix of an index's rows in a scan.
 const SCAN_PREFIX: &[u8] = &[0];
@@ -160,11 +161,9 @@ impl PartitionRows<'_> {
 
 impl Reader {
     /// The head of an object that has a row.
-    pub(super) fn head_of_row(&self, class: u64, object: &str) -> Result<Head, OdgmError> {
-        let head = self.get(&self.space().head(class, object))?;
-        let head =
-            head.ok_or_else(|| OdgmError::corrupt("an index row", "its object does not exist"))?;
-        decode(&head, "an object's head")
+    pub(super) fn head_of_row(&self, class: u64, object: &ObjectId) -> Result<Head, OdgmError> {
+        self.head(class, object)?
+            .ok_or_else(|| OdgmError::corrupt("an index row", "its object does not exist"))
     }
 
     /// The rows that a query finds in its index. `None` if the partition does not have the whole index.
@@ -212,16 +211,14 @@ impl Reader {
         let mut rows = Vec::new();
         let mut read_bytes = 0;
         for ObjectEntry { id: object, .. } in objects {
-            let head = self.head_of_row(class, &object)?;
+            let id =
+                ObjectId::parse(&object).map_err(|error| OdgmError::corrupt("an id", error))?;
+            let reader = self.clone().pin(class, &id)?;
+            let head = reader.head_of_row(class, &id)?;
             let mut values = Vec::new();
             for field in query.index.parsed_fields() {
-                let value = self.get(&self.space().field(
-                    class,
-                    &object,
-                    head.field_generation,
-                    field.key(),
-                ))?;
-                read_bytes += value.as_ref().map_or(0, |value| value.len());
+                let value = reader.value(class, &id, &head, field.key())?;
+                read_bytes += value.as_deref().map_or(0, <[u8]>::len);
                 if read_bytes > SCAN_BYTES_MAX {
                     return Ok(None);
                 }

@@ -15,6 +15,7 @@ use super::records::{ClassIndexes, StoredIndex};
 use super::rows::{ObjectWrite, ROW_OVERHEAD_BYTES, index_work, write_index_rows};
 use crate::commit::{Change, CommitReply, Head, StoredOutcome};
 use crate::error::OdgmError;
+use crate::objects::record::ObjectRecord;
 use crate::state_machine::apply_tests::any_commit;
 use crate::state_machine::committed_state::CommittedState;
 use crate::state_machine::test_model::Model;
@@ -65,8 +66,8 @@ struct RecordedReads<'m> {
 }
 
 impl CommittedState for RecordedReads<'_> {
-    fn head(&self, class: u64, object: &str) -> Result<Option<Head>, OdgmError> {
-        self.model.head(class, object)
+    fn object(&self, class: u64, object: &str) -> Result<Option<ObjectRecord>, OdgmError> {
+        self.model.object(class, object)
     }
 
     fn read_field<R>(

@@ -1,5 +1,7 @@
 //! Selects a page of an object's fields.
 
+use oprc_types::wire::Field;
+
 /// The fields of a page, in key order.
 #[derive(Debug, Clone, Copy)]
 pub struct FieldRange<'a> {
@@ -22,5 +24,23 @@ impl FieldRange<'_> {
             items,
             bytes,
         }
+    }
+
+    /// Takes a page from the selected fields. Also returns whether more follow.
+    pub(super) fn page<E>(
+        self,
+        selected: impl Iterator<Item = Result<Field, E>>,
+    ) -> Result<(Vec<Field>, bool), E> {
+        let mut page = Vec::new();
+        let mut bytes = 0;
+        for field in selected {
+            let field = field?;
+            bytes += field.key.len() + field.value.len();
+            if page.len() == self.items || (bytes > self.bytes && !page.is_empty()) {
+                return Ok((page, true));
+            }
+            page.push(field);
+        }
+        Ok((page, false))
     }
 }

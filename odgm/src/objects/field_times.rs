@@ -6,7 +6,6 @@
 
 use bytes::Bytes;
 use oprc_types::id::ObjectId;
-use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::wire::{Field, FieldWrite};
 
 use super::field_range::FieldRange;
@@ -51,6 +50,12 @@ impl Reader {
         head: &Head,
         key: &str,
     ) -> Result<Option<u64>, OdgmError> {
+        // Each read of a field asks for its time, so the usual case builds no key.
+        if let Some(record) = self.small(class, object, head)? {
+            let mut times = record.fields().filter(|(key, _)| is_time_record(key));
+            let time = times.find(|(stored, _)| stored[PREFIX.len()..] == *key);
+            return Ok(time.and_then(|(_, value)| parse_time(value)));
+        }
         let record = self.value(class, object, head, &[PREFIX, key].concat())?;
         Ok(record.as_deref().and_then(parse_time))
     }
@@ -76,22 +81,13 @@ impl Reader {
         object: &ObjectId,
         head: &Head,
     ) -> Result<Vec<(String, u64)>, OdgmError> {
-        let mut times = Vec::new();
-        let mut after = String::new();
-        loop {
-            let range = FieldRange {
-                prefix: PREFIX,
-                after: &after,
-                ..FieldRange::first(PAGE_ITEMS_MAX, usize::MAX)
-            };
-            let (mut records, more) = self.records(class, object, head, range)?;
-            let found = records.iter().filter_map(parse_time_record);
-            times.extend(found.map(|(key, at_ms)| (key.to_owned(), at_ms)));
-            match records.pop() {
-                Some(last) if more => after = last.key,
-                _ => return Ok(times),
-            }
-        }
+        let all = FieldRange {
+            prefix: PREFIX,
+            ..FieldRange::first(usize::MAX, usize::MAX)
+        };
+        let (records, _) = self.records(class, object, head, all)?;
+        let times = records.iter().filter_map(parse_time_record);
+        Ok(times.map(|(key, at_ms)| (key.to_owned(), at_ms)).collect())
     }
 
     /// Like [`Self::field`], but `None` if the field has expired at `now_ms`.

@@ -11,6 +11,7 @@ use oprc_types::wire::Tag;
 use super::*;
 use crate::commit::Change;
 use crate::objects::reader::Reader;
+use crate::objects::record::SMALL_BYTES_MAX;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::read_meter::skipped_keys;
 use crate::storage::records::AppliedRecord;
@@ -82,8 +83,9 @@ fn orphan_with_more_bytes_than_a_batch_is_deleted_as_one_range() {
 fn only_orphaned_fields_are_deleted() {
     let dir = TestDataDir::new();
     let group = dir.group(1);
+    let old = "v".repeat(SMALL_BYTES_MAX);
     let writes: Vec<_> = ["f1", "f2", "f3", "f4", "f5"]
-        .map(|key| (key, Some("old")))
+        .map(|key| (key, Some(&*old)))
         .to_vec();
     let mut tag = applied(
         &group,
@@ -101,10 +103,10 @@ fn only_orphaned_fields_are_deleted() {
         commit("b", Tag::default(), Change::Merge, &writes),
     );
     applied(&group, 4, commit("b", deleted, Change::Delete, &[]));
-    assert_eq!(records(&group, 1), 1 + 1 + 5 + 5);
+    assert_eq!(records(&group, 1), 1 + 5 + 5);
 
     assert!(!collect_once(&group));
-    assert_eq!(records(&group, 1), 2);
+    assert_eq!(records(&group, 1), 1);
     assert!(
         group
             .keys(&group.space().orphans_prefix(), 1)
@@ -137,7 +139,7 @@ fn fields_of_a_large_object_are_deleted_as_one_range() {
     let skipped = skipped_keys() - skipped_before;
     assert!(skipped < 10, "stepped over {skipped} deleted keys");
     assert!(group.db.dense_deletions.take().is_some());
-    assert_eq!(records(&group, 1), 2);
+    assert_eq!(records(&group, 1), 1);
     assert!(
         group
             .keys(&group.space().orphans_prefix(), 1)

@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_types::id::{FieldKey, ObjectId};
-use oprc_types::limits::{KIB, MIB};
+use oprc_types::limits::MIB;
 use oprc_types::wire::{Field, ObjectEntry};
 use prost::Message as _;
 use rocksdb::DBPinnableSlice;
 
-use super::cache::{CachedObject, WHOLE_BYTES_MAX, WHOLE_FIELDS_MAX};
 use super::field_range::FieldRange;
+use super::record::{ObjectRecord, SMALL_BYTES_MAX};
 use crate::commit::{Head, StoredOutcome};
 use crate::error::OdgmError;
 use crate::idempotency::records::StoredOutcomeRecord;
@@ -30,8 +30,6 @@ use crate::storage::state_key::StateKey;
 const STEPS_BEFORE_SEEK: usize = 8;
 /// Size of the values that a page of objects steps over. The database reads them, because they lie between the heads.
 const SKIPPED_BYTES_MAX: usize = 8 * MIB;
-/// An object is not cached whole if reading it costs more, because of its deleted fields.
-const LOAD_BYTES_MAX: u64 = 512 * KIB as u64;
 
 /// Sorts after the hidden records of an object, and before the keys of all fields: see `field_times.rs`.
 const AFTER_HIDDEN_RECORDS: &str = "\u{2}";
@@ -43,7 +41,11 @@ const AFTER_HIDDEN_RECORDS: &str = "\u{2}";
 /// need the latter: otherwise the object may change between two calls, or its old fields may be
 /// garbage-collected. For reads of a single object, [`crate::Partition::object_snapshot`] is cheaper.
 #[derive(Clone)]
-pub struct Reader(Source);
+pub struct Reader {
+    source: Source,
+    /// The class, id and record of an object that was read once, and is not read again.
+    pinned: Option<(u64, ObjectId, Option<ObjectRecord>)>,
+}
 
 #[derive(Clone)]
 enum Source {
@@ -52,22 +54,17 @@ enum Source {
         snapshot: Arc<DatabaseSnapshot>,
         space: KeySpace,
     },
-    Object(ObjectView),
-}
-
-/// One state of an object, which is whole in memory. Everything else is read from the newest state.
-#[derive(Clone)]
-struct ObjectView {
-    group: Arc<GroupState>,
-    class: u64,
-    object: ObjectId,
-    cached: Arc<CachedObject>,
 }
 
 impl Reader {
+    fn new(source: Source) -> Self {
+        let pinned = None;
+        Self { source, pinned }
+    }
+
     /// Reads the newest state at each call.
     pub(crate) fn newest(group: Arc<GroupState>) -> Self {
-        Self(Source::Newest(group))
+        Self::new(Source::Newest(group))
     }
 
     /// Reads the current state at all calls.
@@ -80,29 +77,28 @@ impl Reader {
 
     /// Reads one generation in a snapshot, which was taken after the generation was read.
     pub(crate) fn in_snapshot(snapshot: Arc<DatabaseSnapshot>, space: KeySpace) -> Self {
-        Self(Source::Snapshot { snapshot, space })
+        Self::new(Source::Snapshot { snapshot, space })
     }
 
-    /// Reads the current state of an object at all calls, from memory if it is there.
+    /// Reads the current state of an object at all calls. Only a large object needs a snapshot of the database for that.
     pub(crate) fn object_snapshot(
         group: &Arc<GroupState>,
         class: u64,
         object: &ObjectId,
     ) -> Result<Self, OdgmError> {
-        let newest = Self::newest(group.clone());
-        let cached = match newest.cached(class, object) {
-            None => newest.load(class, object)?,
-            cached => cached,
-        };
-        let Some(cached) = cached.filter(|cached| cached.is_whole()) else {
-            return Ok(Self::snapshot(group));
-        };
-        Ok(Self(Source::Object(ObjectView {
-            group: group.clone(),
-            class,
-            object: object.clone(),
-            cached,
-        })))
+        let reader = Self::newest(group.clone()).pin(class, object)?;
+        match &reader.pinned {
+            Some((.., Some(record))) if !record.is_small() => {
+                Self::snapshot(group).pin(class, object)
+            }
+            _ => Ok(reader),
+        }
+    }
+
+    /// Reads the record of an object now, so that its head and, if it is small, its fields need no further reads.
+    pub(crate) fn pin(mut self, class: u64, object: &ObjectId) -> Result<Self, OdgmError> {
+        self.pinned = Some((class, object.clone(), self.object(class, object)?));
+        Ok(self)
     }
 
     /// The object's version and the generation of its fields. `None` if the object does not exist.
@@ -110,53 +106,34 @@ impl Reader {
     /// # Errors
     /// The database cannot be read.
     pub fn head(&self, class: u64, object: &ObjectId) -> Result<Option<Head>, OdgmError> {
-        let cached = match self.cached(class, object) {
-            None => self.load(class, object)?,
-            cached => cached,
+        Ok(self.object(class, object)?.map(|record| record.head))
+    }
+
+    fn object(&self, class: u64, object: &ObjectId) -> Result<Option<ObjectRecord>, OdgmError> {
+        let load = || {
+            let stored = self.get(&self.space().head(class, object.as_str()))?;
+            stored.as_deref().map(ObjectRecord::decode).transpose()
         };
-        match cached {
-            Some(cached) => Ok(Some(cached.head())),
-            None => self.stored_head(class, object),
+        match (&self.pinned, &self.source) {
+            (Some((of, id, record)), _) if (*of, id) == (class, object) => Ok(record.clone()),
+            (_, Source::Newest(group)) => group.cached.object(class, object.as_str(), load),
+            (_, Source::Snapshot { .. }) => load(),
         }
     }
 
-    /// An object, if it is in memory.
-    fn cached(&self, class: u64, object: &ObjectId) -> Option<Arc<CachedObject>> {
-        match &self.0 {
-            Source::Object(view) if view.class == class && view.object == *object => {
-                Some(view.cached.clone())
-            }
-            Source::Newest(group) | Source::Object(ObjectView { group, .. }) => {
-                group.cached.object(class, object.as_str())
-            }
-            Source::Snapshot { .. } => None,
+    /// The object's record, if it contains the fields of `head`. The head alone cannot tell: a turn may have got it before a
+    /// commit in flight made the object large.
+    pub(super) fn small(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        head: &Head,
+    ) -> Result<Option<ObjectRecord>, OdgmError> {
+        if head.bytes > SMALL_BYTES_MAX as u64 {
+            return Ok(None);
         }
-    }
-
-    /// Loads an object into memory, if it is read often and does not change meanwhile.
-    fn load(&self, class: u64, object: &ObjectId) -> Result<Option<Arc<CachedObject>>, OdgmError> {
-        let Source::Newest(group) = &self.0 else {
-            return Ok(None);
-        };
-        let Some(load) = group.cached.begin_load(class, object.as_str()) else {
-            return Ok(None);
-        };
-        let Some(head) = self.stored_head(class, object)? else {
-            return Ok(None);
-        };
-        let range = FieldRange::first(WHOLE_FIELDS_MAX, WHOLE_BYTES_MAX);
-        let read = || self.stored_fields(class, object, &head, range);
-        let page = read_meter::read_within(LOAD_BYTES_MAX, read).transpose()?;
-        let (fields, more) = page.unwrap_or((Vec::new(), true));
-        let loaded = CachedObject::with_fields(head, fields, more);
-        Ok(group.cached.end_load(&load, class, object.as_str(), loaded))
-    }
-
-    fn stored_head(&self, class: u64, object: &ObjectId) -> Result<Option<Head>, OdgmError> {
-        let key = self.space().head(class, object.as_str());
-        self.get(&key)?
-            .map(|bytes| decode(&bytes, "an object's head"))
-            .transpose()
+        let record = self.object(class, object)?;
+        Ok(record.filter(|record| record.has_fields_of(head.field_generation)))
     }
 
     /// The stored outcome of a call. `None` if the call has not taken effect, or its outcome has expired.
@@ -201,11 +178,9 @@ impl Reader {
         head: &Head,
         key: &str,
     ) -> Result<Option<Bytes>, OdgmError> {
-        if let Some(cached) = self.cached(class, object)
-            && let Some(fields) = cached.fields(head.field_generation)
-        {
+        if let Some(record) = self.small(class, object, head)? {
             read_meter::check()?;
-            let value = fields.get(key).cloned();
+            let value = record.field(key).map(|it| record.encoded().slice_ref(it));
             read_meter::count(key.len() + value.as_ref().map_or(0, Bytes::len));
             return Ok(value);
         }
@@ -280,58 +255,27 @@ impl Reader {
         head: &Head,
         range: FieldRange<'_>,
     ) -> Result<(Vec<Field>, bool), OdgmError> {
-        if let Some(cached) = self.cached(class, object)
-            && let Some(fields) = cached.fields(head.field_generation)
-        {
-            return Ok(fields.page(range));
+        let FieldRange { prefix, after, .. } = range;
+        if let Some(record) = self.small(class, object, head)? {
+            let is_selected = |key: &str| key.starts_with(prefix) && key > after;
+            let selected = record.fields().filter(|(key, _)| is_selected(key));
+            return range.page(selected.map(|(key, value)| {
+                let (key, value) = (key.to_owned(), record.encoded().slice_ref(value));
+                Ok(Field { key, value })
+            }));
         }
-        self.stored_fields(class, object, head, range)
-    }
-
-    fn stored_fields(
-        &self,
-        class: u64,
-        object: &ObjectId,
-        head: &Head,
-        range: FieldRange<'_>,
-    ) -> Result<(Vec<Field>, bool), OdgmError> {
-        let FieldRange {
-            prefix,
-            after,
-            items,
-            bytes,
-        } = range;
+        read_meter::count(LOOKUP_BYTES);
         let space = self.space();
-        let all = space.fields_prefix(class, object.as_str(), head.field_generation, "");
-        let first = space.fields_prefix(class, object.as_str(), head.field_generation, prefix);
-        let mut start = space.field(class, object.as_str(), head.field_generation, after);
-        if after.is_empty() || start < first {
-            start.clone_from(&first);
-        } else {
-            start.push(0); // the first key that is greater than `after`
-        }
-        let mut records = self.scan(start, first)?;
-        let mut page = Vec::new();
-        let mut total = 0;
-        while let Some((key, value)) = records.item() {
-            read_meter::count(key.len() + value.len());
-            total += key.len() - all.len() + value.len();
-            if page.len() == items || (total > bytes && !page.is_empty()) {
-                return Ok((page, true));
-            }
-            let key = std::str::from_utf8(&key[all.len()..])
+        let stored_key = |key| space.field(class, object.as_str(), head.field_generation, key);
+        let first = stored_key(prefix);
+        let name_at = first.len() - prefix.len();
+        let selected = self.scan_source().prefix(first).after(&stored_key(after));
+        range.page(selected.map(|key, value| {
+            let key = String::from_utf8(key[name_at..].to_vec())
                 .map_err(|error| OdgmError::corrupt("a field's key", error))?;
-            page.push(Field {
-                key: key.to_owned(),
-                value: Bytes::copy_from_slice(value),
-            });
-            read_meter::check()?;
-            records.advance();
-        }
-        records
-            .status()
-            .map_err(OdgmError::database("read the state"))?;
-        Ok((page, false))
+            let value = Bytes::copy_from_slice(value);
+            Ok(Field { key, value })
+        }))
     }
 
     /// Returns a page of the class's objects in id order, and whether more follow.
@@ -408,8 +352,8 @@ impl Reader {
     }
 
     pub(crate) fn space(&self) -> KeySpace {
-        match &self.0 {
-            Source::Newest(group) | Source::Object(ObjectView { group, .. }) => group.space(),
+        match &self.source {
+            Source::Newest(group) => group.space(),
             Source::Snapshot { space, .. } => *space,
         }
     }
@@ -417,8 +361,8 @@ impl Reader {
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, OdgmError> {
         read_meter::check()?;
         let file_bytes = read_meter::file_bytes();
-        let value = match &self.0 {
-            Source::Newest(group) | Source::Object(ObjectView { group, .. }) => group.db().get(key),
+        let value = match &self.source {
+            Source::Newest(group) => group.db().get(key),
             Source::Snapshot { snapshot, .. } => snapshot
                 .view()
                 .get_pinned(key)
@@ -439,8 +383,8 @@ impl Reader {
     }
 
     pub(crate) fn scan_source(&self) -> ScanSource<'_> {
-        match &self.0 {
-            Source::Newest(group) | Source::Object(ObjectView { group, .. }) => group.db().newest(),
+        match &self.source {
+            Source::Newest(group) => group.db().newest(),
             Source::Snapshot { snapshot, .. } => ScanSource {
                 db: snapshot.db(),
                 snapshot: Some(snapshot.view()),

@@ -92,7 +92,8 @@ impl CommitWork<'_> {
             if !is_compared || commit.base == Tag::default() {
                 continue;
             }
-            let Some(head) = self.state.head_unless_small(commit.class, &commit.object)? else {
+            let record = self.state.object(commit.class, commit.object.as_str())?;
+            let Some(head) = record.filter(|it| !it.is_small()).map(|it| it.head) else {
                 continue;
             };
             for write in &commit.writes {

@@ -89,7 +89,7 @@ impl PartitionApplier {
         self.wakeups = state.put_messages(batch, messages);
         if writes
             .iter()
-            .any(|write| matches!(write, StateWrite::OrphanFields { .. }))
+            .any(|write| matches!(write, StateWrite::Object(object) if object.orphan().is_some()))
         {
             self.garbage.notify_one();
         }

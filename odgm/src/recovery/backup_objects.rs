@@ -11,9 +11,9 @@ use oprc_types::wire::Field;
 use prost::Message as _;
 
 use super::backup_piece::BackupPiece;
-use crate::commit::Head;
 use crate::error::OdgmError;
 use crate::objects::field_times::parse_time_record;
+use crate::objects::record::ObjectRecord;
 use crate::raft::rpc_messages::Pair;
 use crate::raft::snapshot::split_key;
 use crate::storage::records::{CatalogItem, CatalogRecord};
@@ -98,7 +98,7 @@ impl BackupObjects {
             let (_, key) = split_key(&key);
             match StateKey::parse_record(key) {
                 Some(StateKey::Head { class, object }) if class == self.class => {
-                    complete.extend(self.begin_object(&object, value)?);
+                    complete.extend(self.begin_object(&object, &value)?);
                 }
                 Some(StateKey::Field {
                     class,
@@ -126,31 +126,39 @@ impl BackupObjects {
     }
 
     /// Returns the last part of the object before.
-    fn begin_object(&mut self, object: &str, head: Bytes) -> Result<Option<ObjectPart>, OdgmError> {
+    fn begin_object(
+        &mut self,
+        object: &str,
+        stored: &[u8],
+    ) -> Result<Option<ObjectPart>, OdgmError> {
         let before = self.current.take().map(|current| current.part);
         if self
             .only
             .as_ref()
             .is_none_or(|only| only.as_str() == object)
         {
-            let head = Head::decode(head)
-                .map_err(|error| OdgmError::corrupt("an object of the backup", error))?;
+            let record = ObjectRecord::decode(stored)?;
             let object = ObjectId::parse(object)
                 .map_err(|error| OdgmError::corrupt("an object's id in the backup", error))?;
             let part = ObjectPart {
                 object,
-                version: head.tag.version,
+                version: record.head.tag.version,
                 state_version: 1,
                 is_first: true,
                 fields: Vec::new(),
                 expires_at_ms: BTreeMap::new(),
             };
-            self.current = Some(OpenPart {
+            let current = self.current.insert(OpenPart {
                 part,
                 bytes: 0,
-                field_generation: head.field_generation,
+                field_generation: record.head.field_generation,
                 times: BTreeMap::new(),
             });
+            for (key, value) in record.fields() {
+                let (key, value) = (key.to_owned(), record.encoded().slice_ref(value));
+                let full = current.push(Field { key, value });
+                debug_assert!(full.is_none(), "a small object has one part");
+            }
         }
         Ok(before)
     }
@@ -203,6 +211,7 @@ mod tests {
     use oprc_types::wire::Tag;
 
     use super::*;
+    use crate::commit::Head;
     use crate::storage::key_layout::KeySpace;
     use crate::storage::records::ClassRecord;
 
@@ -313,6 +322,20 @@ mod tests {
         assert_eq!(count(2, OBJECT_READ_BYTES_MAX / 2), [2]);
         assert_eq!(count(2, OBJECT_READ_BYTES_MAX / 2 + 1), [1, 1]);
         assert_eq!(count(1, OBJECT_READ_BYTES_MAX + 1), [1]);
+    }
+
+    #[test]
+    fn small_object_has_the_fields_of_its_record() {
+        let writes = ["y", "x"].map(|key| oprc_types::wire::FieldWrite {
+            key: key.into(),
+            value: Some("1".into()),
+        });
+        let small = ObjectRecord::small(Head::default(), None, &writes).unwrap();
+        let records = vec![
+            record(&SPACE.head(1, "a"), small.encoded().to_vec()),
+            field(1, "a", 4, "old", 1),
+        ];
+        assert_eq!(parts(None, vec![records]), [part("a", &["x", "y"])]);
     }
 
     #[test]

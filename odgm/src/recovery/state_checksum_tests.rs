@@ -16,6 +16,7 @@ use crate::commit::{Change, CommitOutcome, StoredResult};
 use crate::messaging::apply::{Message, OutgoingMessage};
 use crate::objects::garbage_collector;
 use crate::objects::reader::Reader;
+use crate::objects::record::SMALL_BYTES_MAX;
 use crate::raft::entry_applier::EntryApplier;
 use crate::raft::log_codec::log_id;
 use crate::raft::shared_log_tests::{LOG, checksum, install, open};
@@ -128,7 +129,10 @@ fn any_commit(rng: &mut StdRng, reader: &Reader, index: u64) -> CommitRecord {
         Change::Delete,
         Change::Recreate,
     ][rng.random_range(0..4)];
-    let value = index.to_string();
+    // Some objects are large, and leave garbage.
+    let value = index
+        .to_string()
+        .repeat(index as usize % 2 * SMALL_BYTES_MAX + 1);
     let fields = ["x", "y", "z"].map(|key| (key, rng.random_bool(0.8).then_some(value.as_str())));
     let writes = if change == Change::Delete {
         &[][..]
@@ -227,7 +231,7 @@ async fn each_damaged_record_changes_the_checksum_unless_it_is_local() {
         "deleted",
         Tag::default(),
         Change::Merge,
-        &[("x", Some("1"))],
+        &[("x", Some(&"1".repeat(SMALL_BYTES_MAX)))],
     );
     replica
         .apply(

@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::commit::{Change, Commit, CommitReply};
 use crate::config::{JoinConfig, OdgmConfig};
 use crate::node::Odgm;
+use crate::objects::record::ObjectRecord;
 use crate::partition::handle::Partition;
 use crate::state_machine::CommittedState as _;
 use crate::testing::{fields, id, pairs};
@@ -239,12 +240,14 @@ fn value(partition: &Partition, object: &str) -> Vec<(String, String)> {
 fn damage(host: &Odgm, group: u64, value: &str) {
     let partition = host.partition(group).unwrap();
     let state = partition.state();
-    let head = state.head(1, "a").unwrap().unwrap();
+    let before = state.object(1, "a").unwrap().unwrap();
+    let write = oprc_types::wire::FieldWrite {
+        key: "x".into(),
+        value: Some(value.to_owned().into()),
+    };
+    let damaged = ObjectRecord::small(before.head, Some(&before), &[write]).unwrap();
     let mut batch = WriteBatch::default();
-    batch.put(
-        state.space().field(1, "a", head.field_generation, "x"),
-        value,
-    );
+    batch.put(state.space().head(1, "a"), damaged.encoded());
     state.db().write(batch).unwrap();
 }
 

@@ -21,7 +21,7 @@
 
 use oprc_types::wire::Tag;
 
-use super::class_usage::{ClassUsage, object_bytes_after};
+use super::class_usage::object_bytes_after;
 use super::committed_state::CommittedState;
 use super::state_write::StateWrite;
 use crate::commit::{Change, CommitReply, Head, Rejection};
@@ -31,9 +31,11 @@ use crate::index::rows::write_index_rows;
 use crate::locks::apply::{LockChange, ObjectLock, ObjectLocks, check_lock};
 use crate::messaging::apply as messaging;
 use crate::messaging::apply::{MessageTransaction, ReadyKey};
+use crate::objects::apply::next_head;
 use crate::storage::records::CommitRecord;
 
-/// Applies a commit that has passed the fences. Returns the object's head after it. `old_values_bytes` is the size of the old
+/// Applies a commit that has passed the fences. Returns the object's head after it, with which the caller changes
+/// the object itself. `old_values_bytes` is the size of the old
 /// values that it may still read. `new_number` was never used before in this partition; a new object takes it as its
 /// incarnation.
 pub(super) fn apply_to<'a>(
@@ -66,7 +68,6 @@ pub(super) fn apply_to<'a>(
     let bytes = object_bytes_after(state, commit, before, &mut left_for_size)?;
     let after = next_head(change, before, new_number).map(|head| Head { bytes, ..head });
     if change != Change::Keep {
-        write_object(commit, before, after, writes);
         write_index_rows(state, commit, before, after, writes)?;
     }
     let event = commit_event(
@@ -294,90 +295,4 @@ fn apply_lock<'a>(
         }
     }
     Ok(())
-}
-
-/// The object's head after a change; `None` if the object does not exist then.
-fn next_head(change: Change, before: Option<Head>, new_number: u64) -> Option<Head> {
-    let created = Head {
-        tag: Tag {
-            incarnation: new_number,
-            version: 1,
-        },
-        field_generation: new_number,
-        bytes: 0,
-    };
-    let next_version = |head: Head| Tag {
-        version: head.tag.version + 1,
-        ..head.tag
-    };
-    match (change, before) {
-        (Change::Keep, before) => before,
-        (Change::Delete, _) => None,
-        (Change::Recreate, _) | (_, None) => Some(created),
-        (Change::Merge, Some(head)) => Some(Head {
-            tag: next_version(head),
-            ..head
-        }),
-        (Change::Replace, Some(head)) => Some(Head {
-            tag: next_version(head),
-            ..created
-        }),
-    }
-}
-
-fn write_object<'a>(
-    commit: &'a CommitRecord,
-    before: Option<Head>,
-    after: Option<Head>,
-    writes: &mut Vec<StateWrite<'a>>,
-) {
-    let class = commit.class;
-    let object = commit.object.as_str();
-    let bytes = |head: Option<Head>| head.map_or(0, |head| head.bytes.cast_signed());
-    let change = ClassUsage {
-        object_bytes: bytes(after) - bytes(before),
-        ..ClassUsage::default()
-    };
-    if !change.is_zero() {
-        writes.push(StateWrite::AddUsage { class, change });
-    }
-    if let Some(before) = before
-        && after.is_none_or(|after| after.field_generation != before.field_generation)
-    {
-        writes.push(StateWrite::OrphanFields {
-            class,
-            object,
-            field_generation: before.field_generation,
-        });
-    }
-    let Some(head) = after else {
-        if before.is_some() {
-            writes.push(StateWrite::DeleteHead { class, object });
-        }
-        return;
-    };
-    writes.push(StateWrite::SetHead {
-        class,
-        object,
-        head,
-    });
-    let field_generation = head.field_generation;
-    for write in &commit.writes {
-        let key = write.key.as_str();
-        writes.push(match &write.value {
-            Some(value) => StateWrite::SetField {
-                class,
-                object,
-                field_generation,
-                key,
-                value,
-            },
-            None => StateWrite::DeleteField {
-                class,
-                object,
-                field_generation,
-                key,
-            },
-        });
-    }
 }

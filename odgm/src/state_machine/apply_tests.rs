@@ -15,6 +15,7 @@ use crate::commit::{Change, CommitOutcome, CommitReply, Head, Rejection, StoredR
 use crate::events::apply::OLD_VALUES_BYTES_MAX;
 use crate::locks::apply::{BeginLock, LockChange, NewInputs};
 use crate::messaging::apply::MessageTransaction;
+use crate::objects::apply::EntryObject;
 use crate::storage::records::{CommitBatch, CommitRecord};
 use crate::testing::{NoMessages, commit};
 
@@ -170,7 +171,7 @@ fn replaced_object_has_only_new_fields_and_the_same_incarnation() {
     );
     assert_eq!(reply, [committed(5 << 12, 2)]);
     assert_eq!(model.fields("a"), fields(&[("x", "2")]));
-    assert_eq!(model.orphans, [5 << 12]);
+    assert!(model.orphans.is_empty(), "the object was small");
 }
 
 #[test]
@@ -204,7 +205,7 @@ fn recreated_object_has_only_new_fields_and_a_new_incarnation() {
     );
     assert_eq!(recreated, [committed(8 << 12, 1)]);
     assert_eq!(model.fields("a"), fields(&[("newer", "1")]));
-    assert_eq!(model.orphans, [5 << 12, 7 << 12]);
+    assert!(model.orphans.is_empty(), "the object was small");
 }
 
 #[test]
@@ -411,20 +412,10 @@ fn events_stop_listing_fields_at_the_limit_of_old_values() {
             field_generation,
             bytes: 0,
         };
-        model.store(vec![
-            StateWrite::SetHead {
-                class: 1,
-                object,
-                head,
-            },
-            StateWrite::SetField {
-                class: 1,
-                object,
-                field_generation,
-                key: "large",
-                value: value.as_bytes(),
-            },
-        ]);
+        let create = commit(object, ABSENT, Change::Merge, &[("large", Some(value))]);
+        let mut created = EntryObject::new(1, object, None);
+        created.change(Some(head), &create.writes);
+        model.store(vec![StateWrite::Object(created)]);
     }
     let change = |object| {
         commit(

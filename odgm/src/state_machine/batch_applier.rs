@@ -4,7 +4,7 @@ use super::apply::{Fences, Target, apply_to, check_commit, target};
 use super::committed_state::CommittedState;
 use super::entry_state::EntryState;
 use super::state_write::StateWrite;
-use crate::commit::{CommitReply, INCARNATION_POSITION_BITS};
+use crate::commit::{Change, CommitReply, INCARNATION_POSITION_BITS};
 use crate::error::OdgmError;
 use crate::events::apply::OLD_VALUES_BYTES_MAX;
 use crate::idempotency::apply::{RetainedOutcomes, expire_outcomes, store_outcome};
@@ -52,7 +52,7 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s
         term: u64,
         index: u64,
     ) -> Result<Self, OdgmError> {
-        let mut writes = Vec::with_capacity(batch.commits.len() * 5 + 1);
+        let mut writes = Vec::with_capacity(batch.commits.len() * 3 + 1);
         let now_ms = expire_outcomes(committed, batch, &mut writes)?;
         Ok(Self {
             batch,
@@ -73,6 +73,7 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s
     ) -> Result<(Vec<StateWrite<'a>>, Vec<CommitReply>), OdgmError> {
         let commits = self.batch.commits.len();
         self.apply_before(messages, commits)?;
+        self.writes.extend(self.state.into_object_writes());
         Ok((self.writes, self.replies))
     }
 
@@ -103,6 +104,7 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s
     ) -> Result<Fences, OdgmError> {
         let commit = self.commit(nth)?;
         self.show_writes();
+        self.state.open(commit.class, commit.object.as_str())?;
         check_commit(&self.state, messages, commit, self.term)
     }
 
@@ -131,6 +133,10 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s
             new_number,
             &mut self.writes,
         )?;
+        if commit.change() != Change::Keep {
+            let object = self.state.open(commit.class, commit.object.as_str())?;
+            object.change(after, &commit.writes);
+        }
         let tag = after.map(|head| head.tag);
         store_outcome(commit, tag, new_number, self.now_ms, &mut self.writes);
         self.end_commit(CommitReply::Committed(tag));

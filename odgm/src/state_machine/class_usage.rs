@@ -34,6 +34,13 @@ pub(crate) struct ClassUsage {
 }
 
 impl ClassUsage {
+    pub(crate) fn of_objects(object_bytes: i64) -> Self {
+        Self {
+            object_bytes,
+            ..Self::default()
+        }
+    }
+
     /// All bytes that count for the storage quota.
     pub(crate) fn bytes(self) -> u64 {
         (self.object_bytes + self.message_bytes + self.outcome_bytes)

@@ -5,11 +5,17 @@ use std::sync::Arc;
 use crate::commit::{Head, StoredOutcome};
 use crate::error::OdgmError;
 use crate::index::records::ClassIndexes;
+use crate::objects::record::ObjectRecord;
 
 /// The state of a partition after the previous log entry.
 pub(crate) trait CommittedState {
+    /// The record of an object; `None` if the object does not exist.
+    fn object(&self, class: u64, object: &str) -> Result<Option<ObjectRecord>, OdgmError>;
+
     /// An object's version and the place of its fields; `None` if the object does not exist.
-    fn head(&self, class: u64, object: &str) -> Result<Option<Head>, OdgmError>;
+    fn head(&self, class: u64, object: &str) -> Result<Option<Head>, OdgmError> {
+        Ok(self.object(class, object)?.map(|record| record.head))
+    }
 
     /// Passes the value of a field to `read`, without a copy; `None` if the object does not have it in this field generation.
     fn read_field<R>(

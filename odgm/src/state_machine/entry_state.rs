@@ -1,29 +1,27 @@
 //! The committed state as the later commits of an entry see it: with the writes of the earlier ones.
 
-use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use oprc_types::wire::Tag;
 
 use super::committed_state::CommittedState;
 use super::state_write::StateWrite;
-use crate::commit::{CommitOutcome, Head, StoredOutcome};
+use crate::commit::{CommitOutcome, StoredOutcome};
 use crate::error::OdgmError;
 use crate::index::records::ClassIndexes;
 use crate::locks::apply::{LockHeader, LockTotals, ObjectLock, ObjectLocks};
 use crate::messaging::apply::ReadyKey;
+use crate::objects::apply::EntryObject;
+use crate::objects::record::ObjectRecord;
 
 /// The state after the previous entry, with writes of the current one.
 pub(super) struct EntryState<'s, 'a, S> {
     committed: &'s S,
-    heads: HashMap<(u64, &'a str), Option<Head>>,
-    /// Written and deleted fields, by field generation and key. No two objects have a field generation in common.
-    fields: HashMap<(u64, &'a str), Option<&'a [u8]>>,
-    /// Also caches reads, because most commits of an entry concern the same few classes.
-    class_revisions: RefCell<HashMap<u64, u64>>,
-    /// Caches reads. Commits do not change indexes.
-    indexes: RefCell<HashMap<u64, Arc<ClassIndexes>>>,
+    /// The objects that commits were checked against.
+    objects: BTreeMap<(u64, &'a str), EntryObject<'a>>,
+    class_revisions: BTreeMap<u64, u64>,
     outcomes: HashMap<(u64, &'a str, &'a str), EntryOutcome<'a>>,
     holds: EntryLocks<'a>,
 }
@@ -49,46 +47,41 @@ impl<'s, 'a, S: CommittedState + ObjectLocks> EntryState<'s, 'a, S> {
     pub(crate) fn new(committed: &'s S) -> Self {
         Self {
             committed,
-            heads: HashMap::new(),
-            fields: HashMap::new(),
-            class_revisions: RefCell::default(),
-            indexes: RefCell::default(),
+            objects: BTreeMap::new(),
+            class_revisions: BTreeMap::new(),
             outcomes: HashMap::new(),
             holds: EntryLocks::default(),
         }
     }
 
-    /// Adds the writes of a commit.
+    /// An object, to read or to change it. The committed state is asked only once for each entry.
+    pub(super) fn open(
+        &mut self,
+        class: u64,
+        id: &'a str,
+    ) -> Result<&mut EntryObject<'a>, OdgmError> {
+        Ok(match self.objects.entry((class, id)) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(EntryObject::new(
+                class,
+                id,
+                self.committed.object(class, id)?,
+            )),
+        })
+    }
+
+    /// One write for each object that the entry has changed.
+    pub(super) fn into_object_writes(self) -> impl Iterator<Item = StateWrite<'a>> {
+        let changed = self.objects.into_values().filter(EntryObject::is_changed);
+        changed.map(StateWrite::Object)
+    }
+
+    /// Adds the other writes of a commit.
     pub(crate) fn add(&mut self, writes: &[StateWrite<'a>]) {
         for write in writes {
             match write {
-                StateWrite::SetHead {
-                    class,
-                    object,
-                    head,
-                } => {
-                    self.heads.insert((*class, *object), Some(*head));
-                }
-                StateWrite::DeleteHead { class, object } => {
-                    self.heads.insert((*class, *object), None);
-                }
-                StateWrite::SetField {
-                    field_generation,
-                    key,
-                    value,
-                    ..
-                } => {
-                    self.fields.insert((*field_generation, *key), Some(*value));
-                }
-                StateWrite::DeleteField {
-                    field_generation,
-                    key,
-                    ..
-                } => {
-                    self.fields.insert((*field_generation, *key), None);
-                }
                 StateWrite::SetClassRevision { class, revision } => {
-                    self.class_revisions.get_mut().insert(*class, *revision);
+                    self.class_revisions.insert(*class, *revision);
                 }
                 StateWrite::StoreOutcome {
                     class,
@@ -116,14 +109,8 @@ impl<'s, 'a, S: CommittedState + ObjectLocks> EntryState<'s, 'a, S> {
                 } => {
                     self.replace_lock((*class, object), Some(held), None);
                 }
-                StateWrite::OrphanFields { .. }
-                | StateWrite::AddTurnInputs { .. }
-                | StateWrite::DeleteOutcome(_)
-                | StateWrite::AddUsage { .. }
-                | StateWrite::SetRetention(_)
-                | StateWrite::AppendEvent(_)
-                | StateWrite::SetIndexRow { .. }
-                | StateWrite::DeleteIndexRow { .. } => {}
+                // No commit reads the rest.
+                _ => {}
             }
         }
     }
@@ -188,10 +175,10 @@ impl<S: ObjectLocks> ObjectLocks for EntryState<'_, '_, S> {
 }
 
 impl<S: CommittedState> CommittedState for EntryState<'_, '_, S> {
-    fn head(&self, class: u64, object: &str) -> Result<Option<Head>, OdgmError> {
-        match self.heads.get(&(class, object)) {
-            Some(head) => Ok(*head),
-            None => self.committed.head(class, object),
+    fn object(&self, class: u64, object: &str) -> Result<Option<ObjectRecord>, OdgmError> {
+        match self.objects.get(&(class, object)) {
+            Some(open) => Ok(open.record.clone()),
+            None => self.committed.object(class, object),
         }
     }
 
@@ -203,30 +190,27 @@ impl<S: CommittedState> CommittedState for EntryState<'_, '_, S> {
         key: &str,
         read: impl FnOnce(Option<&[u8]>) -> R,
     ) -> Result<R, OdgmError> {
-        match self.fields.get(&(field_generation, key)) {
-            Some(written) => Ok(read(*written)),
-            None => self
-                .committed
-                .read_field(class, object, field_generation, key, read),
+        if let Some(open) = self.objects.get(&(class, object)) {
+            if let Some(record) = open.record.as_ref().filter(|record| record.is_small()) {
+                return Ok(read(record.field(key)));
+            }
+            if let Some(written) = open.fields.get(key) {
+                return Ok(read(written.as_deref()));
+            }
         }
+        self.committed
+            .read_field(class, object, field_generation, key, read)
     }
 
     fn indexes(&self, class: u64) -> Result<Arc<ClassIndexes>, OdgmError> {
-        if let Some(indexes) = self.indexes.borrow().get(&class) {
-            return Ok(indexes.clone());
-        }
-        let indexes = self.committed.indexes(class)?;
-        self.indexes.borrow_mut().insert(class, indexes.clone());
-        Ok(indexes)
+        self.committed.indexes(class)
     }
 
     fn class_revision(&self, class: u64) -> Result<u64, OdgmError> {
-        if let Some(revision) = self.class_revisions.borrow().get(&class) {
-            return Ok(*revision);
+        match self.class_revisions.get(&class) {
+            Some(revision) => Ok(*revision),
+            None => self.committed.class_revision(class),
         }
-        let revision = self.committed.class_revision(class)?;
-        self.class_revisions.borrow_mut().insert(class, revision);
-        Ok(revision)
     }
 
     fn stored_outcome(

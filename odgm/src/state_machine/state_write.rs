@@ -3,43 +3,18 @@
 use oprc_types::wire::Tag;
 
 use super::class_usage::ClassUsage;
-use crate::commit::{CommitOutcome, Head};
+use crate::commit::CommitOutcome;
 use crate::events::apply::StoredEvent;
 use crate::idempotency::records::{ExpiryRecord, RetentionRecord};
 use crate::locks::apply::ObjectLock;
+use crate::objects::apply::EntryObject;
 
 /// One write to a partition's state. Changes of messages are separate: see
 /// [`super::messaging::MessageTransaction`].
 #[derive(Debug, PartialEq)]
 pub(crate) enum StateWrite<'a> {
-    SetHead {
-        class: u64,
-        object: &'a str,
-        head: Head,
-    },
-    DeleteHead {
-        class: u64,
-        object: &'a str,
-    },
-    SetField {
-        class: u64,
-        object: &'a str,
-        field_generation: u64,
-        key: &'a str,
-        value: &'a [u8],
-    },
-    DeleteField {
-        class: u64,
-        object: &'a str,
-        field_generation: u64,
-        key: &'a str,
-    },
-    /// No object refers to this field generation any longer. The garbage collector deletes its fields.
-    OrphanFields {
-        class: u64,
-        object: &'a str,
-        field_generation: u64,
-    },
+    /// Stores an object as the last commit of the entry has left it.
+    Object(EntryObject<'a>),
     /// Adds an object with these values to an index.
     SetIndexRow {
         class: u64,

@@ -12,7 +12,7 @@ use super::class_usage::ClassUsage;
 use super::committed_state::CommittedState;
 use super::cross_partition::{PartitionBatch, apply_cross_partition};
 use super::state_write::{Expiry, StateWrite};
-use crate::commit::{CommitReply, Head, StoredOutcome};
+use crate::commit::{CommitReply, StoredOutcome};
 use crate::error::OdgmError;
 use crate::events::apply::StoredEvent;
 use crate::idempotency::apply::RetainedOutcomes;
@@ -20,13 +20,15 @@ use crate::idempotency::records::{ExpiryRecord, RetentionRecord};
 use crate::index::records::ClassIndexes;
 use crate::locks::apply::{LockHeader, LockTotals, ObjectLock, ObjectLocks};
 use crate::messaging::apply::{MessageTransaction, ReadyKey};
+use crate::objects::apply::EntryObject;
+use crate::objects::record::ObjectRecord;
 use crate::storage::records::{CommitBatch, CommitPart, CommitRecord, CrossPartitionCommit};
 use crate::testing::NoMessages;
 
 /// A partition's state in maps.
 #[derive(Default, Debug, Clone, PartialEq)]
 pub(crate) struct Model {
-    pub(crate) heads: BTreeMap<(u64, String), Head>,
+    pub(crate) heads: BTreeMap<(u64, String), ObjectRecord>,
     fields: BTreeMap<(u64, String, u64, String), Vec<u8>>,
     pub(super) revisions: BTreeMap<u64, u64>,
     pub(super) orphans: Vec<u64>,
@@ -74,8 +76,8 @@ impl ObjectLocks for Model {
 }
 
 impl CommittedState for Model {
-    fn head(&self, class: u64, object: &str) -> Result<Option<Head>, OdgmError> {
-        Ok(self.heads.get(&(class, object.to_owned())).copied())
+    fn object(&self, class: u64, object: &str) -> Result<Option<ObjectRecord>, OdgmError> {
+        Ok(self.heads.get(&(class, object.to_owned())).cloned())
     }
 
     fn class_revision(&self, class: u64) -> Result<u64, OdgmError> {
@@ -99,6 +101,11 @@ impl CommittedState for Model {
         key: &str,
         read: impl FnOnce(Option<&[u8]>) -> R,
     ) -> Result<R, OdgmError> {
+        if let Some(record) = self.object(class, object)?
+            && record.has_fields_of(field_generation)
+        {
+            return Ok(read(record.field(key)));
+        }
         let key = (class, object.to_owned(), field_generation, key.to_owned());
         Ok(read(self.fields.get(&key).map(Vec::as_slice)))
     }
@@ -202,41 +209,7 @@ impl Model {
     pub(crate) fn store(&mut self, writes: Vec<StateWrite<'_>>) {
         for write in writes {
             match write {
-                StateWrite::SetHead {
-                    class,
-                    object,
-                    head,
-                } => {
-                    self.heads.insert((class, object.to_owned()), head);
-                }
-                StateWrite::DeleteHead { class, object } => {
-                    self.heads.remove(&(class, object.to_owned()));
-                }
-                StateWrite::SetField {
-                    class,
-                    object,
-                    field_generation,
-                    key,
-                    value,
-                } => {
-                    self.fields.insert(
-                        (class, object.to_owned(), field_generation, key.to_owned()),
-                        value.to_vec(),
-                    );
-                }
-                StateWrite::DeleteField {
-                    class,
-                    object,
-                    field_generation,
-                    key,
-                } => {
-                    self.fields.remove(&(
-                        class,
-                        object.to_owned(),
-                        field_generation,
-                        key.to_owned(),
-                    ));
-                }
+                StateWrite::Object(object) => self.store_object(object),
                 StateWrite::SetObjectLock {
                     class,
                     object,
@@ -270,9 +243,6 @@ impl Model {
                             .unwrap();
                     }
                 }
-                StateWrite::OrphanFields {
-                    field_generation, ..
-                } => self.orphans.push(field_generation),
                 StateWrite::AppendEvent(event) => self.events.push(*event),
                 StateWrite::SetIndexRow {
                     index,
@@ -297,6 +267,24 @@ impl Model {
                 outcome => self.calls.store(outcome),
             }
         }
+    }
+
+    fn store_object(&mut self, object: EntryObject<'_>) {
+        let (class, id) = (object.class, object.id.to_owned());
+        self.add_usage(class, ClassUsage::of_objects(object.added_bytes()));
+        self.orphans.extend(object.orphan());
+        let Some(record) = object.record else {
+            self.heads.remove(&(class, id));
+            return;
+        };
+        for (key, value) in object.fields {
+            let key = (class, id.clone(), record.head.field_generation, key.into());
+            match value {
+                Some(value) => self.fields.insert(key, value.into()),
+                None => self.fields.remove(&key),
+            };
+        }
+        self.heads.insert((class, id), record);
     }
 
     fn add_usage(&mut self, class: u64, change: ClassUsage) {
@@ -368,17 +356,19 @@ impl Model {
 
     /// The fields that a reader sees.
     pub(crate) fn fields(&self, object: &str) -> Vec<(String, String)> {
-        let Some(head) = self.heads.get(&(1, object.to_owned())) else {
+        let Some(record) = self.heads.get(&(1, object.to_owned())) else {
             return Vec::new();
         };
         let current = self
             .fields
             .iter()
             .filter(|((_, id, field_generation, _), _)| {
-                id == object && *field_generation == head.field_generation
+                id == object && *field_generation == record.head.field_generation
             });
         current
-            .map(|((.., key), value)| (key.clone(), String::from_utf8(value.clone()).unwrap()))
+            .map(|((.., key), value)| (key.as_str(), value.as_slice()))
+            .chain(record.fields())
+            .map(|(key, value)| (key.to_owned(), String::from_utf8(value.to_vec()).unwrap()))
             .collect()
     }
 
@@ -392,7 +382,7 @@ impl Model {
     pub(crate) fn tag(&self, object: &str) -> Tag {
         self.heads
             .get(&(1, object.to_owned()))
-            .map(|head| head.tag)
+            .map(|record| record.head.tag)
             .unwrap_or_default()
     }
 }

@@ -27,7 +27,7 @@ use crate::error::OdgmError;
 use crate::events::notify::EventNotify;
 use crate::locks::lock_index::LockIndex;
 use crate::messaging::notify::MessageNotify;
-use crate::objects::cached_state::CachedState;
+use crate::objects::cache::CachedState;
 use crate::purge::unpurged_classes::UnpurgedClasses;
 
 /// The state of one group, or of one partition with a shared log, on this host.

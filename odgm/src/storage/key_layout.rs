@@ -25,8 +25,8 @@
 //! | `group, generation, 0, 19` | the partitions that use this log |
 //! | `group, generation, 0, 1a, class` | the indexes of a class |
 //! | `group, generation, 0, 1b, class, index, values` | an object in an index, see `index_keys.rs` |
-//! | `group, generation, class, object, 01` | the head of an object |
-//! | `group, generation, class, object, 02, field generation, field` | a field |
+//! | `group, generation, class, object, 01` | the head of an object, with its fields if it is small |
+//! | `group, generation, class, object, 02, field generation, field` | a field of a large object |
 //!
 //! Single bytes are hexadecimal, other numbers are big-endian `u64`. `object` is escaped text (see
 //! [`super::key_encoding`]); text at the end of a key is stored as it is.
@@ -335,18 +335,7 @@ impl KeySpace {
         key
     }
 
-    /// The fields of an object whose names begin with `name_prefix`.
-    pub(crate) fn fields_prefix(
-        self,
-        class: u64,
-        object: &str,
-        field_generation: u64,
-        name_prefix: &str,
-    ) -> Vec<u8> {
-        self.field(class, object, field_generation, name_prefix)
-    }
-
-    /// A field of an object.
+    /// A field of a large object. Also the prefix of those whose names begin with `name`.
     pub(crate) fn field(
         self,
         class: u64,

@@ -71,34 +71,6 @@ fn deleted_fields_behind_live_ones_make_a_read_large_and_are_compacted() {
 }
 
 #[test]
-fn cache_gives_up_on_an_object_with_many_deleted_fields() {
-    let dir = TestDataDir::new();
-    let group = dir.group(1);
-    // Written past the state machine, which would cache the object.
-    let head = crate::commit::Head::default();
-    let field = |key| group.space().field(1, "o", head.field_generation, key);
-    let mut batch = WriteBatch::default();
-    batch.put(
-        group.space().head(1, "o"),
-        prost::Message::encode_to_vec(&head),
-    );
-    batch.put(field("a"), "1");
-    batch.put(field("z"), "2");
-    group.db().write(batch).unwrap();
-    delete_keys(&group, &field("m"), DELETED);
-
-    let reader = Reader::newest(group.clone());
-    let before = skipped_keys();
-    for _ in 0..10 {
-        assert_eq!(reader.head(1, &id("o")).unwrap(), Some(head));
-    }
-    let skipped = skipped_keys() - before;
-    assert!((1..DELETED).contains(&skipped), "{skipped}");
-    let page = reader.fields(1, &id("o"), &head, FieldRange::first(9, 99));
-    assert_eq!(page.unwrap().0.len(), 2);
-}
-
-#[test]
 fn deleted_timers_are_compacted() {
     let dir = TestDataDir::new();
     let group = dir.group(1);

@@ -5,76 +5,34 @@ use std::sync::Arc;
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
-use super::damaged_value::stored_value;
 use super::group_state::{GroupState, StateView, decode, get};
 use super::records::{CatalogRecord, NumberRecord};
 use super::state_db::scan_through;
 use crate::catalog::{CatalogKey, CatalogWrite};
-use crate::commit::{Head, StoredOutcome};
+use crate::commit::StoredOutcome;
 use crate::error::OdgmError;
 use crate::idempotency::records::StoredOutcomeRecord;
 use crate::index::definitions::CLASS_INDEXES;
 use crate::index::keys::row_key;
 use crate::index::records::ClassIndexes;
-use crate::state_machine::{CommittedState, StateWrite};
+use crate::objects::record::ObjectRecord;
+use crate::state_machine::{ClassUsage, CommittedState, StateWrite};
 
 impl GroupState {
-    /// The head of an object whose fields may be large. `None` if it does not exist, or if it is cached whole.
-    pub(crate) fn head_unless_small(
-        &self,
-        class: u64,
-        object: &str,
-    ) -> Result<Option<Head>, OdgmError> {
-        match self.cached.object(class, object) {
-            Some(cached) => Ok((!cached.is_whole()).then(|| cached.head())),
-            None => self.head(class, object),
-        }
-    }
-
     /// Adds the writes that an entry makes to a partition's state to its batch, except for events (see `append_events`).
     pub(crate) fn put(&self, batch: &mut WriteBatch, writes: &[StateWrite<'_>]) {
         let space = self.space();
         for write in writes {
             match *write {
-                StateWrite::SetHead {
-                    class,
-                    object,
-                    head,
-                } => {
-                    batch.put(space.head(class, object), head.encode_to_vec());
-                }
-                StateWrite::DeleteHead { class, object } => batch.delete(space.head(class, object)),
-                StateWrite::SetField {
-                    class,
-                    object,
-                    field_generation,
-                    key,
-                    value,
-                } => {
-                    batch.put(
-                        space.field(class, object, field_generation, key),
-                        stored_value(value),
-                    );
-                }
-                StateWrite::DeleteField {
-                    class,
-                    object,
-                    field_generation,
-                    key,
-                } => {
-                    batch.delete(space.field(class, object, field_generation, key));
+                StateWrite::Object(ref object) => {
+                    object.put(batch, space);
+                    let record = object.record.clone();
+                    self.cached.stage_object(object.class, object.id, record);
                 }
                 StateWrite::AppendEvent(_) | StateWrite::AddUsage { .. } => {}
                 StateWrite::SetObjectLock { .. }
                 | StateWrite::AddTurnInputs { .. }
                 | StateWrite::DeleteObjectLock { .. } => self.put_lock(batch, write),
-                StateWrite::OrphanFields {
-                    class,
-                    object,
-                    field_generation,
-                } => {
-                    batch.put(space.orphan(class, object, field_generation), []);
-                }
                 StateWrite::SetIndexRow {
                     class,
                     index,
@@ -99,23 +57,30 @@ impl GroupState {
                     ));
                 }
                 StateWrite::SetClassRevision { class, revision } => {
+                    self.cached.begin_write().revisions.remove(&class);
                     self.unpurged.lock().classes.insert(class);
                     batch.put(
                         space.class_revision(class),
                         NumberRecord { value: revision }.encode_to_vec(),
                     );
                 }
-                StateWrite::StoreOutcome { .. }
-                | StateWrite::DeleteOutcome(_)
-                | StateWrite::SetRetention(_) => self.put_outcome(batch, write),
+                StateWrite::StoreOutcome { .. } | StateWrite::DeleteOutcome(_) => {
+                    self.put_outcome(batch, write)
+                }
+                StateWrite::SetRetention(clock) => {
+                    self.cached.begin_write().retention.insert((), clock);
+                    self.put_outcome(batch, write);
+                }
             }
         }
         let usage = writes.iter().filter_map(|write| match *write {
             StateWrite::AddUsage { class, change } => Some((class, change)),
+            StateWrite::Object(ref object) => {
+                Some((object.class, ClassUsage::of_objects(object.added_bytes())))
+            }
             _ => None,
         });
         self.usage.put(batch, space, usage);
-        self.cached.stage(writes);
     }
 
     /// Adds writes of the catalog's state machine to a batch.
@@ -165,15 +130,12 @@ impl StateView {
 }
 
 impl CommittedState for GroupState {
-    fn head(&self, class: u64, object: &str) -> Result<Option<Head>, OdgmError> {
-        if let Some(cached) = self.cached.object(class, object) {
-            return Ok(Some(cached.head()));
-        }
-        get::<Head>(
-            &self.db,
-            &self.space().head(class, object),
-            "an object's head",
-        )
+    fn object(&self, class: u64, object: &str) -> Result<Option<ObjectRecord>, OdgmError> {
+        self.cached.object(class, object, || {
+            let key = self.space().head(class, object);
+            let stored = self.db.newest().get_bytes(&key)?;
+            stored.as_deref().map(ObjectRecord::decode).transpose()
+        })
     }
 
     fn read_field<R>(
@@ -184,10 +146,10 @@ impl CommittedState for GroupState {
         key: &str,
         read: impl FnOnce(Option<&[u8]>) -> R,
     ) -> Result<R, OdgmError> {
-        if let Some(cached) = self.cached.object(class, object)
-            && let Some(fields) = cached.fields(field_generation)
+        if let Some(record) = self.object(class, object)?
+            && record.has_fields_of(field_generation)
         {
-            return Ok(read(fields.get(key).map(|value| &value[..])));
+            return Ok(read(record.field(key)));
         }
         let value = self
             .db

@@ -71,7 +71,7 @@ impl UsageIndex {
         changes: impl IntoIterator<Item = (u64, ClassUsage)>,
     ) {
         let mut classes = BTreeSet::new();
-        for (class, change) in changes {
+        for (class, change) in changes.into_iter().filter(|(_, change)| !change.is_zero()) {
             self.staged.add(class, change);
             classes.insert(class);
         }

@@ -1,0 +1,137 @@
+//! What the commits of one log entry do to objects.
+//!
+//! Commits change a copy of each object, which the later commits of the entry read. Only the last state is written.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use oprc_types::wire::{FieldWrite, Tag};
+use rocksdb::WriteBatch;
+
+use super::record::ObjectRecord;
+use crate::commit::{Change, Head};
+use crate::storage::damaged_value::stored_value;
+use crate::storage::key_layout::KeySpace;
+
+/// An object of the entry that is being applied.
+#[derive(Debug, PartialEq)]
+pub(crate) struct EntryObject<'a> {
+    pub(crate) class: u64,
+    pub(crate) id: &'a str,
+    /// The object before the entry.
+    stored: Option<ObjectRecord>,
+    /// The object after the commits so far. `None` if it does not exist.
+    pub(crate) record: Option<ObjectRecord>,
+    /// The written and deleted fields of its current generation, if the object is large.
+    pub(crate) fields: BTreeMap<Cow<'a, str>, Option<Cow<'a, [u8]>>>,
+}
+
+impl<'a> EntryObject<'a> {
+    pub(crate) fn new(class: u64, id: &'a str, stored: Option<ObjectRecord>) -> Self {
+        Self {
+            class,
+            id,
+            record: stored.clone(),
+            stored,
+            fields: BTreeMap::new(),
+        }
+    }
+
+    /// Applies a commit after which the object has the head `after`.
+    pub(crate) fn change(&mut self, after: Option<Head>, writes: &'a [FieldWrite]) {
+        let generation = after.map(|head| head.field_generation);
+        let before = self.record.take();
+        let kept = before.filter(|before| Some(before.head.field_generation) == generation);
+        if kept.is_none() {
+            self.fields.clear();
+        }
+        let Some(head) = after else { return };
+        self.record = ObjectRecord::small(head, kept.as_ref(), writes);
+        if self.record.is_some() {
+            return;
+        }
+        self.record = Some(ObjectRecord::large(head));
+        // Until the entry is written, a field that is not listed here is read from the stored record. So those that earlier
+        // commits have deleted from it must be listed.
+        if kept.as_ref().is_some_and(ObjectRecord::is_small) {
+            let stored = self.stored.iter().flat_map(ObjectRecord::fields);
+            self.fields
+                .extend(stored.map(|(key, _)| (key.to_owned().into(), None)));
+        }
+        // If the object was small until now, its fields move out of its record.
+        for (key, value) in kept.iter().flat_map(ObjectRecord::fields) {
+            let value = Cow::Owned(value.to_vec());
+            self.fields.insert(key.to_owned().into(), Some(value));
+        }
+        for write in writes {
+            let value = write.value.as_deref().map(stored_value);
+            self.fields.insert(write.key.as_str().into(), value);
+        }
+    }
+
+    /// Whether there is anything to write.
+    pub(crate) fn is_changed(&self) -> bool {
+        self.record != self.stored
+    }
+
+    /// By how much the entry changes [`Head::bytes`].
+    pub(crate) fn added_bytes(&self) -> i64 {
+        let bytes = |record: &ObjectRecord| record.head.bytes.cast_signed();
+        self.record.as_ref().map_or(0, bytes) - self.stored.as_ref().map_or(0, bytes)
+    }
+
+    /// The generation of field records that the entry leaves to the garbage collector.
+    pub(crate) fn orphan(&self) -> Option<u64> {
+        let generation = |record: &ObjectRecord| record.head.field_generation;
+        let stored = generation(self.stored.as_ref().filter(|stored| !stored.is_small())?);
+        (self.record.as_ref().map(generation) != Some(stored)).then_some(stored)
+    }
+
+    /// Adds the object's last state to the batch of the entry.
+    pub(crate) fn put(&self, batch: &mut WriteBatch, space: KeySpace) {
+        let Self { class, id, .. } = *self;
+        if let Some(field_generation) = self.orphan() {
+            batch.put(space.orphan(class, id, field_generation), []);
+        }
+        let Some(record) = &self.record else {
+            return batch.delete(space.head(class, id));
+        };
+        batch.put(space.head(class, id), record.encoded());
+        for (key, value) in &self.fields {
+            let key = space.field(class, id, record.head.field_generation, key);
+            match value {
+                Some(value) => batch.put(key, value),
+                None => batch.delete(key),
+            }
+        }
+    }
+}
+
+/// The object's head after a change; `None` if the object does not exist then.
+pub(crate) fn next_head(change: Change, before: Option<Head>, new_number: u64) -> Option<Head> {
+    let created = Head {
+        tag: Tag {
+            incarnation: new_number,
+            version: 1,
+        },
+        field_generation: new_number,
+        bytes: 0,
+    };
+    let next_version = |head: Head| Tag {
+        version: head.tag.version + 1,
+        ..head.tag
+    };
+    match (change, before) {
+        (Change::Keep, before) => before,
+        (Change::Delete, _) => None,
+        (Change::Recreate, _) | (_, None) => Some(created),
+        (Change::Merge, Some(head)) => Some(Head {
+            tag: next_version(head),
+            ..head
+        }),
+        (Change::Replace, Some(head)) => Some(Head {
+            tag: next_version(head),
+            ..created
+        }),
+    }
+}

@@ -127,6 +127,12 @@ impl Odgm {
             "Atomic methods that changed several partitions with one entry.",
             counts.cross_partition.get(),
         )?;
+        let operations = context.store.state.operations();
+        encoder.counters(
+            "oprc_odgm_state_operations",
+            "Operations of the state database, by kind.",
+            operations.map(|(kind, count)| ([("kind", kind)], count)),
+        )?;
         let wrong_by_ms = self.clock_wrong_by_ms().unwrap_or_default();
         encoder.gauge(
             "oprc_odgm_clock_wrong_seconds",

@@ -13,7 +13,7 @@ use proptest::prelude::*;
 use super::keys::push_field;
 use super::records::{ClassIndexes, StoredIndex};
 use super::rows::{ObjectWrite, ROW_OVERHEAD_BYTES, index_work, write_index_rows};
-use crate::commit::{Change, CommitReply, Head, StoredOutcome};
+use crate::commit::{Change, CommitReply, StoredOutcome};
 use crate::error::OdgmError;
 use crate::objects::record::ObjectRecord;
 use crate::state_machine::apply_tests::any_commit;

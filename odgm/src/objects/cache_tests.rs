@@ -50,7 +50,7 @@ fn any_commit(
     object: &str,
     base: Tag,
     expected: &mut BTreeMap<String, String>,
-) -> Commit {
+) -> CommitRecord {
     let others = [Change::Replace, Change::Recreate, Change::Delete];
     let change = *others
         .get(rng.random_range(0..12))

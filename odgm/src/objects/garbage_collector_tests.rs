@@ -42,10 +42,17 @@ fn put_orphan(group: &GroupState, class: u64, object: &str, sizes: &[usize]) {
     group.db().write(batch).unwrap();
 }
 
+/// Sizes of fields that leave a quarter of a MiB of a batch.
+fn almost_a_batch() -> Vec<usize> {
+    let mut sizes = vec![MIB; BATCH_BYTES as usize / MIB];
+    sizes[0] -= MIB / 4;
+    sizes
+}
+
 #[test]
 fn batch_ends_by_its_records_or_by_the_bytes_that_it_has_read() {
     let dir = TestDataDir::new();
-    let large = vec![MIB; BATCH_BYTES as usize / MIB];
+    let large = almost_a_batch();
     let cases = [
         (1, vec![1; BATCH_RECORDS - 4], 0),
         (2, vec![1; BATCH_RECORDS - 3], 1),
@@ -55,7 +62,7 @@ fn batch_ends_by_its_records_or_by_the_bytes_that_it_has_read() {
     for (id, sizes, left) in cases {
         let group = dir.group(id);
         put_orphan(&group, 1, "a", &sizes);
-        put_orphan(&group, 1, "b", &[1]);
+        put_orphan(&group, 1, "b", &[MIB / 2]);
         put_orphan(&group, 1, "c", &[1]);
         collect_once(&group);
         assert_eq!(records(&group, 1), left, "case {id}");
@@ -65,9 +72,9 @@ fn batch_ends_by_its_records_or_by_the_bytes_that_it_has_read() {
 #[test]
 fn orphan_with_more_bytes_than_a_batch_is_deleted_as_one_range() {
     let dir = TestDataDir::new();
-    for (id, extra) in [(1, vec![]), (2, vec![1]), (3, vec![MIB; 4])] {
+    for (id, extra) in [(1, vec![]), (2, vec![MIB / 2]), (3, vec![MIB; 4])] {
         let group = dir.group(id);
-        let mut sizes = vec![MIB; BATCH_BYTES as usize / MIB];
+        let mut sizes = almost_a_batch();
         sizes.extend(&extra);
         put_orphan(&group, 1, "a", &sizes);
         let before = bytes_read();

@@ -9,6 +9,10 @@ use crate::commit::CommitReply;
 pub(crate) struct StateCounters {
     /// Applied Raft entries.
     pub(crate) entries: Counter,
+    /// Records that were written to the database.
+    pub(crate) puts: Counter,
+    /// Single records that were deleted from it.
+    pub(crate) deletes: Counter,
     /// Commits that took effect.
     pub(crate) committed: Counter,
     /// Commits of calls that had already taken effect.
@@ -44,5 +48,16 @@ impl StateCounters {
             };
             counter.increment();
         }
+    }
+}
+
+/// Counts the operations of a batch. The binding stops at the deletion of a range, which is rare.
+impl rocksdb::WriteBatchIterator for &StateCounters {
+    fn put(&mut self, _: &[u8], _: &[u8]) {
+        self.puts.increment();
+    }
+
+    fn delete(&mut self, _: &[u8]) {
+        self.deletes.increment();
     }
 }

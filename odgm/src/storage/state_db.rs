@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use rocksdb::statistics::Ticker;
 use rocksdb::{
     DB, DBPinnableSlice, ErrorKind, FlushOptions, IngestExternalFileOptions, Options, ReadOptions,
     SstFileWriter, WriteBatch, WriteOptions,
@@ -129,6 +130,7 @@ impl StateDb {
     /// Writes a batch atomically. It becomes durable with the next flush. A failure poisons the node.
     pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), OdgmError> {
         self.poison.check()?;
+        batch.iterate(&mut &self.counters);
         self.write_without_blocking_tasks(batch).map_err(|error| {
             self.poison
                 .latch(&OdgmError::database("write the state")(error))
@@ -178,6 +180,15 @@ impl StateDb {
     /// Bytes that are not in table files yet.
     pub(crate) fn buffered_bytes(&self) -> u64 {
         rocksdb_options::buffered_bytes(&self.db)
+    }
+
+    /// The puts, deletes and gets since the database was opened.
+    pub(crate) fn operations(&self) -> [(&'static str, u64); 3] {
+        [
+            ("put", self.counters.puts.get()),
+            ("delete", self.counters.deletes.get()),
+            ("get", self.options.get_ticker_count(Ticker::NumberKeysRead)),
+        ]
     }
 
     /// The sequence number of the latest write, for [`Self::flush_through`].

@@ -46,8 +46,8 @@ pub use commit::{
 };
 pub use config::{JoinConfig, OdgmConfig};
 pub use error::OdgmError;
-pub use events::notify::EventWaiter;
-pub use events::reads::EventFilter;
+pub use events::{EventFilter, EventWaiter};
+pub use idempotency::ListedOutcome;
 pub use index::query::QueryReader;
 pub use index::rows::ObjectWrite;
 pub use locks::apply::{
@@ -79,6 +79,4 @@ pub use recovery::quorum_loss::SurvivingHost;
 pub use recovery::restored_cluster::RestoredCluster;
 pub use startup::OpenedDataDir;
 pub use storage::log_writer::LogStats;
-pub use storage::{
-    DataDirReport, FreeSpace, HostIdentity, ListedOutcome, PageRange, RecordPage, bytes_read,
-};
+pub use storage::{DataDirReport, FreeSpace, HostIdentity, PageRange, RecordPage, bytes_read};

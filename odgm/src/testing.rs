@@ -219,18 +219,37 @@ pub(crate) fn apply_after(
     index: u64,
     commits: &[CommitRecord],
 ) -> Vec<CommitReply> {
+    apply_entry(group, events_after, index, 0, commits)
+}
+
+/// The same as [`apply_at`], at a time of the leader.
+pub(crate) fn apply_timed(
+    group: &GroupState,
+    index: u64,
+    now_ms: u64,
+    commits: &[CommitRecord],
+) -> Vec<CommitReply> {
+    apply_entry(group, 0, index, now_ms, commits)
+}
+
+fn apply_entry(
+    group: &GroupState,
+    events_after: u64,
+    index: u64,
+    now_ms: u64,
+    commits: &[CommitRecord],
+) -> Vec<CommitReply> {
     let entry = CommitBatch {
         commits: commits.to_vec(),
-        now_ms: 0,
+        now_ms,
     };
     let mut messages = MessageTransaction::new(group, group.space().group, index, 0);
     let (writes, replies) = apply_batch(group, &mut messages, &entry, 1, index).unwrap();
     let mut batch = WriteBatch::default();
     group.put(&mut batch, &writes);
-    let mut bounds = group.event_bounds().unwrap();
-    let classes = group
-        .append_events(&mut batch, &mut bounds, events_after, &writes)
-        .unwrap();
+    crate::idempotency::put_outcomes(group, &mut batch, &writes).unwrap();
+    let mut events = crate::events::EventWriter::open(group).unwrap();
+    events.append(group, &mut batch, events_after, &writes);
     group.put_messages(&mut batch, messages);
     let last_applied = Some(LogIdRecord { term: 1, index });
     group
@@ -243,7 +262,7 @@ pub(crate) fn apply_after(
             },
         )
         .unwrap();
-    group.publish_events(bounds.last, &classes);
+    events.publish(group);
     replies
 }
 

@@ -49,7 +49,7 @@ impl EventNotify {
 
     /// Publishes the events up to number `last`. `classes` has the class of each new event. If it does not account
     /// for all new numbers, as after a snapshot or a recovery, the readers of all classes are woken.
-    pub(crate) fn publish(&self, last: u64, classes: &[u64]) {
+    pub(super) fn publish(&self, last: u64, classes: &[u64]) {
         let mut waiting = self.waiting.lock();
         let before = self.newest();
         if last == before {
@@ -68,7 +68,7 @@ impl EventNotify {
     }
 
     /// Begins to wait for the next event of `class`.
-    pub(super) fn waiter(&self, class: u64) -> EventWaiter<'_> {
+    pub(crate) fn waiter(&self, class: u64) -> EventWaiter<'_> {
         let mut waiting = self.waiting.lock();
         let waiters = waiting.entry(class).or_default();
         waiters.count += 1;

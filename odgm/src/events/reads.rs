@@ -1,25 +1,15 @@
-//! A group's event log in the state database: events are written with the entry that causes them, and read in
-//! pages.
+//! Reads pages of the event log.
 
 use oprc_types::limits::EVENT_PAGE_BYTES_MAX;
-use oprc_types::wire::EventPage;
-use prost::Message as _;
-use rocksdb::WriteBatch;
-use tokio::sync::watch;
+use oprc_types::wire::{Event, EventPage};
 
-use super::apply::{
-    BlockRecord, BoundsRecord, EVENT_LOG_LIMITS, LogChange, append, class_of, decode,
-};
-use super::notify::EventWaiter;
+use super::records::EntryEvents;
 use crate::error::OdgmError;
-use crate::state_machine::StateWrite;
-use crate::storage::group_state::{GroupState, get};
-use crate::storage::read_meter;
-use crate::storage::state_db::{StateIterator, scan_through};
-use crate::storage::state_key::StateKey;
+use crate::storage::GroupState;
+use crate::storage::scan::decode;
 
 /// Events that one page examines at most, including those that the filter rejects.
-pub(crate) const PAGE_STEPS_MAX: usize = 2_048;
+pub(super) const PAGE_STEPS_MAX: usize = 2_048;
 
 /// Selects events of a partition.
 #[derive(Debug, Clone, Copy)]
@@ -42,139 +32,62 @@ impl EventFilter<'_> {
     }
 }
 
-impl GroupState {
-    /// The first and the last event of the stored log, and its size.
-    pub(crate) fn event_bounds(&self) -> Result<BoundsRecord, OdgmError> {
-        let stored = get::<BoundsRecord>(
-            &self.db,
-            &self.space().event_log_bounds(),
-            "the event log's bounds",
-        )?;
-        Ok(stored.unwrap_or_default())
+/// Returns a page of the events after number `after` that match the filter, oldest first.
+///
+/// If old events have left the log, or a recovery may have lost some, the page's `gap` is the number of the last one that is
+/// missing. It begins with the gap then.
+pub(crate) fn read_events(
+    state: &GroupState,
+    filter: EventFilter<'_>,
+    after: u64,
+) -> Result<EventPage, OdgmError> {
+    let newest = state.event_notify.newest();
+    let mut page = EventPage {
+        read_up_to: after,
+        ..EventPage::default()
+    };
+    if after >= newest {
+        return Ok(page);
     }
-
-    /// Adds an entry's events to the batch with its other writes, with numbers above `numbers_after`. `bounds` are
-    /// those after the previous entry, and are updated. Returns the class of each event.
-    pub(crate) fn append_events(
-        &self,
-        batch: &mut WriteBatch,
-        bounds: &mut BoundsRecord,
-        numbers_after: u64,
-        writes: &[StateWrite<'_>],
-    ) -> Result<Vec<u64>, OdgmError> {
-        let events = writes.iter().filter_map(|write| match write {
-            StateWrite::AppendEvent(event) => Some(&**event),
-            _ => None,
-        });
-        let classes = events.clone().map(|event| event.class).collect();
-        let space = self.space();
-        let stored =
-            |after| get::<BlockRecord>(&self.db, &space.event_block(after), "a block of events");
-        let changes = append(bounds, EVENT_LOG_LIMITS, numbers_after, events, stored)?;
-        if changes.is_empty() {
-            return Ok(classes);
-        }
-        for change in changes {
-            match change {
-                LogChange::PutEvent { seq, event } => batch.put(space.event(seq), event.to_bytes()),
-                LogChange::DeleteEvent { seq } => batch.delete(space.event(seq)),
-                LogChange::PutBlock { after, block } => {
-                    batch.put(space.event_block(after), block.encode_to_vec());
-                }
-                LogChange::DeleteBlock { after } => batch.delete(space.event_block(after)),
+    let (source, space) = (state.db().newest(), state.space());
+    let trimmed = source.number(&space.event_log_bounds())?;
+    let mut records = source.range(space.event(after.max(trimmed) + 1)..space.event(newest + 1));
+    let mut steps = 0;
+    let mut bytes = 0;
+    'page: while let Some((key, value)) = records.next_record()? {
+        let EntryEvents { last, events } = EntryEvents::parse(key, value)?;
+        let numbered = (last + 1 - events.len() as u64..).zip(events);
+        for (seq, (class, encoded)) in numbered.skip_while(|(seq, _)| *seq <= after) {
+            let follows_gap = seq != page.read_up_to + 1;
+            if steps == PAGE_STEPS_MAX || (follows_gap && steps > 0) {
+                break 'page;
             }
-        }
-        batch.put(space.event_log_bounds(), bounds.encode_to_vec());
-        Ok(classes)
-    }
-
-    /// Lets readers see the events up to number `last`, and wakes those that wait for one of them. Called after
-    /// the events are written. `classes` has the class of each new event; it is empty if they are unknown.
-    pub(crate) fn publish_events(&self, last: u64, classes: &[u64]) {
-        self.event_notify.publish(last, classes);
-    }
-
-    /// Follows the number of the newest event.
-    pub(crate) fn follow_events(&self) -> watch::Receiver<u64> {
-        self.event_notify.follow()
-    }
-
-    /// Begins to wait for the next event of `class`.
-    pub(crate) fn event_waiter(&self, class: u64) -> EventWaiter<'_> {
-        self.event_notify.waiter(class)
-    }
-
-    /// Returns a page of the events after number `after` that match the filter, oldest first.
-    ///
-    /// If old events were deleted, or a recovery may have lost some, the page's `gap` is the number of the last one that is
-    /// missing. It begins with the gap then.
-    pub(crate) fn read_events(
-        &self,
-        filter: EventFilter<'_>,
-        after: u64,
-    ) -> Result<EventPage, OdgmError> {
-        let last = self.event_notify.newest();
-        let mut page = EventPage {
-            read_up_to: after,
-            ..EventPage::default()
-        };
-        if after >= last {
-            return Ok(page);
-        }
-        let mut steps = 0;
-        let mut bytes = 0;
-        let mut stored = self.scan_events(after + 1, last);
-        while let Some((key, value)) = stored.item() {
-            let Some((_, StateKey::Event { seq })) = StateKey::parse(key) else {
-                return Err(OdgmError::corrupt("an event", "its key"));
-            };
-            read_meter::check()?;
-            read_meter::count(value.len());
-            if seq != page.read_up_to + 1 {
-                if steps > 0 {
-                    page.more = true;
-                    return Ok(page);
-                }
+            if follows_gap {
                 page.gap = Some(seq - 1);
-                page.read_up_to = seq - 1;
             }
-            if filter
-                .class
-                .is_none_or(|class| class_of(value) == Some(class))
-            {
-                let event = decode(seq, value)?;
+            if filter.class.is_none_or(|selected| selected == class) {
+                let event: Event = decode(encoded)?;
                 if filter.matches_object(&event.object) {
-                    bytes += value.len();
+                    bytes += encoded.len();
                     if bytes > EVENT_PAGE_BYTES_MAX && !page.items.is_empty() {
-                        page.more = true;
-                        return Ok(page);
+                        break 'page;
                     }
-                    page.items.push(event);
+                    page.items.push(Event {
+                        seq,
+                        class,
+                        ..event
+                    });
                 }
             }
             page.read_up_to = seq;
             steps += 1;
-            if steps == PAGE_STEPS_MAX {
-                page.more = seq < last;
-                return Ok(page);
-            }
-            stored.next();
         }
-        stored
-            .status()
-            .map_err(OdgmError::database("read the events"))?;
-        if page.read_up_to < last {
-            page.gap = Some(last); // all events up to `last` were deleted
-            page.read_up_to = last;
-        }
-        Ok(page)
     }
-
-    /// The stored events from `first` to `last`. Newer ones belong to the next page.
-    fn scan_events(&self, first: u64, last: u64) -> StateIterator<'_> {
-        let space = self.space();
-        let mut stored = self.db.records(scan_through(space.event(last)));
-        stored.seek(space.event(first));
-        stored
+    if steps == 0 {
+        // All events up to `newest` have left the log since this read began.
+        page.gap = Some(newest);
+        page.read_up_to = newest;
     }
+    page.more = page.read_up_to < newest;
+    Ok(page)
 }

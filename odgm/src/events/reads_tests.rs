@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use oprc_types::wire::{Emitted, Event, FieldAction, ObjectAction, Tag};
 use proptest::prelude::*;
 
-use super::reads::{EventFilter, PAGE_STEPS_MAX};
+use super::reads::{EventFilter, PAGE_STEPS_MAX, read_events};
 use crate::commit::Change;
 use crate::storage::group_state::GroupState;
 use crate::storage::records::CommitRecord;
@@ -39,7 +39,7 @@ fn read_all(group: &GroupState, filter: EventFilter<'_>, mut after: u64) -> (Vec
     let mut events = Vec::new();
     let mut gaps = Vec::new();
     loop {
-        let page = group.read_events(filter, after).unwrap();
+        let page = read_events(group, filter, after).unwrap();
         assert!(
             page.read_up_to > after || !page.more,
             "each page makes progress"
@@ -51,6 +51,14 @@ fn read_all(group: &GroupState, filter: EventFilter<'_>, mut after: u64) -> (Vec
             return (events, gaps);
         }
     }
+}
+
+fn trimmed(group: &GroupState) -> u64 {
+    group
+        .db()
+        .newest()
+        .number(&group.space().event_log_bounds())
+        .unwrap()
 }
 
 fn summary(events: &[Event]) -> Vec<(u64, &str, ObjectAction, u64)> {
@@ -161,7 +169,10 @@ fn each_commit_has_an_event_that_survives_a_crash() {
         .flush_through(dir.store.state.sequence())
         .unwrap();
     drop(group);
-    check(&dir.crash().group(1));
+    let dir = dir.crash();
+    let group = dir.group(1);
+    super::EventWriter::open(&group).unwrap().publish(&group);
+    check(&group);
 }
 
 #[test]
@@ -244,7 +255,7 @@ fn filter_selects_class_and_objects_across_pages() {
         2,
         &[create("ab"), create("a"), create("b"), other("a")],
     );
-    let page = group.read_events(ALL, 0).unwrap();
+    let page = read_events(&group, ALL, 0).unwrap();
     assert!(page.items.is_empty() && page.more && page.read_up_to == PAGE_STEPS_MAX as u64);
     let objects = |prefix, exact, after| -> Vec<String> {
         let (events, gaps) = read_all(
@@ -263,10 +274,13 @@ fn filter_selects_class_and_objects_across_pages() {
     assert_eq!(objects("a", false, 0), ["ab", "a"]);
     assert_eq!(objects("a", true, 0), ["a"]);
     assert_eq!(objects("", false, PAGE_STEPS_MAX as u64 + 1), ["a", "b"]);
-    let end = *group.follow_events().borrow();
+    let end = *group.event_notify.follow().borrow();
     assert_eq!(objects("", false, end), [""; 0]);
     // a position after the end gives an empty page and does not move
-    assert_eq!(group.read_events(ALL, end + 5).unwrap().read_up_to, end + 5);
+    assert_eq!(
+        read_events(&group, ALL, end + 5).unwrap().read_up_to,
+        end + 5
+    );
 }
 
 #[test]
@@ -277,22 +291,21 @@ fn deleted_events_are_reported_as_a_gap() {
     for index in 1..=40 {
         apply_at(&group, index, &[emit(&format!("o{index}"), large)]);
     }
-    let bounds = group.event_bounds().unwrap();
+    let trimmed = trimmed(&group);
     assert!(
-        bounds.trimmed > 0 && bounds.bytes <= crate::events::apply::EVENT_LOG_LIMITS.bytes_max,
-        "{bounds:?}"
+        trimmed > 0 && (40 - trimmed) * large as u64 <= oprc_types::limits::EVENT_LOG_BYTES_MAX
     );
     let (events, gaps) = read_all(&group, ALL, 0);
-    assert_eq!(gaps, [bounds.trimmed]);
+    assert_eq!(gaps, [trimmed]);
     let remaining: Vec<u64> = events.iter().map(|event| event.seq).collect();
-    assert_eq!(remaining, (bounds.trimmed + 1..=40).collect::<Vec<_>>());
+    assert_eq!(remaining, (trimmed + 1..=40).collect::<Vec<_>>());
     assert_eq!(
-        read_all(&group, ALL, bounds.trimmed).1,
+        read_all(&group, ALL, trimmed).1,
         [0_u64; 0],
         "the reader has seen all deleted events"
     );
     // a page has at least one event, however large it is
-    let page = group.read_events(ALL, bounds.trimmed).unwrap();
+    let page = read_events(&group, ALL, trimmed).unwrap();
     assert!(page.more && page.items.len() == 1);
 }
 
@@ -300,7 +313,7 @@ fn deleted_events_are_reported_as_a_gap() {
 fn waiter_skips_deleted_events_of_other_classes() {
     let dir = TestDataDir::new();
     let group = dir.group(1);
-    let mut waiter = group.event_waiter(1);
+    let mut waiter = group.event_notify.waiter(1);
     let large = oprc_types::limits::EMITTED_BYTES_MAX - 1;
     for index in 1..=40 {
         let other = CommitRecord {
@@ -309,7 +322,7 @@ fn waiter_skips_deleted_events_of_other_classes() {
         };
         apply_at(&group, index, &[other]);
     }
-    assert!(group.event_bounds().unwrap().trimmed > 0);
+    assert!(trimmed(&group) > 0);
     assert_eq!(waiter.woken().now_or_never(), None);
     applied(&group, 41, create("a"));
     assert_eq!(waiter.woken().now_or_never(), Some(()));

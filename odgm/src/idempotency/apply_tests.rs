@@ -145,13 +145,13 @@ fn outcomes_count_until_they_expire_by_the_clock_of_the_log() {
     model.apply_at(&[keep("generated", 100)], 4, 1_000);
     assert!(model.usage.is_empty(), "a small outcome that expires soon");
     model.apply_at(&[keep("key", HOUR_MS)], 5, 500);
-    assert_eq!(model.calls.retention.now_ms, 1_000, "it never goes back");
+    assert_eq!(model.calls.clock_ms, 1_000, "it never goes back");
     model.apply_at(&[], 6, HOUR_MS + 999);
     assert_eq!(
         (model.calls.outcomes.len(), model.usage[&1].outcomes),
         (1, 1)
     );
-    model.apply_at(&[], 7, HOUR_MS + 1_000);
-    assert!(model.calls.outcomes.is_empty() && model.calls.expiries.is_empty());
+    model.apply_at(&[], 7, HOUR_MS * 101 / 100);
+    assert!(model.calls.outcomes.is_empty() && model.calls.buckets.is_empty());
     assert!(model.usage.is_empty());
 }

@@ -1,8 +1,26 @@
 //! Stored outcomes, with which a repeated call takes effect once.
+//!
+//! A commit stores the outcome of its call as one record, with the time at which it expires. Nothing deletes it: it is absent once
+//! the partition's clock has passed this time, and a compaction drops it later (`storage/expiry.rs`). The clock is replicated.
+//! Leaders propose their time with each entry, and the clock follows it in steps of a second.
+//!
+//! Large and long-lived outcomes count for the limits of their class. Those that expire at about the same time share a *bucket*
+//! with their sum, which is subtracted when the clock reaches its end.
+//!
+//! `apply` decides, `stored` reads and writes the database, and `partition` has the listing and the leader's task.
 
-pub(crate) mod apply;
+mod apply;
 #[cfg(test)]
 mod apply_tests;
-pub(crate) mod outcomes;
-pub(crate) mod reads;
-pub(crate) mod records;
+mod partition;
+mod records;
+mod stored;
+#[cfg(test)]
+pub(crate) mod stored_tests;
+
+pub(crate) use self::apply::{
+    RetainedOutcomes, expire_outcomes, is_under_client_key, outcome_usage, store_outcome,
+};
+pub use self::records::ListedOutcome;
+pub(crate) use self::records::{Bucket, OutcomeWrite, StoredOutcomeRecord};
+pub(crate) use self::stored::{put_outcomes, read_outcome};

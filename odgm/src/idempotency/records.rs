@@ -3,42 +3,19 @@
 use oprc_types::wire::Tag;
 
 use crate::commit::{CommitOutcome, StoredOutcome};
-use crate::state_machine::ClassUsage;
+use crate::state_machine::class_usage::ClassUsage;
 
-/// The outcome of a committed call, stored under its class, object and invocation id, for retries of the
-/// call.
+/// The outcome of a committed call, stored under its class, object and invocation id.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct StoredOutcomeRecord {
-    #[prost(message, required, tag = "1")]
+    /// The last time at which it exists, by the partition's clock. The compaction filter expects this in the first field.
+    #[prost(uint64, tag = "1")]
+    pub(crate) expires_ms: u64,
+    #[prost(message, required, tag = "2")]
     pub(crate) outcome: CommitOutcome,
     /// The object's version after the commit; none if the object does not exist then.
-    #[prost(message, optional, tag = "2")]
+    #[prost(message, optional, tag = "3")]
     pub(crate) tag: Option<Tag>,
-    /// When it was stored, by the partition's clock.
-    #[prost(uint64, tag = "4")]
-    pub(crate) stored_ms: u64,
-}
-
-/// Names a stored outcome under the time at which it expires.
-#[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct ExpiryRecord {
-    #[prost(uint64, tag = "1")]
-    pub(crate) class: u64,
-    #[prost(string, tag = "2")]
-    pub(crate) object: String,
-    #[prost(string, tag = "3")]
-    pub(crate) invocation: String,
-    /// What the outcome counts for its class.
-    #[prost(message, optional, tag = "4")]
-    pub(crate) usage: Option<ClassUsage>,
-}
-
-/// The clock by which the stored outcomes of a partition expire.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(crate) struct RetentionRecord {
-    /// The latest time that a leader has proposed, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "1")]
-    pub(crate) now_ms: u64,
 }
 
 impl From<StoredOutcomeRecord> for StoredOutcome {
@@ -48,4 +25,28 @@ impl From<StoredOutcomeRecord> for StoredOutcome {
             tag: record.tag,
         }
     }
+}
+
+/// A stored outcome in a listing.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ListedOutcome {
+    /// The outcome.
+    pub stored: StoredOutcome,
+    /// When its retention began, by the partition's clock. A restore moves this time by the age of the backup.
+    pub stored_ms: u64,
+}
+
+/// Names the sum of the counted outcomes of a class that expire shortly before `at_ms`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Bucket {
+    pub(crate) at_ms: u64,
+    pub(crate) class: u64,
+}
+
+/// A write that accounts for the expiry of outcomes.
+#[derive(Debug, PartialEq)]
+pub(crate) enum OutcomeWrite {
+    SetClock(u64),
+    AddToBucket(Bucket, ClassUsage),
+    DeleteBucket(Bucket),
 }

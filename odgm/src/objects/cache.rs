@@ -19,7 +19,6 @@ use quick_cache::{Equivalent, Weighter};
 
 use super::record::ObjectRecord;
 use crate::error::OdgmError;
-use crate::idempotency::records::RetentionRecord;
 use crate::index::records::ClassIndexes;
 
 /// Memory for all cached objects of a host.
@@ -76,7 +75,7 @@ impl ObjectCache {
 /// Small records that almost every log entry reads.
 #[derive(Default)]
 pub(crate) struct CachedRecords {
-    pub(crate) retention: BTreeMap<(), RetentionRecord>,
+    pub(crate) retention: BTreeMap<(), u64>,
     /// The highest applied revisions of classes.
     pub(crate) revisions: BTreeMap<u64, u64>,
     pub(crate) indexes: BTreeMap<u64, Arc<ClassIndexes>>,

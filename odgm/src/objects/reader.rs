@@ -15,7 +15,7 @@ use super::field_range::FieldRange;
 use super::record::{ObjectRecord, SMALL_BYTES_MAX};
 use crate::commit::{Head, StoredOutcome};
 use crate::error::OdgmError;
-use crate::idempotency::records::StoredOutcomeRecord;
+use crate::idempotency::read_outcome;
 use crate::messaging::apply::{ReadyKey, TimerTotals, message_keys};
 use crate::storage::database_snapshot::DatabaseSnapshot;
 use crate::storage::group_state::{GroupState, decode};
@@ -147,12 +147,8 @@ impl Reader {
         invocation: &str,
     ) -> Result<Option<StoredOutcome>, OdgmError> {
         let space = self.space();
-        let Some(bytes) = self.get(&space.stored_outcome(class, object.as_str(), invocation))?
-        else {
-            return Ok(None);
-        };
-        let record: StoredOutcomeRecord = decode(&bytes, "the stored outcome of a call")?;
-        Ok(Some(record.into()))
+        let key = space.stored_outcome(class, object.as_str(), invocation);
+        read_outcome(self.scan_source(), space, &key)
     }
 
     /// A field's value. `None` if the object has no such field. `head` is the object's head from the same

@@ -14,8 +14,7 @@ use super::leadership::HostLeaderships;
 use super::local_log::LocalLog;
 use super::problems::{majority_is_full, no_quorum, not_leader, read_failed};
 use crate::error::OdgmError;
-use crate::events::notify::EventWaiter;
-use crate::events::reads::EventFilter;
+use crate::events::{EventFilter, EventWaiter, read_events};
 use crate::index::query::QueryReader;
 use crate::messaging::pending_messages::SenderLocks;
 use crate::objects::reader::Reader;
@@ -230,13 +229,13 @@ impl Partition {
 
     /// Follows the number of the newest event that [`Self::read_events`] returns.
     pub fn follow_events(&self) -> watch::Receiver<u64> {
-        self.state.follow_events()
+        self.state.event_notify.follow()
     }
 
     /// Begins to wait for the next event of `class`. Call this before [`Self::read_events`], so that no event
     /// falls between the two. Unlike with [`Self::follow_events`], events of other classes cost the reader nothing.
     pub fn event_waiter(&self, class: u64) -> EventWaiter<'_> {
-        self.state.event_waiter(class)
+        self.state.event_notify.waiter(class)
     }
 
     /// Returns a page of the events after number `after` that match the filter. A follower may lack the
@@ -245,7 +244,7 @@ impl Partition {
     /// # Errors
     /// The database cannot be read.
     pub fn read_events(&self, filter: EventFilter<'_>, after: u64) -> Result<EventPage, OdgmError> {
-        self.state.read_events(filter, after)
+        read_events(&self.state, filter, after)
     }
 
     /// The term, leader, log position, commits and size of this replica.

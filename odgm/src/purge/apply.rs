@@ -52,7 +52,7 @@ pub(crate) struct DeadLetterOwner {
 impl GroupState {
     /// Adds the changes of a purge to the batch of its entry, except for timers.
     ///
-    /// The expiry times of the class's outcomes remain, and with them the number of stored outcomes that they
+    /// The buckets of the class's outcomes remain, and with them the number of stored outcomes that they
     /// account for. They are deleted when they are due.
     pub(crate) fn put_purge(
         &self,

@@ -94,9 +94,8 @@ fn events(dir: &TestDataDir) -> [u64; 3] {
             .partitions
             .state(partition)
             .unwrap()
-            .event_bounds()
-            .unwrap()
-            .last
+            .event_notify
+            .newest()
     })
 }
 

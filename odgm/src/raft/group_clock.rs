@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use super::group::Group;
-use crate::idempotency::apply::RetainedOutcomes as _;
+use crate::idempotency::RetainedOutcomes as _;
 use crate::storage::GroupState;
 
 impl Group {
-    /// The group's time, in milliseconds since the Unix epoch. On a leader, it is at least that of every entry
-    /// applied so far.
+    /// The group's time, in milliseconds since the Unix epoch. On a leader, it is at least that of every
+    /// stored clock.
     pub(crate) fn now_ms(&self) -> u64 {
         let host = self.rpc().clock().read();
         self.clock().now_ms(self.applied_term(), host, || {
             let stored_ms = |state: &Arc<GroupState>| {
                 let messages_ms = state.clock_ms();
-                let outcomes_ms = state.retention().map(|retention| retention.now_ms);
+                let outcomes_ms = state.outcome_clock_ms();
                 let audit_ms = state.audit_log_bounds().map(|bounds| bounds.last_ms);
                 // If the database cannot be read, no entry will be applied either.
                 [messages_ms, outcomes_ms, audit_ms]

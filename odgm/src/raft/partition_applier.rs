@@ -8,7 +8,8 @@ use tokio::sync::Notify;
 use super::types::LogId;
 use crate::commit::CommitReply;
 use crate::error::OdgmError;
-use crate::events::apply::BoundsRecord;
+use crate::events::EventWriter;
+use crate::idempotency::put_outcomes;
 use crate::index::records::IndexChange;
 use crate::locks::apply::ObjectLocks as _;
 use crate::messaging::apply::{
@@ -23,10 +24,7 @@ use crate::storage::records::CommitBatch;
 /// The state of a partition, as log entries change it.
 pub(super) struct PartitionApplier {
     state: Arc<GroupState>,
-    /// The bounds of the event log after the last applied entry.
-    events: BoundsRecord,
-    /// The class of each event since [`Self::publish`].
-    event_classes: Vec<u64>,
+    events: EventWriter,
     /// Listeners to notify of messages when the current entry is stored.
     wakeups: Wakeups,
     /// Whether an entry has changed the state since [`Self::publish`]. Most entries change few of a log's partitions.
@@ -37,10 +35,11 @@ pub(super) struct PartitionApplier {
 
 impl PartitionApplier {
     pub(crate) fn open(state: &Arc<GroupState>, garbage: &Arc<Notify>) -> Result<Self, OdgmError> {
+        let mut events = EventWriter::open(state)?;
+        events.publish(state);
         Ok(Self {
             state: state.clone(),
-            events: state.event_bounds()?,
-            event_classes: Vec::new(),
+            events,
             wakeups: Wakeups::default(),
             is_changed: true, // by a snapshot, or before the start
             garbage: garbage.clone(),
@@ -84,8 +83,8 @@ impl PartitionApplier {
             .filter(|reply| matches!(reply, CommitReply::Committed(_)));
         state.commit_rate().add(committed.count() as u64);
         state.put(batch, writes);
-        let classes = state.append_events(batch, &mut self.events, sequences_after, writes)?;
-        self.event_classes.extend(classes);
+        put_outcomes(state, batch, writes)?;
+        self.events.append(state, batch, sequences_after, writes);
         self.wakeups = state.put_messages(batch, messages);
         if writes
             .iter()
@@ -152,9 +151,7 @@ impl PartitionApplier {
             return;
         }
         self.state.publish_changes();
-        self.state
-            .publish_events(self.events.last, &self.event_classes);
-        self.event_classes.clear();
+        self.events.publish(&self.state);
         self.state
             .message_notify()
             .notify(std::mem::take(&mut self.wakeups));

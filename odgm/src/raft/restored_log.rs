@@ -19,11 +19,13 @@ use super::snapshot::{SnapshotData, SnapshotTarget, split_key};
 use super::snapshot_receiver::SnapshotReceiver;
 use super::types::{Membership, SnapshotMeta, StoredMembership};
 use crate::error::OdgmError;
+use crate::idempotency::StoredOutcomeRecord;
 use crate::locks::apply::ObjectLock;
 use crate::recovery::backup_piece::BackupPiece;
 use crate::storage::GroupState;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::records::LogIdRecord;
+use crate::storage::scan::decode;
 use crate::storage::state_key::StateKey;
 
 /// A replica that gets its state from a backup.
@@ -104,14 +106,19 @@ impl RestoredLog {
 fn extend_retention(mut record: Pair, by_ms: u64) -> Result<Pair, OdgmError> {
     let (_, key) = split_key(&record.key);
     match StateKey::parse_record(key) {
-        Some(StateKey::OutcomeExpiry { at_ms, number }) => {
+        Some(StateKey::OutcomeExpiry { at_ms, class }) => {
             let partition = &record.key[..record.key.len() - key.len()];
             let space = KeySpace {
                 group: 0,
                 generation: 0,
             };
-            let expiry = space.outcome_expiry(at_ms.saturating_add(by_ms), number);
+            let expiry = space.outcome_expiry(at_ms.saturating_add(by_ms), class);
             record.key = [partition, &expiry[space.prefix().len()..]].concat().into();
+        }
+        Some(StateKey::StoredOutcome { .. }) => {
+            let mut stored: StoredOutcomeRecord = decode(&record.value)?;
+            stored.expires_ms = stored.expires_ms.saturating_add(by_ms);
+            record.value = stored.encode_to_vec().into();
         }
         Some(StateKey::ObjectLock { .. }) => {
             let mut held = ObjectLock::decode(record.value)
@@ -144,6 +151,13 @@ mod tests {
             }
             .encode_to_vec()
         };
+        let outcome = |expires_ms| {
+            StoredOutcomeRecord {
+                expires_ms,
+                ..StoredOutcomeRecord::default()
+            }
+            .encode_to_vec()
+        };
         // The keys of a shared log begin with a mark and the number of the partition.
         for partition in [Vec::new(), [[u8::MAX; 8], [7; 8]].concat()] {
             let record = |key: Vec<u8>, value: Vec<u8>| Pair {
@@ -151,6 +165,10 @@ mod tests {
                 value: value.into(),
             };
             for (before, after) in [
+                (
+                    record(space.stored_outcome(1, "a", "i"), outcome(1_000)),
+                    record(space.stored_outcome(1, "a", "i"), outcome(1_600)),
+                ),
                 (
                     record(space.outcome_expiry(1_000, 5), b"x".to_vec()),
                     record(space.outcome_expiry(1_600, 5), b"x".to_vec()),

@@ -15,19 +15,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use openraft::storage::RaftSnapshotBuilder;
 use openraft::type_config::alias::SnapshotOf;
 use prost::Message;
-use rocksdb::{ReadOptions, WriteBatch};
+use rocksdb::WriteBatch;
 
 use super::log_codec;
 use super::types::{SnapshotMeta, TypeConfig};
 use crate::error::OdgmError;
-use crate::storage::key_encoding::prefix_end;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::records::{AppliedRecord, GenerationRecord, LogPartitions};
 use crate::storage::{FIRST_GENERATION, GroupState, StateDb, StateView};
 
 /// The approximate size of a batch when records are copied, which bounds the memory.
 const COPY_BATCH_BYTES: usize = 1024 * 1024;
-const READ_AHEAD_BYTES: usize = 1024 * 1024;
 /// In place of a class number: a partition of a shared log. No class has this number.
 const PARTITION_MARK: [u8; 8] = [u8::MAX; 8];
 
@@ -161,7 +159,7 @@ impl StateView {
 
     /// Reads records in key order, from the first one after `after`. Stops before the total exceeds
     /// `bytes_max`, but returns at least one record if there is one. The last applied entry is left out,
-    /// because each replica writes its own. Blocks.
+    /// because each replica writes its own. So are expired records, which each replica drops in its own time. Blocks.
     pub(crate) fn read(
         &self,
         after: Option<&[u8]>,
@@ -197,35 +195,28 @@ impl StateView {
         page: &mut Page,
     ) -> Result<bool, OdgmError> {
         let prefix = part.space.prefix();
-        let mut options = ReadOptions::default();
-        options.set_total_order_seek(true);
-        options.fill_cache(false);
-        options.set_readahead_size(READ_AHEAD_BYTES);
-        if let Some(end) = prefix_end(prefix.clone()) {
-            options.set_iterate_upper_bound(end);
-        }
+        let source = self.view.source();
+        let horizon = source.horizon(part.space)?;
         let applied = part.space.applied_state();
-        let mut stored = self.view.records(options);
-        match after {
-            // the least key that is greater than `after`
-            Some(after) => stored.seek([&prefix, after, &[0]].concat()),
-            None => stored.seek(&prefix),
-        }
-        while let Some((key, value)) = stored.item() {
-            if key != applied {
+        let after = [&prefix, after.unwrap_or_default()].concat();
+        // A scan reads one column family. The expiring records have the highest keys.
+        let expiring = part.space.expiring_prefix();
+        for family in [
+            source.range(prefix.clone()..expiring.clone()),
+            source.prefix(expiring),
+        ] {
+            let mut stored = family.after(&after).uncached();
+            while let Some((key, value)) = stored.next_record()? {
+                if key == applied || horizon.has_passed(key, value) {
+                    continue;
+                }
                 let key = [&part.key_prefix, &key[prefix.len()..]].concat();
-                if !page.add(Record {
-                    key,
-                    value: value.to_vec(),
-                }) {
+                let value = value.to_vec();
+                if !page.add(Record { key, value }) {
                     return Ok(false);
                 }
             }
-            stored.next();
         }
-        stored
-            .status()
-            .map_err(OdgmError::database("read a snapshot"))?;
         Ok(true)
     }
 
@@ -241,10 +232,8 @@ impl StateView {
             after = Some(last.key.clone());
             let mut batch = WriteBatch::default();
             for record in &records {
-                batch.put(
-                    [&to.prefix(), record.key.as_slice()].concat(),
-                    &record.value,
-                );
+                let key = [&to.prefix(), record.key.as_slice()].concat();
+                batch.put_cf(target.family_of(&key), key, &record.value);
             }
             target.write(batch)?;
         }

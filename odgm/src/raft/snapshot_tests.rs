@@ -15,7 +15,7 @@ use super::shared_log_tests::{self, LOG, install, receive};
 use super::snapshot::SnapshotData;
 use super::types::{Command, RaftEntry};
 use crate::commit::Change;
-use crate::events::reads::EventFilter;
+use crate::events::{EventFilter, read_events};
 use crate::objects::reader::Reader;
 use crate::storage::records::{CommitBatch, CommitRecord, LogIdRecord};
 use crate::storage::{DatabaseSnapshot, StateView};
@@ -188,10 +188,10 @@ async fn event_log_continues_after_an_installed_snapshot() {
         .unwrap();
     let group = target.partition(LOG, PARTITION);
     let mut follower = open(&target);
-    let mut other_class = group.event_waiter(2);
+    let mut other_class = group.event_notify.waiter(2);
     apply(&mut follower, 1, create("stray", "1")).await;
     assert_eq!(other_class.woken().now_or_never(), None);
-    let newest = group.follow_events();
+    let newest = group.event_notify.follow();
     assert_eq!(*newest.borrow(), 1);
     install(built, &target, &mut follower).await;
     assert_eq!(*newest.borrow(), 2, "waiting readers are notified");
@@ -202,7 +202,7 @@ async fn event_log_continues_after_an_installed_snapshot() {
         prefix: "",
         exact: false,
     };
-    let page = group.read_events(all, 0).unwrap();
+    let page = read_events(&group, all, 0).unwrap();
     let events: Vec<_> = page
         .items
         .iter()

@@ -26,7 +26,7 @@ use super::committed_state::CommittedState;
 use super::state_write::StateWrite;
 use crate::commit::{Change, CommitReply, Head, Rejection};
 use crate::error::OdgmError;
-use crate::events::apply::{AppliedCommit, commit_event};
+use crate::events::{AppliedCommit, commit_event};
 use crate::index::rows::write_index_rows;
 use crate::locks::apply::{LockChange, ObjectLock, ObjectLocks, check_lock};
 use crate::messaging::apply as messaging;
@@ -84,7 +84,7 @@ pub(super) fn apply_to<'a>(
         },
     )?;
     *old_values_bytes = left_for_size.min(*old_values_bytes);
-    writes.extend(event.map(|event| StateWrite::AppendEvent(Box::new(event))));
+    writes.extend(event.map(StateWrite::AppendEvent));
     Ok(after)
 }
 

@@ -12,7 +12,7 @@ use super::batch_applier::apply_batch;
 use super::state_write::StateWrite;
 use super::test_model::Model;
 use crate::commit::{Change, CommitOutcome, CommitReply, Head, Rejection, StoredResult};
-use crate::events::apply::OLD_VALUES_BYTES_MAX;
+use crate::events::OLD_VALUES_BYTES_MAX;
 use crate::locks::apply::{BeginLock, LockChange, NewInputs};
 use crate::messaging::apply::MessageTransaction;
 use crate::objects::apply::EntryObject;
@@ -392,7 +392,11 @@ fn events_stop_listing_fields_at_the_limit_of_old_values() {
         let batch = CommitBatch { commits, now_ms: 0 };
         let (writes, replies) = model.decide_groups(&batch, groups, 1, 1);
         let unlisted = writes.iter().filter_map(|write| match write {
-            StateWrite::AppendEvent(stored) => Some(stored.event.unlisted),
+            StateWrite::AppendEvent(stored) => Some(
+                crate::storage::scan::decode::<oprc_types::wire::Event>(&stored.encoded)
+                    .unwrap()
+                    .unlisted,
+            ),
             _ => None,
         });
         assert!(matches!(replies[0], CommitReply::Committed(_)));

@@ -6,8 +6,8 @@ use super::entry_state::EntryState;
 use super::state_write::StateWrite;
 use crate::commit::{Change, CommitReply, INCARNATION_POSITION_BITS};
 use crate::error::OdgmError;
-use crate::events::apply::OLD_VALUES_BYTES_MAX;
-use crate::idempotency::apply::{RetainedOutcomes, expire_outcomes, store_outcome};
+use crate::events::OLD_VALUES_BYTES_MAX;
+use crate::idempotency::{RetainedOutcomes, expire_outcomes, store_outcome};
 use crate::locks::apply::ObjectLocks;
 use crate::messaging::apply::MessageTransaction;
 use crate::storage::records::{CommitBatch, CommitRecord};
@@ -138,7 +138,7 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s
             object.change(after, &commit.writes);
         }
         let tag = after.map(|head| head.tag);
-        store_outcome(commit, tag, new_number, self.now_ms, &mut self.writes);
+        store_outcome(commit, tag, self.now_ms, &mut self.writes);
         self.end_commit(CommitReply::Committed(tag));
         Ok(())
     }

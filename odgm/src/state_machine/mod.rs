@@ -35,4 +35,4 @@ pub(crate) use self::class_usage::{ClassUsage, object_bytes_after};
 pub(crate) use self::committed_state::CommittedState;
 pub(crate) use self::cross_partition::{PartitionBatch, apply_cross_partition};
 pub(crate) use self::entry_numbers::{EntryNumbers, term_after_recovery};
-pub(crate) use self::state_write::{Expiry, StateWrite};
+pub(crate) use self::state_write::StateWrite;

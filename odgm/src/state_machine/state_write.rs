@@ -4,8 +4,8 @@ use oprc_types::wire::Tag;
 
 use super::class_usage::ClassUsage;
 use crate::commit::CommitOutcome;
-use crate::events::apply::StoredEvent;
-use crate::idempotency::records::{ExpiryRecord, RetentionRecord};
+use crate::events::StoredEvent;
+use crate::idempotency::OutcomeWrite;
 use crate::locks::apply::ObjectLock;
 use crate::objects::apply::EntryObject;
 
@@ -40,18 +40,14 @@ pub(crate) enum StateWrite<'a> {
         outcome: &'a CommitOutcome,
         /// The object's version after the call.
         tag: Option<Tag>,
-        /// The time for listings.
-        stored_ms: u64,
-        expiry: Expiry,
+        expires_ms: u64,
     },
-    /// Deletes an outcome with its expiry.
-    DeleteOutcome(Expiry),
+    Outcomes(OutcomeWrite),
     /// Changes the counters of a class.
     AddUsage {
         class: u64,
         change: ClassUsage,
     },
-    SetRetention(RetentionRecord),
     /// Stores a turn that holds its object, in place of `before`.
     SetObjectLock {
         class: u64,
@@ -73,15 +69,5 @@ pub(crate) enum StateWrite<'a> {
         held: ObjectLock,
     },
     /// Appends an event to the event log, which assigns its number.
-    AppendEvent(Box<StoredEvent>),
-}
-
-/// When a stored outcome expires.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Expiry {
-    pub(crate) at_ms: u64,
-    /// Distinguishes outcomes that expire at the same time. Later outcomes have higher numbers.
-    pub(crate) number: u64,
-    /// Names the outcome.
-    pub(crate) record: ExpiryRecord,
+    AppendEvent(StoredEvent),
 }

@@ -11,12 +11,11 @@ use super::batch_applier::{BatchApplier, apply_batch};
 use super::class_usage::ClassUsage;
 use super::committed_state::CommittedState;
 use super::cross_partition::{PartitionBatch, apply_cross_partition};
-use super::state_write::{Expiry, StateWrite};
+use super::state_write::StateWrite;
 use crate::commit::{CommitReply, StoredOutcome};
 use crate::error::OdgmError;
-use crate::events::apply::StoredEvent;
-use crate::idempotency::apply::RetainedOutcomes;
-use crate::idempotency::records::{ExpiryRecord, RetentionRecord};
+use crate::events::StoredEvent;
+use crate::idempotency::{Bucket, OutcomeWrite, RetainedOutcomes, StoredOutcomeRecord};
 use crate::index::records::ClassIndexes;
 use crate::locks::apply::{LockHeader, LockTotals, ObjectLock, ObjectLocks};
 use crate::messaging::apply::{MessageTransaction, ReadyKey};
@@ -118,9 +117,9 @@ impl CommittedState for Model {
 /// The stored outcomes of a partition.
 #[derive(Default, Debug, Clone, PartialEq)]
 pub(crate) struct StoredCalls {
-    pub(crate) outcomes: BTreeMap<(u64, String, String), StoredOutcome>,
-    pub(crate) expiries: BTreeMap<(u64, u64), ExpiryRecord>,
-    pub(crate) retention: RetentionRecord,
+    pub(crate) outcomes: BTreeMap<(u64, String, String), StoredOutcomeRecord>,
+    pub(crate) buckets: BTreeMap<Bucket, ClassUsage>,
+    pub(crate) clock_ms: u64,
 }
 
 impl StoredCalls {
@@ -132,7 +131,7 @@ impl StoredCalls {
         invocation: &str,
     ) -> Option<StoredOutcome> {
         let key = (class, object.to_owned(), invocation.to_owned());
-        self.outcomes.get(&key).cloned()
+        self.outcomes.get(&key).cloned().map(StoredOutcome::from)
     }
 
     /// Stores a write that concerns outcomes, and ignores others.
@@ -144,57 +143,41 @@ impl StoredCalls {
                 invocation,
                 outcome,
                 tag,
-                expiry,
-                ..
+                expires_ms,
             } => {
                 let key = (class, object.to_owned(), invocation.to_owned());
-                let outcome = outcome.clone();
-                assert!(
-                    self.outcomes
-                        .insert(key, StoredOutcome { outcome, tag })
-                        .is_none()
-                );
-                self.expiries
-                    .insert((expiry.at_ms, expiry.number), expiry.record);
+                let record = StoredOutcomeRecord {
+                    expires_ms,
+                    outcome: outcome.clone(),
+                    tag,
+                };
+                assert!(self.outcomes.insert(key, record).is_none());
             }
-            StateWrite::DeleteOutcome(Expiry {
-                at_ms,
-                number,
-                record,
-            }) => {
+            StateWrite::Outcomes(OutcomeWrite::SetClock(now_ms)) => {
+                self.clock_ms = now_ms;
                 self.outcomes
-                    .remove(&(record.class, record.object, record.invocation))
-                    .unwrap();
-                self.expiries.remove(&(at_ms, number)).unwrap();
+                    .retain(|_, record| record.expires_ms >= now_ms);
             }
-            StateWrite::SetRetention(retention) => self.retention = retention,
+            StateWrite::Outcomes(OutcomeWrite::AddToBucket(bucket, usage)) => {
+                let sum = self.buckets.entry(bucket).or_default();
+                *sum = sum.plus(usage);
+            }
+            StateWrite::Outcomes(OutcomeWrite::DeleteBucket(bucket)) => {
+                self.buckets.remove(&bucket).unwrap();
+            }
             _ => {}
         }
     }
 }
 
 impl RetainedOutcomes for Model {
-    fn retention(&self) -> Result<RetentionRecord, OdgmError> {
-        Ok(self.calls.retention)
+    fn outcome_clock_ms(&self) -> Result<u64, OdgmError> {
+        Ok(self.calls.clock_ms)
     }
 
-    fn earliest_expiry_ms(&self) -> u64 {
-        self.calls
-            .expiries
-            .keys()
-            .next()
-            .map_or(u64::MAX, |(at_ms, _)| *at_ms)
-    }
-
-    fn expiring(&self, limit: usize) -> Result<Vec<Expiry>, OdgmError> {
-        let first = self.calls.expiries.iter().take(limit);
-        Ok(first
-            .map(|(&(at_ms, number), record)| Expiry {
-                at_ms,
-                number,
-                record: record.clone(),
-            })
-            .collect())
+    fn due_buckets(&self, now_ms: u64) -> Result<Vec<(Bucket, ClassUsage)>, OdgmError> {
+        let all = self.calls.buckets.clone().into_iter();
+        Ok(all.filter(|(bucket, _)| bucket.at_ms <= now_ms).collect())
     }
 }
 
@@ -243,7 +226,7 @@ impl Model {
                             .unwrap();
                     }
                 }
-                StateWrite::AppendEvent(event) => self.events.push(*event),
+                StateWrite::AppendEvent(event) => self.events.push(event),
                 StateWrite::SetIndexRow {
                     index,
                     values,

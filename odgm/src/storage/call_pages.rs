@@ -1,9 +1,7 @@
-//! Pages of the inbox and of stored outcomes in the state database, for listings.
+//! Pages of the inbox in the state database, for listings.
 
 use super::group_state::{GroupState, decode};
-use crate::commit::StoredOutcome;
 use crate::error::OdgmError;
-use crate::idempotency::records::StoredOutcomeRecord;
 use crate::messaging::apply::{Message, message_keys};
 
 /// Which records a page contains.
@@ -24,15 +22,6 @@ pub struct RecordPage<T> {
     pub items: Vec<(Vec<u8>, T)>,
     /// There are more after the last item.
     pub more: bool,
-}
-
-/// A stored outcome in a listing. Large results are not read.
-#[derive(Debug, Clone, PartialEq)]
-pub struct ListedOutcome {
-    /// The outcome, as it remains after a large result is dropped.
-    pub stored: StoredOutcome,
-    /// When it was stored, by the partition's clock.
-    pub stored_ms: u64,
 }
 
 /// How many of the first items have up to `bytes_max` together. The first one counts even if it is larger.
@@ -63,31 +52,6 @@ impl GroupState {
             .space()
             .message_record(&message_keys::receiver_messages_prefix(class, object));
         self.record_page(&prefix, range, |value| decode(value, "a message"))
-    }
-
-    /// A page of an object's stored outcomes. Their positions are their invocation ids.
-    pub(crate) fn outcome_page(
-        &self,
-        class: u64,
-        object: &str,
-        range: PageRange<'_>,
-    ) -> Result<RecordPage<ListedOutcome>, OdgmError> {
-        self.record_page(
-            &self.space().stored_outcome(class, object, ""),
-            range,
-            |value| {
-                let StoredOutcomeRecord {
-                    outcome,
-                    tag,
-                    stored_ms,
-                    ..
-                } = decode(value, "the stored outcome of a call")?;
-                Ok(ListedOutcome {
-                    stored: StoredOutcome { outcome, tag },
-                    stored_ms,
-                })
-            },
-        )
     }
 
     pub(crate) fn record_page<T>(

@@ -12,9 +12,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rocksdb::{BottommostLevelCompaction, CompactOptions};
 use tokio_util::sync::CancellationToken;
 
+use super::expiry::Sweep;
 use super::state_db::StateDb;
 use crate::error::OdgmError;
 
@@ -28,6 +30,7 @@ const SHORTAGE_INTERVAL: Duration = Duration::from_secs(5);
 /// Compacts the state until `stop` is cancelled.
 pub(crate) async fn run(state: Arc<StateDb>, stop: CancellationToken) {
     let mut blob_percent = None;
+    let sweep = Arc::new(Mutex::new(Sweep::new()));
     loop {
         tokio::select! {
             () = state.dense_deletions.found() => {}
@@ -37,7 +40,9 @@ pub(crate) async fn run(state: Arc<StateDb>, stop: CancellationToken) {
         let begun = Instant::now();
         let database = state.clone();
         let stopped = stop.clone();
+        let sweep = sweep.clone();
         let work = move || -> Result<_, OdgmError> {
+            sweep.lock().step(&database, &stopped)?;
             compact_due(&database, &stopped)?;
             let percent = blob_percent_to_move(&database);
             if percent != blob_percent {
@@ -139,9 +144,12 @@ fn compact(state: &StateDb, range: Range<Vec<u8>>) {
     options.set_exclusive_manual_compaction(false);
     // otherwise a file may only be moved to this level, with its deleted keys
     options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-    state
-        .db
-        .compact_range_opt(Some(range.start), Some(range.end), &options);
+    state.db.compact_range_cf_opt(
+        state.family_of(&range.start),
+        Some(range.start),
+        Some(range.end),
+        &options,
+    );
 }
 
 #[cfg(test)]

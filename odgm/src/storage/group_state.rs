@@ -24,7 +24,7 @@ use super::state_key::StateKey;
 use super::usage_index::{UsageIndex, UsageTable};
 use crate::cluster::load_statistics::CommitRate;
 use crate::error::OdgmError;
-use crate::events::notify::EventNotify;
+use crate::events::EventNotify;
 use crate::locks::lock_index::LockIndex;
 use crate::messaging::notify::MessageNotify;
 use crate::objects::cache::CachedState;
@@ -42,8 +42,6 @@ pub(crate) struct GroupState {
     /// it.
     checkpoint: Mutex<Option<StateView>>,
     pub(crate) event_notify: EventNotify,
-    /// See `RetainedOutcomes::earliest_expiry_ms`.
-    pub(crate) earliest_expiry_ms: AtomicU64,
     message_notify: MessageNotify,
     commit_rate: CommitRate,
     /// The last result of [`Self::sample_size`].
@@ -80,7 +78,6 @@ impl GroupState {
             next_generation: Mutex::new(generation + 1),
             checkpoint: Mutex::new(None),
             event_notify: EventNotify::default(),
-            earliest_expiry_ms: AtomicU64::new(0),
             message_notify: MessageNotify::default(),
             commit_rate: CommitRate::default(),
             size_bytes: Mutex::new(None),
@@ -94,7 +91,6 @@ impl GroupState {
         state.load_usage()?;
         state.load_locks()?;
         state.load_quarantine()?;
-        state.publish_events(state.event_bounds()?.last, &[]);
         Ok(state)
     }
 
@@ -282,7 +278,6 @@ impl GroupState {
     pub(crate) fn use_generation(&self, generation: u64) -> Result<(), OdgmError> {
         self.generation.store(generation, Ordering::Release);
         self.cached.reset();
-        self.earliest_expiry_ms.store(0, Ordering::Release);
         self.load_quarantine()?; // The mark belongs to the generation that was replaced.
         self.load_usage()?;
         self.load_locks()
@@ -317,9 +312,7 @@ impl GroupState {
         let mut keys = self.db.records(options);
         keys.seek(&first);
         if keys.valid() {
-            let mut batch = WriteBatch::default();
-            batch.delete_range(first, current);
-            self.db.write(batch)?;
+            self.db.delete_range(&first, &current)?;
         }
         keys.status().map_err(OdgmError::database("read the state"))
     }

@@ -7,11 +7,8 @@
 //! | `group, generation, 0, 02, class` | highest applied revision of the class |
 //! | `group, generation, 0, 03, class, object, field generation` | orphan: these fields wait for garbage collection |
 //! | `group, generation, 0, 04`, and `07` to `0b` | clock and messages, see `state_machine/messaging/message_keys.rs` |
-//! | `group, generation, 0, 05, class, object, invocation` | the stored outcome of a call |
-//! | `group, generation, 0, 06, time, number` | the stored outcome that expires at this time |
-//! | `group, generation, 0, 0c, number` | an event |
+//! | `group, generation, 0, 06, time, class` | what the outcomes count that expire shortly before this time |
 //! | `group, generation, 0, 0d` | bounds of the event log |
-//! | `group, generation, 0, 0d, number` | a full block of events, which begins after this number |
 //! | `group, generation, 0, 0e` | the clock by which stored outcomes expire |
 //! | `group, generation, 0, 10, kind, name` | a record of the catalog (group 0 only) |
 //! | `group, generation, 0, 11, class, object` | the turn that holds the object |
@@ -27,6 +24,8 @@
 //! | `group, generation, 0, 1b, class, index, values` | an object in an index, see `index_keys.rs` |
 //! | `group, generation, class, object, 01` | the head of an object, with its fields if it is small |
 //! | `group, generation, class, object, 02, field generation, field` | a field of a large object |
+//! | `group, generation, expiring, 05, class, object, invocation` | the stored outcome of a call |
+//! | `group, generation, expiring, 0c, number` | the events of an entry, up to this number |
 //!
 //! Single bytes are hexadecimal, other numbers are big-endian `u64`. `object` is escaped text (see
 //! [`super::key_encoding`]); text at the end of a key is stored as it is.
@@ -38,6 +37,8 @@ pub(crate) const STATE_PREFIX_BYTES: usize = 24;
 
 /// In place of a class number: records of the group itself. Classes count from 1.
 pub(crate) const GROUP_RECORDS: u64 = 0;
+/// In place of a class number: the records in the column family of `expiry.rs`. They are the last ones of their generation.
+pub(super) const EXPIRING_RECORDS: u64 = u64::MAX - 1;
 /// In place of a generation: the pointer to the current generation. Generations count from 1.
 const POINTER_GENERATION: u64 = 0;
 
@@ -92,7 +93,7 @@ impl KeySpace {
 
     /// All keys of the generation.
     pub(crate) fn prefix(self) -> Vec<u8> {
-        let mut key = Vec::with_capacity(64);
+        let mut key = Vec::with_capacity(128);
         key.extend_from_slice(&self.group.to_be_bytes());
         key.extend_from_slice(&self.generation.to_be_bytes());
         key
@@ -151,6 +152,18 @@ impl KeySpace {
         key
     }
 
+    /// All stored outcomes and events.
+    pub(crate) fn expiring_prefix(self) -> Vec<u8> {
+        self.class_prefix(EXPIRING_RECORDS)
+    }
+
+    fn expiring_record(self, kind: u8, number: u64) -> Vec<u8> {
+        let mut key = self.expiring_prefix();
+        key.push(kind);
+        key.extend_from_slice(&number.to_be_bytes());
+        key
+    }
+
     /// The clock by which stored outcomes expire.
     pub(crate) fn retention(self) -> Vec<u8> {
         self.group_record(RETENTION)
@@ -158,7 +171,7 @@ impl KeySpace {
 
     /// The stored outcomes of a class's calls.
     pub(crate) fn class_outcomes_prefix(self, class: u64) -> Vec<u8> {
-        self.group_record_of_class(STORED_OUTCOME, class)
+        self.expiring_record(STORED_OUTCOME, class)
     }
 
     /// The stored outcome of a call.
@@ -179,16 +192,11 @@ impl KeySpace {
         self.group_record_of_class(CLASS_USAGE, class)
     }
 
-    /// The expiry times of all stored outcomes, in order of time.
-    pub(crate) fn outcome_expiries_prefix(self) -> Vec<u8> {
-        self.group_record(OUTCOME_EXPIRY)
-    }
-
-    /// When a stored outcome expires. `number` distinguishes outcomes that expire at the same time.
-    pub(crate) fn outcome_expiry(self, at_ms: u64, number: u64) -> Vec<u8> {
-        let mut key = self.outcome_expiries_prefix();
+    /// The bucket of a class's outcomes that ends at `at_ms`.
+    pub(crate) fn outcome_expiry(self, at_ms: u64, class: u64) -> Vec<u8> {
+        let mut key = self.group_record(OUTCOME_EXPIRY);
         key.extend_from_slice(&at_ms.to_be_bytes());
-        key.extend_from_slice(&number.to_be_bytes());
+        key.extend_from_slice(&class.to_be_bytes());
         key
     }
 
@@ -228,23 +236,14 @@ impl KeySpace {
         key
     }
 
-    /// An event.
+    /// The events of an entry, of which the last one has the number `seq`.
     pub(crate) fn event(self, seq: u64) -> Vec<u8> {
-        let mut key = self.group_record(EVENT);
-        key.extend_from_slice(&seq.to_be_bytes());
-        key
+        self.expiring_record(EVENT, seq)
     }
 
     /// Bounds of the event log.
     pub(crate) fn event_log_bounds(self) -> Vec<u8> {
         self.group_record(EVENT_LOG)
-    }
-
-    /// A full block of events, which begins after event `after`.
-    pub(crate) fn event_block(self, after: u64) -> Vec<u8> {
-        let mut key = self.event_log_bounds();
-        key.extend_from_slice(&after.to_be_bytes());
-        key
     }
 
     /// A record of the clock or of messages. `suffix` is a key, or a prefix, from
@@ -349,6 +348,11 @@ impl KeySpace {
         key.extend_from_slice(name.as_bytes());
         key
     }
+}
+
+/// Whether a key or prefix is that of stored outcomes or events.
+pub(super) fn is_expiring(key: &[u8]) -> bool {
+    key.get(STATE_PREFIX_BYTES - 8..STATE_PREFIX_BYTES) == Some(&EXPIRING_RECORDS.to_be_bytes())
 }
 
 /// The group of a state key.

@@ -10,7 +10,7 @@ use crate::storage::log_keys::{LogKey, log_entry, log_purged, log_vote};
 use crate::storage::state_key::StateKey;
 
 fn any_key() -> impl Strategy<Value = StateKey> {
-    let class = 1..=u64::MAX;
+    let class = 1..EXPIRING_RECORDS;
     prop_oneof![
         Just(StateKey::AppliedState),
         any::<u64>().prop_map(|class| StateKey::ClassRevision { class }),
@@ -29,10 +29,9 @@ fn any_key() -> impl Strategy<Value = StateKey> {
                 invocation,
             }
         }),
-        any::<(u64, u64)>().prop_map(|(at_ms, number)| StateKey::OutcomeExpiry { at_ms, number }),
+        any::<(u64, u64)>().prop_map(|(at_ms, class)| StateKey::OutcomeExpiry { at_ms, class }),
         any::<u64>().prop_map(|seq| StateKey::Event { seq }),
         Just(StateKey::EventLogBounds),
-        any::<u64>().prop_map(|after| StateKey::EventBlock { after }),
         proptest::collection::vec(any::<u8>(), 0..8).prop_map(|name| StateKey::Catalog { name }),
         (
             prop_oneof![Just(4_u8), 7..=11_u8],
@@ -95,10 +94,9 @@ fn build(space: KeySpace, key: &StateKey) -> Vec<u8> {
             object,
             invocation,
         } => space.stored_outcome(*class, object, invocation),
-        StateKey::OutcomeExpiry { at_ms, number } => space.outcome_expiry(*at_ms, *number),
+        StateKey::OutcomeExpiry { at_ms, class } => space.outcome_expiry(*at_ms, *class),
         StateKey::Event { seq } => space.event(*seq),
         StateKey::EventLogBounds => space.event_log_bounds(),
-        StateKey::EventBlock { after } => space.event_block(*after),
         StateKey::Catalog { name } => [space.catalog_prefix(), name.clone()].concat(),
         StateKey::Message { suffix } => space.message_record(suffix),
         StateKey::ObjectLock { class, object } => space.object_lock(*class, object),
@@ -238,12 +236,11 @@ fn assigned_bytes_never_change() {
             + "0000000000000005"
     );
     let own = begin.clone() + "0000000000000000";
-    assert_eq!(hex(space.event(7)), own.clone() + "0c" + "0000000000000007");
-    assert_eq!(hex(space.event_log_bounds()), own.clone() + "0d");
     assert_eq!(
-        hex(space.event_block(7)),
-        own.clone() + "0d" + "0000000000000007"
+        hex(space.event(7)),
+        begin.clone() + "fffffffffffffffe" + "0c" + "0000000000000007"
     );
+    assert_eq!(hex(space.event_log_bounds()), own.clone() + "0d");
     assert_eq!(
         hex(space.object_lock(3, "a")),
         own.clone() + "11" + "0000000000000003" + "610000"

@@ -19,13 +19,14 @@ impl StateDb {
     /// Adds the deletion of all keys that begin with `prefix` to a batch. The prefix must contain a class number. No such key may
     /// be added before the batch is written, also not by the batch itself.
     pub(crate) fn delete_all(&self, batch: &mut WriteBatch, prefix: Vec<u8>) {
+        let family = self.family_of(&prefix);
         let listed = read_within(SMALL_RANGE_BYTES_MAX, || self.list_metered(&prefix));
         if let Some(keys) = listed.flatten() {
             for key in keys {
-                batch.delete(key);
+                batch.delete_cf(family, key);
             }
         } else if let Some(end) = prefix_end(prefix.clone()) {
-            batch.delete_range(prefix, end);
+            batch.delete_range_cf(family, prefix, end);
         }
     }
 

@@ -97,6 +97,9 @@ impl SharedOptions {
     pub(crate) fn state(&self) -> Result<Options, OdgmError> {
         let mut options = self.base();
         options.set_write_buffer_size(STATE_WRITE_BUFFER_BYTES);
+        options.create_missing_column_families(true);
+        // There is no WAL, so only this keeps the column families at the same entry after a crash.
+        options.set_atomic_flush(true);
         options.set_max_write_buffer_number(3);
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_prefix_extractor(SliceTransform::create_fixed_prefix(STATE_PREFIX_BYTES));

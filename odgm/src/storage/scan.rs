@@ -47,8 +47,8 @@ impl<'db> ScanSource<'db> {
     /// The value of a key.
     pub(crate) fn get_bytes(self, key: &[u8]) -> Result<Option<DBPinnableSlice<'db>>, OdgmError> {
         let value = match self.snapshot {
-            Some(snapshot) => snapshot.get_pinned(key),
-            None => self.db.db.get_pinned(key),
+            Some(snapshot) => snapshot.get_pinned_cf(self.db.family_of(key), key),
+            None => self.db.db.get_pinned_cf(self.db.family_of(key), key),
         };
         value.map_err(OdgmError::database("read the state"))
     }
@@ -59,7 +59,7 @@ impl<'db> ScanSource<'db> {
         self.range(prefix..end)
     }
 
-    /// The records of a range of keys, which may span classes and groups.
+    /// The records of a range of keys, which may span classes and groups. Its start selects the column family.
     pub(crate) fn range(self, range: Range<Vec<u8>>) -> Records<'db> {
         Records {
             source: self,
@@ -245,9 +245,10 @@ impl<'db> ScanSource<'db> {
             // Twice, because this also counts the value that a deletion hides. 0 would mean no limit.
             options.set_max_skippable_internal_keys(2 * (bytes / SKIPPED_KEY_BYTES + 1));
         }
+        let family = self.db.family_of(&range.start);
         let records = match self.snapshot {
-            Some(snapshot) => snapshot.raw_iterator_opt(options),
-            None => self.db.records(options),
+            Some(snapshot) => snapshot.raw_iterator_cf_opt(family, options),
+            None => self.db.db.raw_iterator_cf_opt(family, options),
         };
         let mut scan = Scan {
             db: self.db,

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use rocksdb::properties::CUR_SIZE_ALL_MEM_TABLES;
 use rocksdb::statistics::Ticker;
 use rocksdb::{
-    DB, DBPinnableSlice, ErrorKind, FlushOptions, IngestExternalFileOptions, Options, ReadOptions,
-    SstFileWriter, WriteBatch, WriteOptions,
+    ColumnFamily, DB, DBPinnableSlice, DEFAULT_COLUMN_FAMILY_NAME, ErrorKind, FlushOptions,
+    IngestExternalFileOptions, Options, ReadOptions, SstFileWriter, WriteBatch, WriteOptions,
 };
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
@@ -22,8 +23,9 @@ use super::counters::StateCounters;
 use super::dense_deletions::DenseDeletions;
 use super::disk_space::DiskSpace;
 use super::failure_latch::Poison;
+use super::horizon::ExpiryFilter;
 use super::key_encoding::prefix_end;
-use super::key_layout::{KeySpace, group_of_state_key};
+use super::key_layout::{KeySpace, group_of_state_key, is_expiring};
 use super::rocksdb_options::{self, CacheReads, SharedOptions};
 use super::usage_index::UsageTable;
 use crate::error::OdgmError;
@@ -34,6 +36,9 @@ pub(crate) type StateIterator<'db> = rocksdb::DBRawIterator<'db>;
 /// Above this size, a copy of a batch costs more than handing the tasks of the thread to another one.
 const COPIED_BATCH_BYTES_MAX: usize = 256 * 1024;
 
+/// The column family of stored outcomes and events: see `expiry.rs`.
+pub(super) const EXPIRING_FAMILY: &str = "expiring";
+
 /// The open state database.
 pub(crate) struct StateDb {
     pub(crate) db: DB,
@@ -42,7 +47,8 @@ pub(crate) struct StateDb {
     without_stall: WriteOptions,
     poison: Poison,
     /// Writes up to this sequence number are durable.
-    flushed: Mutex<u64>,
+    pub(super) flushed: Mutex<u64>,
+    pub(super) expiry: Arc<ExpiryFilter>,
     /// The options of the database; ingested files are written with the same ones.
     options: Options,
     /// Directory for files that are written before they are ingested.
@@ -68,8 +74,19 @@ impl StateDb {
         disk: DiskSpace,
     ) -> Result<Self, OdgmError> {
         let options = shared.state()?;
-        let db =
-            DB::open(&options, path).map_err(OdgmError::database("open the state database"))?;
+        let expiry = Arc::new(ExpiryFilter::default());
+        let filter = expiry.clone();
+        let mut expiring = options.clone();
+        expiring.set_enable_blob_files(false);
+        expiring.set_compaction_filter("expiry", move |_, key: &[u8], value: &[u8]| {
+            filter.decide(key, value)
+        });
+        let families = [
+            (DEFAULT_COLUMN_FAMILY_NAME, options.clone()),
+            (EXPIRING_FAMILY, expiring),
+        ];
+        let db = DB::open_cf_with_opts(&options, path, families)
+            .map_err(OdgmError::database("open the state database"))?;
         let mut without_wal = WriteOptions::default();
         without_wal.disable_wal(true);
         let mut without_stall = WriteOptions::default();
@@ -81,6 +98,7 @@ impl StateDb {
         Ok(Self {
             flushed: Mutex::new(db.latest_sequence_number()),
             db,
+            expiry,
             without_wal,
             without_stall,
             poison,
@@ -96,7 +114,23 @@ impl StateDb {
         })
     }
 
-    /// Adds records to a new replica generation as one table file. This bypasses the memtable, and the
+    /// The column family of the expiring records, or that of all others.
+    pub(super) fn family(&self, is_expiring: bool) -> &ColumnFamily {
+        let name = if is_expiring {
+            EXPIRING_FAMILY
+        } else {
+            DEFAULT_COLUMN_FAMILY_NAME
+        };
+        let family = self.db.cf_handle(name);
+        family.unwrap_or_else(|| unreachable!("the database was opened with `{name}`"))
+    }
+
+    /// The column family of a key, or of the keys with this prefix. A prefix without a class number selects the main family.
+    pub(crate) fn family_of(&self, key: &[u8]) -> &ColumnFamily {
+        self.family(is_expiring(key))
+    }
+
+    /// Adds records to a new replica generation as table files. This bypasses the memtable, and the
     /// records are durable when this returns. Keys are relative to `to`, must ascend, and must not overlap
     /// with earlier files. Blocks.
     pub(crate) fn ingest<'r>(
@@ -105,20 +139,31 @@ impl StateDb {
         records: impl Iterator<Item = (&'r [u8], &'r [u8])>,
     ) -> Result<(), OdgmError> {
         self.poison.check()?;
+        let prefix = to.prefix();
+        let records: Vec<_> = records
+            .map(|(key, value)| ([&prefix, key].concat(), value))
+            .collect();
+        records
+            .chunk_by(|one, next| is_expiring(&one.0) == is_expiring(&next.0))
+            .try_for_each(|records| self.ingest_file(records))
+    }
+
+    /// Ingests one or more records of the same column family.
+    fn ingest_file(&self, records: &[(Vec<u8>, &[u8])]) -> Result<(), OdgmError> {
+        let family = self.family_of(&records[0].0);
         let number = self.next_file.fetch_add(1, Ordering::Relaxed);
         let path = self.incoming.join(format!("{number}.sst"));
-        let prefix = to.prefix();
         let mut writer = SstFileWriter::create(&self.options);
-        let write = || {
+        let mut write = || {
             writer.open(&path)?;
             for (key, value) in records {
-                let key = [&prefix, key].concat();
-                writer.put(&key, value)?;
+                writer.put(key, value)?;
             }
             writer.finish()?;
             let mut options = IngestExternalFileOptions::default();
             options.set_move_files(true);
-            self.db.ingest_external_file_opts(&options, vec![&path])
+            self.db
+                .ingest_external_file_cf_opts(family, &options, vec![&path])
         };
         let ingested = write().map_err(OdgmError::database("add a part of a snapshot"));
         if ingested.is_err() {
@@ -179,7 +224,10 @@ impl StateDb {
 
     /// Bytes that are not in table files yet.
     pub(crate) fn buffered_bytes(&self) -> u64 {
-        rocksdb_options::buffered_bytes(&self.db)
+        let expiring = self
+            .db
+            .property_int_value_cf(self.family(true), CUR_SIZE_ALL_MEM_TABLES);
+        rocksdb_options::buffered_bytes(&self.db) + expiring.ok().flatten().unwrap_or(0)
     }
 
     /// The puts, deletes and gets since the database was opened.
@@ -208,7 +256,9 @@ impl StateDb {
         let covered = self.db.latest_sequence_number();
         let mut options = FlushOptions::default();
         options.set_wait(true);
-        let result = self.db.flush_opt(&options);
+        let result = self
+            .db
+            .flush_cfs_opt(&[self.family(false), self.family(true)], &options);
         result.map_err(|error| {
             self.poison
                 .latch(&OdgmError::database("flush the state")(error))
@@ -223,9 +273,17 @@ impl StateDb {
         let Some(end) = prefix_end(prefix.clone()) else {
             return Ok(());
         };
+        self.delete_range(&prefix, &end)
+    }
+
+    /// The same for a range of whole generations or groups.
+    pub(super) fn delete_range(&self, start: &[u8], end: &[u8]) -> Result<(), OdgmError> {
         let mut batch = WriteBatch::default();
-        batch.delete_range(prefix, end);
-        self.write(batch)
+        batch.delete_range(start, end);
+        batch.delete_range_cf(self.family(true), start, end);
+        self.write(batch)?;
+        self.expiry.reset();
+        Ok(())
     }
 
     /// Whether the database has any record of a group.

@@ -3,9 +3,9 @@
 use super::key_encoding::{take_byte, take_number, take_text};
 use super::key_layout::{
     APPLIED_STATE, AUDIT_LOG, CATALOG, CLASS_REVISION, CLASS_USAGE, CLOCK, EVENT, EVENT_LOG,
-    GROUP_RECORDS, INDEX_ROW, INDEXES, INSTALLED_SNAPSHOT, KeySpace, LOG_PARTITIONS,
-    MESSAGES_FIRST, MESSAGES_LAST, OBJECT_FIELD, OBJECT_HEAD, OBJECT_LOCK, ORPHAN, OUTCOME_EXPIRY,
-    QUARANTINE, RETENTION, STORED_OUTCOME, TURN_INPUTS, VERIFICATION,
+    EXPIRING_RECORDS, GROUP_RECORDS, INDEX_ROW, INDEXES, INSTALLED_SNAPSHOT, KeySpace,
+    LOG_PARTITIONS, MESSAGES_FIRST, MESSAGES_LAST, OBJECT_FIELD, OBJECT_HEAD, OBJECT_LOCK, ORPHAN,
+    OUTCOME_EXPIRY, QUARANTINE, RETENTION, STORED_OUTCOME, TURN_INPUTS, VERIFICATION,
 };
 
 /// The part of a state key after its [`KeySpace`], parsed.
@@ -28,15 +28,12 @@ pub(crate) enum StateKey {
     },
     OutcomeExpiry {
         at_ms: u64,
-        number: u64,
+        class: u64,
     },
     Event {
         seq: u64,
     },
     EventLogBounds,
-    EventBlock {
-        after: u64,
-    },
     Catalog {
         name: Vec<u8>,
     },
@@ -97,7 +94,7 @@ impl StateKey {
     pub(crate) fn parse_record(mut key: &[u8]) -> Option<StateKey> {
         let rest = &mut key;
         let parsed = match take_number(rest)? {
-            GROUP_RECORDS => Self::parse_group_record(rest)?,
+            GROUP_RECORDS | EXPIRING_RECORDS => Self::parse_group_record(rest)?,
             class => Self::parse_object_record(class, rest)?,
         };
         rest.is_empty().then_some(parsed)
@@ -122,15 +119,12 @@ impl StateKey {
             },
             OUTCOME_EXPIRY => Self::OutcomeExpiry {
                 at_ms: take_number(rest)?,
-                number: take_number(rest)?,
+                class: take_number(rest)?,
             },
             EVENT => Self::Event {
                 seq: take_number(rest)?,
             },
-            EVENT_LOG if rest.is_empty() => Self::EventLogBounds,
-            EVENT_LOG => Self::EventBlock {
-                after: take_number(rest)?,
-            },
+            EVENT_LOG => Self::EventLogBounds,
             CATALOG => Self::Catalog {
                 name: std::mem::take(rest).to_vec(),
             },

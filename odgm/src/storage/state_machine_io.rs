@@ -11,7 +11,7 @@ use super::state_db::scan_through;
 use crate::catalog::{CatalogKey, CatalogWrite};
 use crate::commit::StoredOutcome;
 use crate::error::OdgmError;
-use crate::idempotency::records::StoredOutcomeRecord;
+use crate::idempotency::read_outcome;
 use crate::index::definitions::CLASS_INDEXES;
 use crate::index::keys::row_key;
 use crate::index::records::ClassIndexes;
@@ -19,7 +19,7 @@ use crate::objects::record::ObjectRecord;
 use crate::state_machine::{ClassUsage, CommittedState, StateWrite};
 
 impl GroupState {
-    /// Adds the writes that an entry makes to a partition's state to its batch, except for events (see `append_events`).
+    /// Adds the writes that an entry makes to a partition's state to its batch, except for events and outcomes.
     pub(crate) fn put(&self, batch: &mut WriteBatch, writes: &[StateWrite<'_>]) {
         let space = self.space();
         for write in writes {
@@ -29,7 +29,10 @@ impl GroupState {
                     let record = object.record.clone();
                     self.cached.stage_object(object.class, object.id, record);
                 }
-                StateWrite::AppendEvent(_) | StateWrite::AddUsage { .. } => {}
+                StateWrite::AppendEvent(_)
+                | StateWrite::StoreOutcome { .. }
+                | StateWrite::Outcomes(_)
+                | StateWrite::AddUsage { .. } => {}
                 StateWrite::SetObjectLock { .. }
                 | StateWrite::AddTurnInputs { .. }
                 | StateWrite::DeleteObjectLock { .. } => self.put_lock(batch, write),
@@ -63,13 +66,6 @@ impl GroupState {
                         space.class_revision(class),
                         NumberRecord { value: revision }.encode_to_vec(),
                     );
-                }
-                StateWrite::StoreOutcome { .. } | StateWrite::DeleteOutcome(_) => {
-                    self.put_outcome(batch, write)
-                }
-                StateWrite::SetRetention(clock) => {
-                    self.cached.begin_write().retention.insert((), clock);
-                    self.put_outcome(batch, write);
                 }
             }
         }
@@ -189,7 +185,6 @@ impl CommittedState for GroupState {
     ) -> Result<Option<StoredOutcome>, OdgmError> {
         let space = self.space();
         let key = space.stored_outcome(class, object, invocation);
-        let stored = get::<StoredOutcomeRecord>(&self.db, &key, "the stored outcome of a call")?;
-        Ok(stored.map(StoredOutcome::from))
+        read_outcome(self.db.newest(), space, &key)
     }
 }

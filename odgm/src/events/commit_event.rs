@@ -1,7 +1,9 @@
 //! Describes a commit as an event.
 
 use oprc_types::limits::{EVENT_CHANGES_MAX, MIB};
-use oprc_types::wire::{Event, FieldAction, FieldChange, FieldWrite, ObjectAction, Tag};
+use oprc_types::wire::{Event, FieldAction, FieldWrite, ObjectAction, Tag};
+use prost::Message as _;
+use prost::encoding::{WireType, encode_key, encode_varint, int32, message, string};
 
 use super::records::StoredEvent;
 use crate::commit::{Change, Head};
@@ -11,6 +13,8 @@ use crate::storage::records::CommitRecord;
 /// Size of the old values that commits that take effect together read for their events: the database reads a value even to find
 /// its key. The events only count further fields. This number is part of the log's meaning.
 pub(crate) const OLD_VALUES_BYTES_MAX: usize = 32 * MIB;
+/// Most events fit into one allocation of this size.
+const USUAL_EVENT_BYTES: usize = 128;
 
 /// A commit that takes effect.
 #[derive(Clone, Copy)]
@@ -49,7 +53,10 @@ pub(crate) fn commit_event(
         ObjectAction::Delete | ObjectAction::None => &[],
         _ => &commit.writes,
     };
-    let mut changes = Vec::with_capacity(writes.len().min(EVENT_CHANGES_MAX));
+    // The fields of a protobuf message may come in any order. Those with texts are encoded from the commit, without clones.
+    let mut encoded = Vec::with_capacity(USUAL_EVENT_BYTES);
+    string::encode(2, &commit.object, &mut encoded);
+    message::encode_repeated(7, &commit.emitted, &mut encoded);
     // Hidden records have keys that begin with a control character. They are no changes of fields.
     let writes = writes
         .iter()
@@ -64,31 +71,29 @@ pub(crate) fn commit_event(
         *bytes_left = bytes_left.saturating_sub(old.unwrap_or(0));
         unlisted -= 1;
         if let Some(field) = field_action(action, write, old.is_some()) {
-            changes.push(FieldChange {
-                key: write.key.clone(),
-                action: field as i32,
-            });
+            encode_change(write, field as i32, &mut encoded);
         }
     }
-    let event = Event {
-        seq: 0,
-        object: commit.object.clone(),
-        task: commit
-            .settle
-            .as_ref()
-            .and_then(|settle| settle.task.clone()),
+    let settle = commit.settle.as_ref();
+    let rest = Event {
+        task: settle.and_then(|settle| settle.task.clone()),
         tag: event_tag(before, after),
         action: action as i32,
-        changes,
         unlisted,
-        emitted: commit.emitted.clone(),
-        class: 0,
-        values: None,
+        ..Event::default()
     };
-    Ok(Some(StoredEvent {
-        class: commit.class,
-        event,
-    }))
+    rest.encode_raw(&mut encoded);
+    let class = commit.class;
+    Ok(Some(StoredEvent { class, encoded }))
+}
+
+/// Adds an item to [`Event::changes`] of an encoded event.
+fn encode_change(write: &FieldWrite, action: i32, event: &mut Vec<u8>) {
+    let bytes = string::encoded_len(1, &write.key) + int32::encoded_len(2, &action);
+    encode_key(5, WireType::LengthDelimited, event);
+    encode_varint(bytes as u64, event);
+    string::encode(1, &write.key, event);
+    int32::encode(2, &action, event);
 }
 
 fn object_action(change: Change, before: Option<Head>, after: Option<Head>) -> ObjectAction {

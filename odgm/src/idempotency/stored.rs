@@ -1,0 +1,139 @@
+//! The stored outcomes of calls in the state database.
+
+use std::collections::BTreeMap;
+
+use prost::Message as _;
+use prost::encoding::{message, uint64};
+use rocksdb::WriteBatch;
+
+use super::apply::RetainedOutcomes;
+use super::records::{Bucket, ListedOutcome, OutcomeWrite, StoredOutcomeRecord};
+use crate::commit::StoredOutcome;
+use crate::error::OdgmError;
+use crate::state_machine::{ClassUsage, StateWrite};
+use crate::storage::key_layout::KeySpace;
+use crate::storage::records::NumberRecord;
+use crate::storage::scan::{ScanSource, decode};
+use crate::storage::state_key::StateKey;
+use crate::storage::{GroupState, PageRange, RecordPage, read_meter};
+
+/// Adds those writes of an entry to its batch that concern outcomes. The earlier entries must be written.
+pub(crate) fn put_outcomes(
+    state: &GroupState,
+    batch: &mut WriteBatch,
+    writes: &[StateWrite<'_>],
+) -> Result<(), OdgmError> {
+    let space = state.space();
+    let mut buckets = BTreeMap::<Bucket, ClassUsage>::new();
+    let mut record = Vec::new();
+    for write in writes {
+        match *write {
+            StateWrite::StoreOutcome {
+                class,
+                object,
+                invocation,
+                outcome,
+                tag,
+                expires_ms,
+            } => {
+                // A `StoredOutcomeRecord`, without a clone of the outcome.
+                record.clear();
+                record.reserve(outcome.encoded_len() + 64);
+                uint64::encode(1, &expires_ms, &mut record);
+                message::encode(2, outcome, &mut record);
+                message::encode_repeated(3, tag.as_slice(), &mut record);
+                let key = space.stored_outcome(class, object, invocation);
+                batch.put_cf(state.db().family_of(&key), key, &record);
+            }
+            StateWrite::Outcomes(OutcomeWrite::SetClock(value)) => {
+                state.cached.begin_write().retention.insert((), value);
+                batch.put(space.retention(), NumberRecord { value }.encode_to_vec());
+            }
+            StateWrite::Outcomes(OutcomeWrite::AddToBucket(bucket, usage)) => {
+                let sum = buckets.entry(bucket).or_default();
+                *sum = sum.plus(usage);
+            }
+            StateWrite::Outcomes(OutcomeWrite::DeleteBucket(bucket)) => {
+                batch.delete(space.outcome_expiry(bucket.at_ms, bucket.class));
+            }
+            _ => {}
+        }
+    }
+    for (bucket, added) in buckets {
+        let key = space.outcome_expiry(bucket.at_ms, bucket.class);
+        let before = state.db().newest().get(&key)?.unwrap_or_default();
+        batch.put(key, added.plus(before).encode_to_vec());
+    }
+    Ok(())
+}
+
+/// The outcome under `key`, unless it has expired. Most calls are new, and the Bloom filters answer for them.
+pub(crate) fn read_outcome(
+    source: ScanSource<'_>,
+    space: KeySpace,
+    key: &[u8],
+) -> Result<Option<StoredOutcome>, OdgmError> {
+    let Some(bytes) = source.get_bytes(key)? else {
+        return Ok(None);
+    };
+    read_meter::count(bytes.len());
+    let record: StoredOutcomeRecord = decode(&bytes)?;
+    Ok((record.expires_ms >= source.number(&space.retention())?).then(|| record.into()))
+}
+
+/// A page of an object's outcomes. Their positions are their invocation ids.
+pub(super) fn outcome_page(
+    state: &GroupState,
+    class: u64,
+    object: &str,
+    range: PageRange<'_>,
+) -> Result<RecordPage<ListedOutcome>, OdgmError> {
+    let source = state.db().newest();
+    let horizon = source.horizon(state.space())?;
+    let prefix = state.space().stored_outcome(class, object, "");
+    let after = [&prefix, range.after].concat();
+    let mut records = source.prefix(prefix.clone()).after(&after);
+    let mut items = Vec::new();
+    let mut bytes = 0;
+    while let Some((key, value)) = records.next_record()? {
+        if horizon.has_passed(key, value) {
+            continue;
+        }
+        if items.len() == range.items || (bytes >= range.bytes && !items.is_empty()) {
+            return Ok(RecordPage { items, more: true });
+        }
+        bytes += value.len();
+        let record: StoredOutcomeRecord = decode(value)?;
+        let listed = ListedOutcome {
+            stored_ms: record.expires_ms - record.outcome.retention_ms,
+            stored: record.into(),
+        };
+        items.push((key[prefix.len()..].to_vec(), listed));
+    }
+    Ok(RecordPage { items, more: false })
+}
+
+impl RetainedOutcomes for GroupState {
+    fn outcome_clock_ms(&self) -> Result<u64, OdgmError> {
+        let load = || self.db().newest().number(&self.space().retention());
+        self.cached
+            .record(|records| &mut records.retention, (), load)
+    }
+
+    fn due_buckets(&self, now_ms: u64) -> Result<Vec<(Bucket, ClassUsage)>, OdgmError> {
+        if self.usage().total().outcome_bytes == 0 {
+            return Ok(Vec::new());
+        }
+        // From the clock on, because the earlier buckets have left tombstones.
+        let after = |time_ms: u64| self.space().outcome_expiry(time_ms.saturating_add(1), 0);
+        let range = after(self.outcome_clock_ms()?)..after(now_ms);
+        let due = self.db().newest().range(range);
+        due.map(|key, value| match StateKey::parse(key) {
+            Some((_, StateKey::OutcomeExpiry { at_ms, class })) => {
+                Ok((Bucket { at_ms, class }, decode(value)?))
+            }
+            _ => Err(OdgmError::corrupt("a bucket of outcomes", "its key")),
+        })
+        .collect()
+    }
+}

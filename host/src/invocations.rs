@@ -46,7 +46,9 @@ impl InvocationKey {
 
     /// Reads the record that exists while the invocation waits, runs, or is a dead letter.
     pub(crate) fn pending(&self, at: &Partition) -> Result<Option<PendingInvocation>, Problem> {
-        Ok(at.pending_invocation(self.class, &self.object, &self.invocation)?)
+        Ok(at
+            .messages()
+            .pending_invocation(self.class, &self.object, &self.invocation)?)
     }
 
     /// Reads the stored outcome.

@@ -45,7 +45,7 @@ impl OutputStarts {
         let attempts = starts.get(owner).into_iter().flatten();
         let running = attempts
             // A cancelled attempt takes a moment to stop.
-            .filter(|((ready, _), _)| partition.is_message_ready(*ready).unwrap_or(true))
+            .filter(|((ready, _), _)| partition.messages().is_ready(*ready).unwrap_or(true))
             .map(|(_, start)| start.clone())
             .collect();
         let read_up_to = *partition.follow_events().borrow();

@@ -55,17 +55,14 @@ pub use locks::apply::{
 };
 pub use locks::object_locks::Cancellation;
 pub use locks::reads::LockedObject;
-pub use messaging::apply::{
+pub use messaging::{
     AsyncInvocation, ChangeDeadLetters, DeadLetterAction, DeadLetterKey, DeadLetterRecord,
     EXPIRY_TIMER, EnqueueResult, InvocationFailure, JobAddress, JobRecord, JournalEntry,
-    JournalEvent, Message, MessageEffects, MessageKind, NEVER_MS, OutgoingMessage, ReadyKey,
+    JournalEvent, Message, MessageEffects, MessageKind, Messages, NEVER_MS, NamedTimer,
+    OutgoingMessage, PendingInvocation, READY_HORIZON, ReadyEntry, ReadyKey, ReadyMessage,
     ReleasedCall, ReplyAddress, SettleAction, SettleMessage, StepEnd, StepStart, Suspension,
     TimerTotals, field_timer, shortened_problem, step_task_key,
 };
-pub use messaging::invocation_reads::PendingInvocation;
-pub use messaging::messages::READY_HORIZON;
-pub use messaging::reads::{ReadyEntry, ReadyMessage};
-pub use messaging::timer_reads::NamedTimer;
 #[doc(hidden)]
 pub use node::Odgm;
 pub use objects::field_range::FieldRange;

@@ -318,9 +318,11 @@ impl Odgm {
             .iter()
             .filter(|partition| partition.leader_term().is_ok())
         {
-            let depths = partition
-                .state()
-                .queue_depths(remaining.min(COUNTED_IN_PARTITION_MAX), partition.now_ms());
+            let depths = QueueDepths::count(
+                partition.messages(),
+                remaining.min(COUNTED_IN_PARTITION_MAX),
+                partition.now_ms(),
+            );
             // If the database cannot be read, `oprc_odgm_poisoned` shows it.
             let depths = depths.unwrap_or_default();
             let age_ms = depths

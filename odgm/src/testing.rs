@@ -20,6 +20,7 @@ use tempfile::TempDir;
 use crate::commit::{Change, CommitReply};
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
+use crate::messaging::Messages;
 use crate::messaging::apply::{MessageStore, MessageTransaction, Record, Records};
 use crate::objects::field_range::FieldRange;
 use crate::objects::reader::Reader;
@@ -250,7 +251,7 @@ fn apply_entry(
     crate::idempotency::put_outcomes(group, &mut batch, &writes).unwrap();
     let mut events = crate::events::EventWriter::open(group).unwrap();
     events.append(group, &mut batch, events_after, &writes);
-    group.put_messages(&mut batch, messages);
+    Messages(&group).put(&mut batch, messages);
     let last_applied = Some(LogIdRecord { term: 1, index });
     group
         .write(
@@ -311,7 +312,7 @@ pub(crate) fn message_entry(
     let mut messages = MessageTransaction::new(group, group.space().group, index, now_ms);
     change(&mut messages);
     let mut batch = WriteBatch::default();
-    group.put_messages(&mut batch, messages);
+    Messages(&group).put(&mut batch, messages);
     group
         .write(
             batch,

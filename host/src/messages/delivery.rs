@@ -408,7 +408,7 @@ async fn run_invocation(
         }
     };
     let partition = turns.locator.partition(group)?;
-    if !partition.is_message_ready(ready.key)? {
+    if !partition.messages().is_ready(ready.key)? {
         return result.map(|_| DeliveryOutcome::Settled);
     }
     if is_decided(&partition, &key)? {

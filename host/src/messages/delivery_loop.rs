@@ -167,7 +167,7 @@ impl DeliveryLoop {
             deliveries.spawn(self.clone().deliver_ready(entry));
         }
         // the clock first: what becomes ready after this has no earlier time
-        let mut search = window.search(self.partition.clock_ms()?);
+        let mut search = window.search(self.partition.messages().clock_ms()?);
         loop {
             let page = self.partition.ready_entries(search.from, PAGE_MESSAGES)?;
             let is_last = page.len() < PAGE_MESSAGES;
@@ -247,7 +247,7 @@ impl DeliveryLoop {
 
     /// No search finds the message again, so it counts as settled only if that is certain.
     fn is_unsettled(&self, key: ReadyKey) -> bool {
-        self.partition.is_message_ready(key).unwrap_or(true)
+        self.partition.messages().is_ready(key).unwrap_or(true)
     }
 
     fn end(&self, entry: ReadyEntry) -> Progress {
@@ -270,7 +270,7 @@ impl DeliveryLoop {
         let _slot = self.slots.wait(&entry.class).await;
         // While a log is split, this host still leads it, but must not run the messages of partitions that leave it.
         self.partition.leader_term()?;
-        let Some(ready) = self.partition.ready_message(entry.key)? else {
+        let Some(ready) = self.partition.messages().ready_message(entry.key)? else {
             return Ok(None);
         };
         if let Some(turn) = blocking_turn(&self.turns, &ready.message) {
@@ -358,7 +358,7 @@ impl DeliveryLoop {
     /// Runs a task and settles it. Each run is counted first, which numbers the attempt and ends a crash loop. Unlike other
     /// suspects, tasks take too long to be run one at a time.
     async fn run_task(&self, key: ReadyKey) -> Result<(), Problem> {
-        let Some(ready) = self.partition.ready_message(key)? else {
+        let Some(ready) = self.partition.messages().ready_message(key)? else {
             return Ok(());
         };
         if ready.lost_runs >= LOST_RUNS_MAX {
@@ -439,7 +439,7 @@ impl DeliveryLoop {
                 let catalog = self.turns.locator.catalog();
                 let decision = retry_decision(&catalog, ready, &problem, self.partition.now_ms());
                 // usually the turn has settled it, together with what else it committed for its failure
-                if !self.partition.is_message_ready(key)? {
+                if !self.partition.messages().is_ready(key)? {
                     let result = decision.map_or(AttemptResult::Done, |settle| {
                         AttemptResult::from_action(settle.action())
                     });

@@ -57,9 +57,12 @@ pub(super) async fn delete_expired(turns: &TurnExecutor, message: &Message) -> R
             items: 1,
             bytes: 0,
         };
-        let jobs = location
-            .partition
-            .jobs(location.class, kind, Some(object.as_str()), first)?;
+        let jobs = location.partition.messages().jobs(
+            location.class,
+            kind,
+            Some(object.as_str()),
+            first,
+        )?;
         if !jobs.items.is_empty() {
             return Err(postponed(
                 "the object has a task or a workflow",
@@ -67,7 +70,12 @@ pub(super) async fn delete_expired(turns: &TurnExecutor, message: &Message) -> R
             ));
         }
     }
-    if location.partition.waiting_senders(&name, &object, 2)? > 1 {
+    if location
+        .partition
+        .messages()
+        .waiting_senders(name.as_str(), object.as_str(), 2)?
+        > 1
+    {
         return Err(postponed(
             "other messages wait for the object",
             OTHER_MESSAGES_PAUSE_MS,

@@ -44,7 +44,7 @@ pub(super) async fn run_attempt(
     let partition = turns.locator.partition(group)?;
     // A hibernating leader would not notice that it has lost its majority.
     let _awake = partition.keep_awake();
-    let job = ready.message.job().map(|job| partition.job(job));
+    let job = ready.message.job().map(|job| partition.messages().job(job));
     let job = job.transpose()?.flatten();
     let job = job
         .filter(|job| job.ready == Some(ready.key))
@@ -133,7 +133,12 @@ impl Attempt<'_> {
     }
 
     async fn until_cancelled(&self) {
-        while self.partition.is_message_ready(self.ready).unwrap_or(true) {
+        while self
+            .partition
+            .messages()
+            .is_ready(self.ready)
+            .unwrap_or(true)
+        {
             sleep(CANCEL_INTERVAL).await;
         }
     }

@@ -62,7 +62,11 @@ pub(crate) async fn list(
     };
     let read_after = |after: Option<&Vec<u8>>| -> Result<_, Problem> {
         let after = after.map_or(range.after, Vec::as_slice);
-        let page = partition.inbox_page(&class, object.as_ref(), PageRange { after, ..range })?;
+        let page = partition.messages().inbox_page(
+            class.as_str(),
+            object.as_ref().map(ObjectId::as_str),
+            PageRange { after, ..range },
+        )?;
         Ok((page.items, page.more))
     };
     let (items, more) = visible_page(turns, deadline, |message| message, read_after).await?;

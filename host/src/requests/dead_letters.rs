@@ -33,7 +33,9 @@ pub(crate) async fn list(
     let partition = led_partition(turns, list.group).await?;
     let read_after = |after: Option<&DeadLetterKey>| {
         let after = after.copied().or(list.after.map(key));
-        Ok(partition.dead_letters(class.as_str(), after, limit, PAGE_BYTES_MAX)?)
+        Ok(partition
+            .messages()
+            .dead_letters(class.as_str(), after, limit, PAGE_BYTES_MAX)?)
     };
     let message: fn(&DeadLetterRecord) -> &_ = |letter| &letter.message;
     let (letters, more) = visible_page(turns, deadline, message, read_after).await?;
@@ -79,8 +81,12 @@ pub(crate) async fn change(
     let last = partition.last_dead_letter_index();
     let mut after = None;
     loop {
-        let (mut page, more) =
-            partition.dead_letters(class.as_str(), after, LETTERS_PER_ENTRY, PAGE_BYTES_MAX)?;
+        let (mut page, more) = partition.messages().dead_letters(
+            class.as_str(),
+            after,
+            LETTERS_PER_ENTRY,
+            PAGE_BYTES_MAX,
+        )?;
         page.retain(|(key, _)| key.index <= last);
         after = page.last().map(|(key, _)| *key);
         page.retain(|(_, letter)| !is_for_purged_class(turns, &letter.message));

@@ -43,7 +43,10 @@ pub(crate) async fn list(
         items: page_limit(list.limit)?,
         bytes: PAGE_BYTES_MAX,
     };
-    let page = partition.jobs(class_number(turns, &name, 0)?, list.kind(), object, range)?;
+    let page =
+        partition
+            .messages()
+            .jobs(class_number(turns, &name, 0)?, list.kind(), object, range)?;
     let items = page.items.into_iter().map(|(position, record)| Job {
         position: position.into(),
         ..job(&partition, list.kind(), record)
@@ -65,7 +68,7 @@ pub(crate) async fn timeline(
 ) -> Result<Timeline, Problem> {
     let (partition, address) = locate(turns, request, deadline).await?;
     // In this order, a workflow that ends in between is not shown as one without steps.
-    let journal = Journal::new(partition.journal(address.name)?);
+    let journal = Journal::new(partition.messages().journal(address.name)?);
     let record = find(&partition, address)?;
     let signals = journal.signals.iter().map(|position| KeptSignal {
         name: journal.entries[*position].name.clone(),
@@ -97,7 +100,10 @@ pub(crate) async fn cancel(
     }
     partition.cancel_jobs(&[address], request.force).await?;
     // A dead letter needs one more turn, which runs no code and gives the caller an outcome.
-    let dead = partition.job(address)?.and_then(|record| record.dead);
+    let dead = partition
+        .messages()
+        .job(address)?
+        .and_then(|record| record.dead);
     if let Some(letter) = dead.filter(|_| request.force) {
         let retry = ChangeDeadLetters {
             class: request.class.clone(),
@@ -129,7 +135,7 @@ async fn locate<'a>(
 }
 
 fn find(partition: &Partition, address: JobAddress<'_>) -> Result<JobRecord, Problem> {
-    partition.job(address)?.ok_or_else(|| {
+    partition.messages().job(address)?.ok_or_else(|| {
         let (kind, name) = (address.kind.as_str(), address.name);
         let detail = format!("the object has no unfinished {kind} {name:?}");
         Problem::not_run(Code::NotFound, detail).hint(format!(

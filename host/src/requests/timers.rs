@@ -4,6 +4,7 @@ use oprc_odgm::NamedTimer;
 use oprc_types::catalog::{Class, Schedule};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{FieldKey, ObjectId};
+use oprc_types::limits::PAGE_BYTES_MAX;
 use oprc_types::schedules::Timetable;
 use oprc_types::wire::{CancelTimer, Consistency, Empty, ListTimers, Timer, TimerPage};
 use tokio::time::Instant;
@@ -26,7 +27,13 @@ pub(crate) async fn list(
     let location = turns.locator.locate(&class, &object)?;
     let partition = &location.partition;
     partition.confirm_leadership(Consistency::Lease).await?;
-    let (timers, more) = partition.timers(location.class, &object, &list.after, limit)?;
+    let (timers, more) = partition.messages().timers(
+        location.class,
+        object.as_str(),
+        &list.after,
+        limit,
+        PAGE_BYTES_MAX,
+    )?;
     let catalog = turns.locator.catalog();
     let mut scheduled = catalog
         .class(class.as_str())

@@ -332,7 +332,9 @@ impl TurnExecutor {
         }
         match delivery {
             // The finished turn may have been run for the same message.
-            Some(message) if !partition.is_message_ready(message.ready)? => Err(already_settled()),
+            Some(message) if !partition.messages().is_ready(message.ready)? => {
+                Err(already_settled())
+            }
             _ => Ok(()),
         }
     }
@@ -630,7 +632,9 @@ fn read_workflow(
     snapshot: &TurnSnapshot,
 ) -> Result<Replay, Problem> {
     let partition = &snapshot.location.partition;
-    let ready = partition.ready_message(call.source.delivery().unwrap_or_default().ready)?;
+    let ready = partition
+        .messages()
+        .ready_message(call.source.delivery().unwrap_or_default().ready)?;
     let id = ready.ok_or_else(already_settled)?.message.id;
     let own = Callee {
         class: class.name.clone(),
@@ -638,7 +642,7 @@ fn read_workflow(
         method: call.method.clone(),
         payload: Bytes::new(),
     };
-    let entries = partition.journal(&id)?;
+    let entries = partition.messages().journal(&id)?;
     Ok(Replay::new(
         id,
         own,

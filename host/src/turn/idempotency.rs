@@ -254,7 +254,10 @@ fn stored_outcome(
     // An asynchronous invocation with the same key is the same call. If it is a dead letter, its last failure is the outcome.
     // If it still waits, either of the two may run it.
     if key.origin == KeyOrigin::Client
-        && let Some(pending) = partition.pending_invocation(class, object.as_str(), id)?
+        && let Some(pending) =
+            partition
+                .messages()
+                .pending_invocation(class, object.as_str(), id)?
     {
         if pending.fingerprint != key.fingerprint {
             return Err(key_mismatch(id));

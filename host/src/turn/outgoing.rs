@@ -101,7 +101,7 @@ fn check_signal(snapshot: &TurnSnapshot, signal: &Message) -> Result<(), Problem
     let location = &snapshot.location;
     let (class, kind, object) = (location.class, JobKind::Workflow, signal.object.as_str());
     let receivers = if let Some(name) = &signal.workflow {
-        Vec::from_iter(location.partition.job(JobAddress {
+        Vec::from_iter(location.partition.messages().job(JobAddress {
             class,
             kind,
             object,
@@ -113,7 +113,10 @@ fn check_signal(snapshot: &TurnSnapshot, signal: &Message) -> Result<(), Problem
             items: location.limits.write_keys as usize + 1,
             bytes: usize::MAX,
         };
-        let page = location.partition.jobs(class, kind, Some(object), range)?;
+        let page = location
+            .partition
+            .messages()
+            .jobs(class, kind, Some(object), range)?;
         page.items.into_iter().map(|(_, job)| job).collect()
     };
     if let Some(full) = receivers.iter().find(|job| job.bytes > WORKFLOW_BYTES_MAX) {

@@ -1,20 +1,14 @@
 //! The durable turns of a partition (see [`crate::locks::apply`]), and the cancellation of calls.
 
 use bytes::Bytes;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::Problem;
 use oprc_types::id::ObjectId;
 
 use super::apply::{LockTotals, ObjectLock, ObjectLocks as _};
 use super::reads::LockedObject;
-use crate::commit::{Change, CommitOutcome, CommitReply, Rejection, StoredOutcome};
+use crate::commit::{CommitOutcome, CommitReply, StoredOutcome};
 use crate::error::OdgmError;
 use crate::partition::handle::Partition;
-use crate::partition::problems::not_leader;
-use crate::state_machine::CommittedState as _;
-use crate::storage::records::CommitRecord;
-
-/// Attempts to commit something beside an object while its class is deployed again and again.
-pub(crate) const ATTEMPTS_MAX: usize = 16;
 
 /// What became of a call that its caller no longer waits for.
 #[derive(Debug, Clone, PartialEq)]
@@ -110,23 +104,6 @@ impl Partition {
         self.state().lock_totals()
     }
 
-    /// A commit that leaves an object as it is, whatever its version.
-    pub(crate) fn commit_beside_object(
-        &self,
-        class: u64,
-        object: &ObjectId,
-    ) -> Result<CommitRecord, Problem> {
-        Ok(CommitRecord {
-            term: self.leader_term()?,
-            class,
-            revision: self.state().class_revision(class)?,
-            object: object.as_str().to_owned(),
-            change: Change::Keep as i32,
-            ignores_version: true,
-            ..CommitRecord::default()
-        })
-    }
-
     /// Makes sure that a call never takes effect, unless it has before. `outcome` is what a later attempt of the
     /// call gets.
     ///
@@ -139,22 +116,14 @@ impl Partition {
         invocation: &str,
         outcome: CommitOutcome,
     ) -> Result<Cancellation, Problem> {
-        for _ in 0..ATTEMPTS_MAX {
-            let record = CommitRecord {
-                invocation: invocation.to_owned(),
-                outcome: Some(outcome.clone()),
-                ..self.commit_beside_object(class, object)?
-            };
-            match self.commit_record(record).await? {
-                CommitReply::Committed(_) => return Ok(Cancellation::Cancelled),
-                CommitReply::Duplicate(stored) => return Ok(Cancellation::TookEffect(stored)),
-                CommitReply::Rejected(Rejection::Locked) => return Ok(Cancellation::Unfinished),
-                CommitReply::Rejected(Rejection::Term { .. }) => return Err(not_leader(None)),
-                // A new revision of the class was committed since it was read.
-                CommitReply::Rejected(_) => {}
-            }
-        }
-        let detail = "the class was deployed too often while the call was being cancelled";
-        Err(Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun))
+        let commit = self.commit_beside(self.leader_term()?, class, object.as_str(), |record| {
+            record.invocation = invocation.into();
+            record.outcome = Some(outcome.clone());
+        });
+        Ok(match commit.await? {
+            CommitReply::Committed(_) => Cancellation::Cancelled,
+            CommitReply::Duplicate(stored) => Cancellation::TookEffect(stored),
+            CommitReply::Rejected(_) => Cancellation::Unfinished,
+        })
     }
 }

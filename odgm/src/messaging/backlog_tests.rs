@@ -7,6 +7,7 @@ use super::apply::{
     SettleAction, SettleMessage, TrimOutbox, apply_command, send, settle,
 };
 use super::reads::ReadyEntry;
+use crate::messaging::Messages;
 use crate::storage::GroupState;
 use crate::testing::{TestDataDir, message_entry};
 
@@ -60,16 +61,20 @@ fn backlog(messages: usize) {
 }
 
 fn drain_outbox(group: &GroupState, messages: usize, index: &mut u64) {
-    assert_eq!(group.outbox_receivers().unwrap(), [6]);
+    assert_eq!(Messages(&group).outbox_receivers().unwrap(), [6]);
     let mut delivered = 0;
     loop {
-        let batch = group
-            .outbox_messages(6, delivered as u64 + 1, 512, 64 * 1024)
+        let batch = Messages(&group)
+            .outbox_messages(
+                6,
+                (delivered as u64 + 1..=messages as u64).take(512),
+                64 * 1024,
+            )
             .unwrap();
         if batch.is_empty() {
             break;
         }
-        let bytes: usize = batch.iter().map(Vec::len).sum();
+        let bytes: usize = batch.iter().map(bytes::Bytes::len).sum();
         assert!(
             batch.len() <= 512 && bytes <= 64 * 1024 + 300,
             "{} messages, {bytes} bytes",
@@ -95,7 +100,10 @@ fn drain_outbox(group: &GroupState, messages: usize, index: &mut u64) {
         });
     }
     assert_eq!(
-        (delivered, group.outbox_receivers().unwrap().len()),
+        (
+            delivered,
+            Messages(&group).outbox_receivers().unwrap().len()
+        ),
         (messages, 0)
     );
 }
@@ -103,7 +111,11 @@ fn drain_outbox(group: &GroupState, messages: usize, index: &mut u64) {
 fn fire_timers(group: &GroupState, messages: usize, index: &mut u64) {
     let mut fired = 0;
     let mut from_ms = 0;
-    while let Some(due) = group.first_timer(from_ms).unwrap() {
+    while let Some(due) = Messages(&group)
+        .first_timer(ReadyKey::first_at(from_ms)..ReadyKey::END)
+        .unwrap()
+        .map(|key| key.at_ms)
+    {
         *index += 1;
         let now_ms = 1_000 + messages as u64; // all of them are due
         let fire = MessageCommand {
@@ -130,14 +142,20 @@ fn run_ready(group: &GroupState, messages: usize, index: &mut u64) {
     let mut run = 0;
     let mut from = ReadyKey::default();
     loop {
-        let entries = group.ready_entries(from, 65).unwrap();
+        let entries = Messages(&group)
+            .ready_entries(from..ReadyKey::END, 65)
+            .unwrap();
         assert!(entries.len() <= 65);
         let Some(first) = entries.first() else { break };
         from = first.key;
         *index += 1;
         message_entry(group, *index, 0, |transaction| {
             for ReadyEntry { key, .. } in entries {
-                let message = group.ready_message(key).unwrap().unwrap().message;
+                let message = Messages(&group)
+                    .ready_message(key)
+                    .unwrap()
+                    .unwrap()
+                    .message;
                 let n = number(&message);
                 assert!(
                     last[n % SENDERS].is_none_or(|before| before < n),
@@ -184,7 +202,7 @@ fn batch_of_an_outbox_ends_with_the_message_that_reaches_its_size() {
             send(transaction, 1, &outgoing(n, 6, 0)).unwrap();
         }
     });
-    let batch = |bytes| group.outbox_messages(6, 1, 9, bytes).unwrap();
+    let batch = |bytes| Messages(&group).outbox_messages(6, 1..=5, bytes).unwrap();
     let first = batch(1)[0].len();
     assert_eq!(
         [first, first + 1, usize::MAX].map(|bytes| batch(bytes).len()),

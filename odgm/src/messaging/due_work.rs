@@ -27,10 +27,10 @@ impl Odgm {
 }
 
 fn has_due_message(partition: &Partition) -> Result<bool, OdgmError> {
-    let state = partition.state();
+    let stored = partition.messages();
+    let due = ReadyKey::default()..ReadyKey::first_at(partition.now_ms() + 1);
     // The message of a task stays ready while it runs.
-    let first = state.ready_entries(ReadyKey::default(), 1)?.pop();
-    let times_ms = [first.map(|entry| entry.key.at_ms), state.first_timer(0)?];
-    let now_ms = partition.now_ms();
-    Ok(state.outbox_depth()? > 0 || times_ms.into_iter().flatten().any(|at_ms| at_ms <= now_ms))
+    Ok(!stored.ready_entries(due.clone(), 1)?.is_empty()
+        || stored.first_timer(due)?.is_some()
+        || !stored.outbox_receivers()?.is_empty())
 }

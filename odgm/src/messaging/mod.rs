@@ -1,17 +1,33 @@
-//! Messages, timers, schedules, tasks and workflows.
+//! Durable messages, timers, schedules, tasks and workflows.
+//!
+//! The path of a message:
+//! 1. The sender's commit [sends](send) it: into the outbox for the receiver's partition, or into the
+//!    timers of the sender's partition if it is not due yet.
+//! 2. [`relay`] delivers the outbox, and repeats deliveries until they succeed. The receiver's
+//!    partition accepts each message exactly once.
+//! 3. Accepted messages wait in delivery queues, one for each pair of sender and receiver. The first
+//!    message of each queue is ready, and runs as a turn.
+//! 4. The turn's commit [settles](settle) the message in the same log entry.
+//!
+//! A client's asynchronous call begins at step 3, and so does the run of a schedule. Tasks and workflows are *jobs*: messages
+//! that take long, and that the job index finds by name. A sender can ask for replies.
+//!
+//! [`records`] and [`keys`] define what is stored, [`apply`] changes it, and [`Messages`] reads it. On the leader, [`operations`]
+//! proposes changes, and [`relay`] has the background tasks.
 
 pub(crate) mod apply;
-pub(crate) mod async_invocations;
 #[cfg(test)]
 mod backlog_tests;
-pub(crate) mod due_work;
-pub(crate) mod invocation_reads;
-pub(crate) mod job_reads;
-pub(crate) mod jobs;
-pub(crate) mod messages;
+mod due_work;
+pub(crate) mod keys;
 pub(crate) mod notify;
+mod operations;
 pub(crate) mod pending_messages;
 pub(crate) mod queue_depths;
-pub(crate) mod reads;
+mod reads;
+mod records;
 pub(crate) mod relay;
-pub(crate) mod timer_reads;
+
+pub use self::apply::*;
+pub use self::operations::READY_HORIZON;
+pub use self::reads::{Messages, NamedTimer, ReadyEntry, ReadyMessage};

@@ -7,31 +7,15 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use oprc_types::limits::{KIB, MIB};
+use oprc_types::limits::MIB;
 use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 
-/// Size of a small batch, like a few ordinary messages.
-const SMALL_BATCH_BYTES_MAX: usize = 16 * KIB;
-/// Size of a medium batch, like a full batch of ordinary messages.
-const MEDIUM_BATCH_BYTES_MAX: usize = 256 * KIB;
-/// Pending bytes of the small batches of a log, and also of the medium ones.
-const SMALL_PENDING_BYTES_MAX: usize = MIB;
-/// Pending bytes of the large batches of a log. A single entry may be larger.
-const LARGE_PENDING_BYTES_MAX: usize = 2 * MIB;
+/// Size of the pending batches of a log. A single entry may be larger.
+const PENDING_BYTES_MAX: usize = 4 * MIB;
 
-/// The byte budgets of one log. Batches wait only for those of a similar size.
-pub(crate) struct MessageBudgets {
-    small: ByteBudget,
-    medium: ByteBudget,
-    large: ByteBudget,
-}
-
-/// Limits the total size of some pending entries.
-struct ByteBudget {
-    bytes: Arc<Semaphore>,
-    bytes_max: usize,
-}
+/// The room for pending batches in one log. They get it in the order of their arrival.
+pub(crate) struct MessageBudgets(Arc<Semaphore>);
 
 /// One lock for each partition that sends to a partition. The sender's batch holds it from its arrival to its outcome.
 #[derive(Default)]
@@ -39,38 +23,13 @@ pub(crate) struct SenderLocks(Mutex<HashMap<u64, Arc<AsyncMutex<()>>>>);
 
 impl MessageBudgets {
     pub(crate) fn new() -> Self {
-        Self {
-            small: ByteBudget::new(SMALL_PENDING_BYTES_MAX),
-            medium: ByteBudget::new(SMALL_PENDING_BYTES_MAX),
-            large: ByteBudget::new(LARGE_PENDING_BYTES_MAX),
-        }
+        Self(Arc::new(Semaphore::new(PENDING_BYTES_MAX)))
     }
 
     /// Waits until a delivered batch of this size may be proposed.
     pub(super) async fn admit_batch(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let budget = if bytes <= SMALL_BATCH_BYTES_MAX {
-            &self.small
-        } else if bytes <= MEDIUM_BATCH_BYTES_MAX {
-            &self.medium
-        } else {
-            &self.large
-        };
-        budget.acquire(bytes).await
-    }
-}
-
-impl ByteBudget {
-    fn new(bytes_max: usize) -> Self {
-        Self {
-            bytes: Arc::new(Semaphore::new(bytes_max)),
-            bytes_max,
-        }
-    }
-
-    /// Waits until the budget has room for an entry of this size. Entries get it in the order of their calls.
-    async fn acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let permits = bytes.min(self.bytes_max) as u32;
-        self.bytes.clone().acquire_many_owned(permits).await.ok() // The semaphore is never closed.
+        let permits = bytes.min(PENDING_BYTES_MAX) as u32;
+        self.0.clone().acquire_many_owned(permits).await.ok() // The semaphore is never closed.
     }
 }
 
@@ -95,24 +54,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn full_budget_keeps_out_only_batches_of_a_similar_size() {
+    fn full_budget_keeps_out_batches_and_a_single_one_may_exceed_it() {
         let budgets = MessageBudgets::new();
         let admit = |bytes| budgets.admit_batch(bytes).now_or_never().flatten();
         let fill = |bytes| std::iter::from_fn(|| admit(bytes)).collect::<Vec<_>>();
-        let large = fill(LARGE_PENDING_BYTES_MAX / 2);
+        let large = fill(PENDING_BYTES_MAX / 2);
         assert_eq!(large.len(), 2);
-        assert!(admit(MEDIUM_BATCH_BYTES_MAX + 1).is_none());
-        let medium = fill(MEDIUM_BATCH_BYTES_MAX);
-        assert_eq!(
-            medium.len() * MEDIUM_BATCH_BYTES_MAX,
-            SMALL_PENDING_BYTES_MAX
-        );
-        assert!(admit(SMALL_BATCH_BYTES_MAX + 1).is_none());
-        let small = fill(SMALL_BATCH_BYTES_MAX);
-        assert_eq!(small.len() * SMALL_BATCH_BYTES_MAX, SMALL_PENDING_BYTES_MAX);
         assert!(admit(1).is_none());
         drop(large);
-        assert_eq!(fill(LARGE_PENDING_BYTES_MAX + 1).len(), 1);
+        assert_eq!(fill(PENDING_BYTES_MAX + 1).len(), 1);
     }
 
     #[test]

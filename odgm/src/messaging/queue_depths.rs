@@ -1,13 +1,13 @@
 //! How many messages a group stores, for metrics. Records are counted when asked for, up to a bound; no
 //! counter is kept.
 
-use std::ops::ControlFlow;
-
 use oprc_types::limits::MIB;
 
-use super::apply::{MessageStore as _, OutboxRecord, QueueRecord, ReadyRecord, message_keys};
+use super::reads::Messages;
+use super::records::{OutboxRecord, QueueRecord, ReadyRecord};
 use crate::error::OdgmError;
-use crate::storage::group_state::{GroupState, decode};
+use crate::messaging::keys::{self, KeyParts as _};
+use crate::storage::scan::decode;
 
 /// Size after which a count of one kind ends. The database reads the values too, and one can have 16 MiB.
 const COUNTED_BYTES_MAX: usize = 8 * MIB;
@@ -43,84 +43,46 @@ impl QueueDepths {
     pub(crate) fn counted(&self) -> u64 {
         self.inbox + self.timers + self.dead
     }
-}
 
-impl GroupState {
-    /// Counts the group's messages. `counted_max` bounds the inbox, the timers and the dead letters, each on its own.
-    ///
-    /// # Errors
-    /// The database cannot be read.
-    pub(crate) fn queue_depths(
-        &self,
-        counted_max: u64,
-        now_ms: u64,
-    ) -> Result<QueueDepths, OdgmError> {
-        let (inbox, ready_ms) = self.inbox_depth(counted_max, now_ms)?;
-        Ok(QueueDepths {
-            inbox,
-            ready_ms,
-            outbox: self.outbox_depth()?,
-            timers: self.count(&message_keys::timers_prefix(), counted_max)?,
-            dead: self.count(&message_keys::dead_letters_prefix(), counted_max)?,
-        })
-    }
-
-    /// Returns [`QueueDepths::inbox`] and [`QueueDepths::ready_ms`]. The queues are visited in the order in which they are ready, so
-    /// waiting workflows cannot hide a message that is due.
-    fn inbox_depth(&self, counted_max: u64, now_ms: u64) -> Result<(u64, Option<u64>), OdgmError> {
-        const WHAT: &str = "a message that is ready";
-        let (mut depth, mut ready_ms, mut skipped) = (0, None, 0);
-        self.visit_message_records(&message_keys::ready_messages_prefix(), |key, value| {
-            let key = message_keys::parse_ready_message(key);
-            let at_ms = key
-                .ok_or_else(|| OdgmError::corrupt(WHAT, "its key"))?
-                .at_ms;
-            let ready: ReadyRecord = decode(value, WHAT)?;
+    /// Counts the messages of a group. `limit` bounds the inbox, the timers and the dead letters, each on its own.
+    pub(crate) fn count(stored: Messages<'_>, limit: u64, now_ms: u64) -> Result<Self, OdgmError> {
+        let scan = |kind: keys::Kind| stored.prefix(kind.0).uncached();
+        let count = |kind| {
+            let page = scan(kind).page(limit as usize, COUNTED_BYTES_MAX, |_, _| Ok(()));
+            page.map(|(records, _)| records.len() as u64)
+        };
+        let outboxes =
+            scan(keys::OUTBOX).map(|_, value| Ok(decode::<OutboxRecord>(value)?.depth()));
+        let mut depths = Self {
+            outbox: outboxes.sum::<Result<_, _>>()?,
+            timers: count(keys::TIMER)?,
+            dead: count(keys::DEAD_LETTER)?,
+            ..Self::default()
+        };
+        // The queues are visited in the order in which they are ready, so waiting workflows cannot hide a message that is due.
+        let mut queues = scan(keys::READY_MESSAGE);
+        let mut skipped = 0;
+        while skipped < SKIPPED_JOBS_MAX
+            && let Some((key, value)) = queues.next_record()?
+        {
+            let at_ms = keys::parse_at(key)?.at_ms;
+            let ready: ReadyRecord = decode(value)?;
             // The run of a task counts as lost from its start until it is settled.
             let is_running = ready.lost_runs > 0;
             let is_waiting = at_ms > now_ms && ready.attempts == 0;
-            let is_last = if ready.job.is_some() && (is_running || is_waiting) {
+            if ready.job.is_some() && (is_running || is_waiting) {
                 skipped += 1;
-                skipped == SKIPPED_JOBS_MAX
-            } else {
-                let queue: Option<QueueRecord> =
-                    self.message_record(&message_keys::queue(&ready.queue), "a queue")?;
-                depth += queue.map_or(0, |queue| queue.next.saturating_sub(queue.head));
-                ready_ms = ready_ms.or(Some(at_ms));
-                depth >= counted_max
-            };
-            Ok(if is_last {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            })
-        })?;
-        Ok((depth.min(counted_max), ready_ms))
-    }
-
-    /// The records of the outboxes tell how many messages there are.
-    pub(crate) fn outbox_depth(&self) -> Result<u64, OdgmError> {
-        let prefix = message_keys::outboxes_prefix();
-        let mut depth = 0;
-        for (_, value) in self.scan(&prefix, &prefix, usize::MAX)? {
-            let outbox: OutboxRecord = decode(&value, "an outbox")?;
-            depth += outbox.depth();
-        }
-        Ok(depth)
-    }
-
-    fn count(&self, prefix: &[u8], counted_max: u64) -> Result<u64, OdgmError> {
-        let mut count = 0;
-        let mut bytes = 0;
-        self.visit_message_records(prefix, |_, value| {
-            if count == counted_max || bytes >= COUNTED_BYTES_MAX {
-                return Ok(ControlFlow::Break(()));
+                continue;
             }
-            bytes += value.len();
-            count += 1;
-            Ok(ControlFlow::Continue(()))
-        })?;
-        Ok(count)
+            let queue = stored.get(&keys::QUEUE.raw(ready.queue))?;
+            let QueueRecord { head, next } = queue.unwrap_or_default();
+            depths.inbox = limit.min(depths.inbox + next - head);
+            depths.ready_ms.get_or_insert(at_ms);
+            if depths.inbox == limit {
+                break;
+            }
+        }
+        Ok(depths)
     }
 }
 
@@ -157,7 +119,7 @@ mod tests {
         let dir = TestDataDir::new();
         let group = dir.group(GROUP);
         assert_eq!(
-            group.queue_depths(9, 2_000).unwrap(),
+            QueueDepths::count(Messages(&group), 9, 2_000).unwrap(),
             QueueDepths::default()
         );
         message_entry(&group, 1, 1_000, |messages| {
@@ -171,8 +133,11 @@ mod tests {
                 send(messages, 1, &outgoing(GROUP, "later", 9_000)).unwrap();
             }
         });
-        let first = group.ready_entries(ReadyKey::default(), 1).unwrap()[0].key;
-        let all = group.queue_depths(9, 2_000).unwrap();
+        let first = Messages(&group)
+            .ready_entries(ReadyKey::default()..ReadyKey::END, 1)
+            .unwrap()[0]
+            .key;
+        let all = QueueDepths::count(Messages(&group), 9, 2_000).unwrap();
         assert_eq!(
             all,
             QueueDepths {
@@ -191,9 +156,9 @@ mod tests {
             };
             settle(messages, &settlement).unwrap();
         });
-        let after = group.queue_depths(9, 2_000).unwrap();
+        let after = QueueDepths::count(Messages(&group), 9, 2_000).unwrap();
         assert_eq!((after.inbox, after.dead, after.counted()), (2, 1, 8));
-        let bounded = group.queue_depths(2, 2_000).unwrap();
+        let bounded = QueueDepths::count(Messages(&group), 2, 2_000).unwrap();
         assert_eq!(
             (bounded.inbox, bounded.timers, bounded.outbox),
             (2, 2, 4),
@@ -211,12 +176,17 @@ mod tests {
         let dir = TestDataDir::new();
         let group = dir.group(GROUP);
         let mut large = outgoing(GROUP, "r", 9_000);
-        large.message.payload = vec![0; COUNTED_BYTES_MAX / 2].into();
+        large.message.payload = vec![0; COUNTED_BYTES_MAX / 2 - 100].into();
         message_entry(&group, 1, 1_000, |messages| {
-            for outgoing in [&large, &large, &outgoing(GROUP, "r", 9_000)] {
+            for outgoing in [&large; 3] {
                 send(messages, 1, outgoing).unwrap();
             }
         });
-        assert_eq!(group.queue_depths(9, 2_000).unwrap().timers, 2);
+        assert_eq!(
+            QueueDepths::count(Messages(&group), 9, 2_000)
+                .unwrap()
+                .timers,
+            2
+        );
     }
 }

@@ -1,20 +1,21 @@
-//! A group's messages in the state database: reads and writes of the messaging state machine, and pages of
-//! messages for the tasks that deliver and run them.
+//! Reads the messages of a partition from the state database.
 
-use std::ops::{ControlFlow, Range};
+use std::ops::Range;
 
+use bytes::Bytes;
 use oprc_types::id::ClassName;
+use oprc_types::wire::JobKind;
 use rocksdb::WriteBatch;
 
-use super::apply::{
-    DeadLetterKey, DeadLetterRecord, Message, MessageStore, MessageTransaction, OutboxRecord,
-    ReadyKey, ReadyRecord, Record, Records, SettleMessage, Wakeups, message_keys, reads_message,
+use super::apply::{MessageStore, MessageTransaction, Record, Records, Wakeups};
+use super::keys::{self, KeyParts as _};
+use super::records::{
+    DeadLetterKey, DeadLetterRecord, JobAddress, JobRecord, JournalEntry, Message, OutboxRecord,
+    PendingInvocation, ReadyKey, ReadyRecord, SettleMessage, TimerRecord,
 };
 use crate::error::OdgmError;
-use crate::storage::call_pages::{PageRange, count_within};
-use crate::storage::group_state::{GroupState, decode};
-use crate::storage::records::NumberRecord;
-use crate::storage::state_db::scan_through;
+use crate::storage::scan::{self, decode};
+use crate::storage::{GroupState, PageRange, RecordPage};
 
 /// A message that may be run.
 #[derive(Debug, Clone, PartialEq)]
@@ -40,29 +41,348 @@ pub struct ReadyEntry {
     pub class: ClassName,
 }
 
-impl MessageStore for GroupState {
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, OdgmError> {
-        Ok(self
-            .db
-            .get(&self.space().message_record(key))?
-            .map(|bytes| bytes.to_vec()))
+/// A message with a name that is not due yet, or that waits because a turn holds its object.
+#[derive(Debug, Clone, PartialEq)]
+pub struct NamedTimer {
+    /// The name, unique for the object.
+    pub name: String,
+    /// When it is due, by the partition's clock.
+    pub due_ms: u64,
+    /// The message.
+    pub message: Message,
+}
+
+/// A timer without its message.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TimerEntry {
+    pub(crate) key: ReadyKey,
+    /// The number of the sender's class.
+    pub(crate) class: u64,
+}
+
+/// The stored messages of a partition. Reads see the newest state, and fail only if the database cannot be read.
+#[derive(Clone, Copy)]
+pub struct Messages<'s>(pub(crate) &'s GroupState);
+
+impl<'s> Messages<'s> {
+    /// The key in the database for one of [`keys`].
+    fn stored_key(self, key: &[u8]) -> Vec<u8> {
+        self.0.space().message_record(key)
     }
 
-    fn scan(&self, from: &[u8], within: &[u8], limit: usize) -> Result<Records, OdgmError> {
-        self.scan_page(from, within, limit, usize::MAX)
+    /// Reads one record.
+    pub(crate) fn get<R: prost::Message + Default>(
+        self,
+        key: &[u8],
+    ) -> Result<Option<R>, OdgmError> {
+        self.0.db.newest().get(&self.stored_key(key))
+    }
+
+    /// Reads a number; 0 if it is not stored.
+    pub(super) fn number(self, key: &[u8]) -> Result<u64, OdgmError> {
+        Ok(self.get(key)?.unwrap_or(0))
+    }
+
+    /// The size of a record; 0 if it is not stored.
+    pub(super) fn size(self, key: &[u8]) -> Result<usize, OdgmError> {
+        let record = self.0.db.newest().get_bytes(&self.stored_key(key))?;
+        Ok(record.map_or(0, |record| record.len()))
+    }
+
+    /// Scans the records with this prefix. The scan yields the keys of the database.
+    pub(crate) fn prefix(self, prefix: &[u8]) -> scan::Records<'s> {
+        self.0.db.newest().prefix(self.stored_key(prefix))
+    }
+
+    /// Like [`Self::prefix`]. It reads no record or tombstone from `end` on.
+    fn range(self, start: &[u8], end: &[u8]) -> scan::Records<'s> {
+        let keys = self.stored_key(start)..self.stored_key(end);
+        self.0.db.newest().range(keys)
+    }
+
+    /// A page of the records with this prefix.
+    pub(crate) fn page<R: prost::Message + Default>(
+        self,
+        prefix: &[u8],
+        range: PageRange<'_>,
+    ) -> Result<RecordPage<R>, OdgmError> {
+        let stored = self.stored_key(prefix);
+        let records = self.prefix(prefix).after(&[&stored, range.after].concat());
+        let (items, more) = records.page(range.items, range.bytes, |key, value| {
+            Ok((key[stored.len()..].to_vec(), decode(value)?))
+        })?;
+        Ok(RecordPage { items, more })
+    }
+
+    /// The time of the last applied entry that concerned messages. Messages that become ready later have this time or a later one.
+    pub fn clock_ms(self) -> Result<u64, OdgmError> {
+        self.number(keys::CLOCK.0)
+    }
+
+    /// The groups that there are undelivered messages for.
+    pub(super) fn outbox_receivers(self) -> Result<Vec<u64>, OdgmError> {
+        let receivers = self.prefix(keys::OUTBOX.0).map(|mut key, value| {
+            let group = u64::from_be_bytes(keys::take_last(&mut key)?);
+            Ok((decode::<OutboxRecord>(value)?.depth() > 0).then_some(group))
+        });
+        receivers.filter_map(Result::transpose).collect()
+    }
+
+    /// The numbers of the messages for the group `to`.
+    pub(super) fn outbox(self, to: u64) -> Result<OutboxRecord, OdgmError> {
+        Ok(self.get(&keys::OUTBOX.number(to))?.unwrap_or_default())
+    }
+
+    /// The encoded messages for the group `to` with these numbers, but no more after their size has reached `bytes`.
+    pub(super) fn outbox_messages(
+        self,
+        to: u64,
+        numbers: impl Iterator<Item = u64>,
+        bytes: usize,
+    ) -> Result<Vec<Bytes>, OdgmError> {
+        let (mut batch, mut total) = (Vec::new(), 0);
+        for number in numbers {
+            let message = MessageStore::get(self.0, &keys::outbox_message(to, number))?;
+            let message = message.ok_or_else(|| OdgmError::corrupt("an outbox", "it has a gap"))?;
+            total += message.len();
+            batch.push(message.into());
+            if total >= bytes {
+                break;
+            }
+        }
+        Ok(batch)
+    }
+
+    /// The number of senders whose messages wait for an object or run on it, up to `limit`.
+    pub fn waiting_senders(
+        self,
+        class: &str,
+        object: &str,
+        limit: usize,
+    ) -> Result<usize, OdgmError> {
+        let queues = self.prefix(&keys::QUEUE.text(class).text(object));
+        queues.map(|_, _| Ok(1)).take(limit).sum()
+    }
+
+    /// A page of the messages that wait for a class or for one of its objects, ordered by delivery queue.
+    pub fn inbox_page(
+        self,
+        class: &str,
+        object: Option<&str>,
+        range: PageRange<'_>,
+    ) -> Result<RecordPage<Message>, OdgmError> {
+        self.page(&keys::QUEUED_MESSAGE.text(class).text(object), range)
+    }
+
+    /// The first `limit` ready messages in a range of keys.
+    pub(crate) fn ready_entries(
+        self,
+        range: Range<ReadyKey>,
+        limit: usize,
+    ) -> Result<Vec<ReadyEntry>, OdgmError> {
+        let [start, end] = [range.start, range.end].map(|at| keys::READY_MESSAGE.at(at));
+        let entries = self.range(&start, &end).map(|key, value| {
+            let class = keys::receiver_class(&decode::<ReadyRecord>(value)?.queue);
+            let class = class.ok_or_else(|| OdgmError::corrupt("a ready message", "its queue"))?;
+            keys::parse_at(key).map(|key| ReadyEntry { key, class })
+        });
+        entries.take(limit).collect()
+    }
+
+    /// A ready message; `None` if it was settled.
+    pub fn ready_message(self, key: ReadyKey) -> Result<Option<ReadyMessage>, OdgmError> {
+        let Some(ready) = self.get::<ReadyRecord>(&keys::READY_MESSAGE.at(key))? else {
+            return Ok(None);
+        };
+        let message = self.get(&keys::queued_message(&ready.queue, ready.number))?;
+        Ok(message.map(|message| ReadyMessage {
+            key,
+            message,
+            attempts: ready.attempts,
+            waiting_since_ms: ready.waiting_since_ms,
+            lost_runs: ready.lost_runs,
+        }))
+    }
+
+    /// Whether a message is not settled yet. This does not read the message.
+    pub fn is_ready(self, key: ReadyKey) -> Result<bool, OdgmError> {
+        Ok(self.size(&keys::READY_MESSAGE.at(key))? > 0)
+    }
+
+    /// Size of the message that each replica reads for a settlement; 0 if they read none.
+    pub(crate) fn settled_bytes(self, settle: &SettleMessage) -> Result<usize, OdgmError> {
+        if super::apply::reads_message(settle)
+            && let Some(ready) = self.get::<ReadyRecord>(&keys::READY_MESSAGE.at(settle.key))?
+        {
+            return self.size(&keys::queued_message(&ready.queue, ready.number));
+        }
+        Ok(0)
+    }
+
+    /// Returns a page of a class's dead letters after `after`, and whether more follow. It has up to `items` letters and `bytes`,
+    /// but at least one letter.
+    pub fn dead_letters(
+        self,
+        class: &str,
+        after: Option<DeadLetterKey>,
+        items: usize,
+        bytes: usize,
+    ) -> Result<(Vec<(DeadLetterKey, DeadLetterRecord)>, bool), OdgmError> {
+        let after = after.map(|after| self.stored_key(&keys::dead_letter(class, after)));
+        let letters = self
+            .prefix(&keys::DEAD_LETTER.text(class))
+            .after(&after.unwrap_or_default());
+        letters.page(items, bytes, |key, value| {
+            Ok((keys::parse_dead_letter(key)?, decode(value)?))
+        })
+    }
+
+    /// An accepted call that has no outcome yet. `object` is empty for a function.
+    pub fn pending_invocation(
+        self,
+        class: u64,
+        object: &str,
+        invocation: &str,
+    ) -> Result<Option<PendingInvocation>, OdgmError> {
+        self.get(&keys::invocation(class, object, invocation))
+    }
+
+    /// An unfinished task or workflow.
+    pub fn job(self, job: JobAddress<'_>) -> Result<Option<JobRecord>, OdgmError> {
+        self.get(&keys::job(job))
+    }
+
+    /// A page of the unfinished tasks or workflows of a class or of one of its objects, ordered by object and name.
+    pub fn jobs(
+        self,
+        class: u64,
+        kind: JobKind,
+        object: Option<&str>,
+        range: PageRange<'_>,
+    ) -> Result<RecordPage<JobRecord>, OdgmError> {
+        self.page(&keys::jobs(class, kind).text(object), range)
+    }
+
+    /// The journal of the workflow with this id; empty if it has ended.
+    pub fn journal(self, workflow: &str) -> Result<Vec<JournalEntry>, OdgmError> {
+        let entries = self.prefix(&keys::JOURNAL.text(workflow));
+        entries.values().collect()
+    }
+
+    /// The first timers in a range of keys: up to `items` and `bytes`, but at least one.
+    pub(crate) fn timer_entries(
+        self,
+        range: Range<ReadyKey>,
+        items: usize,
+        bytes: usize,
+    ) -> Result<Vec<TimerEntry>, OdgmError> {
+        let timers = self.range(&keys::TIMER.at(range.start), &keys::TIMER.at(range.end));
+        let page = timers.page(items, bytes, |key, value| {
+            let TimerRecord { class, .. } = decode(value)?;
+            keys::parse_at(key).map(|key| TimerEntry { key, class })
+        })?;
+        Ok(page.0)
+    }
+
+    /// The key of the first timer in a range.
+    pub(crate) fn first_timer(self, range: Range<ReadyKey>) -> Result<Option<ReadyKey>, OdgmError> {
+        let timers = self.range(&keys::TIMER.at(range.start), &keys::TIMER.at(range.end));
+        timers.map(|key, _| keys::parse_at(key)).next().transpose()
+    }
+
+    /// The size of the record of an object's timer; 0 if it has none of this name, or if that is parked.
+    pub(crate) fn timer_size(
+        self,
+        class: u64,
+        object: &str,
+        name: &str,
+    ) -> Result<usize, OdgmError> {
+        let at = self.get(&keys::timer_name(class, object, name))?;
+        at.map_or(Ok(0), |at| self.size(&keys::TIMER.at(at)))
+    }
+
+    /// Returns up to `items` timers of an object whose names follow `after`, ordered by name, and whether more follow. The page
+    /// ends when the size of their messages has reached `bytes`.
+    pub fn timers(
+        self,
+        class: u64,
+        object: &str,
+        after: &str,
+        items: usize,
+        bytes: usize,
+    ) -> Result<(Vec<NamedTimer>, bool), OdgmError> {
+        // The timers that delete the object or a field are not listed. Only their names begin with a zero byte.
+        let after = after.as_bytes().max(&[0, u8::MAX]);
+        let range = PageRange {
+            after,
+            items,
+            bytes: usize::MAX,
+        };
+        let names = self.page::<ReadyKey>(&keys::timer_name(class, object, ""), range)?;
+        let (mut timers, mut total) = (Vec::new(), 0);
+        for (name, at) in names.items {
+            if total >= bytes {
+                return Ok((timers, true));
+            }
+            let timer = match self.get(&keys::TIMER.at(at))? {
+                None => self.get(&keys::PARKED_TIMER.number(class).text(object).at(at))?,
+                waiting => waiting,
+            };
+            // Otherwise it has fired since its name was read.
+            if let Some(TimerRecord { outgoing, .. }) = timer {
+                total += outgoing.message.bytes();
+                timers.push(NamedTimer {
+                    name: String::from_utf8_lossy(&name).into_owned(),
+                    due_ms: at.at_ms,
+                    message: outgoing.message,
+                });
+            }
+        }
+        Ok((timers, names.more))
+    }
+
+    /// Adds an entry's changes to a batch. Returns the listeners to notify once the batch is written.
+    pub(crate) fn put(
+        self,
+        batch: &mut WriteBatch,
+        mut messages: MessageTransaction<'_>,
+    ) -> Wakeups {
+        let usage = std::mem::take(&mut messages.usage);
+        self.0.usage.put(batch, self.0.space(), usage);
+        let (changes, wakeups) = messages.finish();
+        for (key, value) in changes {
+            match value {
+                Some(value) => batch.put(self.stored_key(&key), value),
+                None => batch.delete(self.stored_key(&key)),
+            }
+        }
+        wakeups
+    }
+
+    /// Copies the first records of a scan, with their [`keys`].
+    fn copy(self, records: scan::Records<'_>, limit: usize) -> Result<Records, OdgmError> {
+        let skip = self.stored_key(&[]).len();
+        let copies = records.map(|key, value| Ok((key[skip..].to_vec(), value.to_vec())));
+        copies.take(limit).collect()
+    }
+}
+
+impl MessageStore for GroupState {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, OdgmError> {
+        let key = Messages(self).stored_key(key);
+        let value = self.db.newest().get_bytes(&key)?;
+        Ok(value.map(|value| value.to_vec()))
+    }
+
+    fn scan(&self, from: &[u8], prefix: &[u8], limit: usize) -> Result<Records, OdgmError> {
+        let stored = Messages(self);
+        let records = stored.prefix(prefix).starting_at(stored.stored_key(from));
+        stored.copy(records, limit)
     }
 
     fn first(&self, keys: Range<&[u8]>) -> Result<Option<Record>, OdgmError> {
-        let space = self.space();
-        let skip = space.message_record(&[]).len();
-        let keys = space.message_record(keys.start)..space.message_record(keys.end);
-        let stored = self.db.newest().scan_between(keys);
-        stored
-            .status()
-            .map_err(OdgmError::database("read the state"))?;
-        Ok(stored
-            .item()
-            .map(|(key, value)| (key[skip..].to_vec(), value.to_vec())))
+        let stored = Messages(self);
+        Ok(stored.copy(stored.range(keys.start, keys.end), 1)?.pop())
     }
 
     fn is_object_locked(&self, class: u64, object: &str) -> Result<bool, OdgmError> {
@@ -70,304 +390,107 @@ impl MessageStore for GroupState {
     }
 }
 
-impl GroupState {
-    /// Like [`MessageStore::scan`], but reads no further record after their size has reached `bytes`.
-    fn scan_page(
-        &self,
-        from: &[u8],
-        within: &[u8],
-        items: usize,
-        bytes: usize,
-    ) -> Result<Records, OdgmError> {
-        let space = self.space();
-        let skip = space.message_record(&[]).len();
-        let start = space.message_record(from);
-        let mut stored = self.db.newest().scan(start, space.message_record(within));
-        let mut found = Vec::new();
-        let mut total = 0;
-        while let Some((key, value)) = stored.item().filter(|_| items > 0) {
-            found.push((key[skip..].to_vec(), value.to_vec()));
-            total += value.len();
-            if found.len() == items || total >= bytes {
-                break; // A step would read the next record, which can be large.
-            }
-            stored.advance();
-        }
-        stored
-            .status()
-            .map_err(OdgmError::database("read the state"))?;
-        Ok(found)
-    }
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use oprc_types::id::ObjectId;
 
-    /// Calls `visit` with the key and the value of each message record that has this prefix, until it breaks. The scan does
-    /// not push other records out of the cache.
-    ///
-    /// # Errors
-    /// Those of `visit`; the database cannot be read.
-    pub(super) fn visit_message_records(
-        &self,
-        prefix: &[u8],
-        mut visit: impl FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, OdgmError>,
-    ) -> Result<(), OdgmError> {
-        let start = self.space().message_record(prefix);
-        let skip = start.len() - prefix.len();
-        let mut options = scan_through(start.clone());
-        options.fill_cache(false);
-        let mut stored = self.db.records(options);
-        stored.seek(start);
-        while let Some((key, value)) = stored.item()
-            && visit(&key[skip..], value)?.is_continue()
-        {
-            stored.next();
-        }
-        stored
-            .status()
-            .map_err(OdgmError::database("read the state"))
-    }
+    use super::*;
+    use crate::messaging::apply::{EXPIRY_TIMER, OutgoingMessage, field_timer, send};
+    use crate::objects::reader::Reader;
+    use crate::testing::{TestDataDir, message_entry};
 
-    /// Adds an entry's changes of messages to a batch. Returns the listeners to notify once the batch is
-    /// written.
-    pub(crate) fn put_messages(
-        &self,
-        batch: &mut WriteBatch,
-        mut messages: MessageTransaction<'_>,
-    ) -> Wakeups {
-        self.usage
-            .put(batch, self.space(), std::mem::take(&mut messages.usage));
-        let (changes, wakeups) = messages.finish();
-        let space = self.space();
-        for (key, value) in changes {
-            match value {
-                Some(value) => batch.put(space.message_record(&key), value),
-                None => batch.delete(space.message_record(&key)),
-            }
-        }
-        wakeups
-    }
-
-    /// The group's clock, in milliseconds since the Unix epoch.
-    pub(crate) fn clock_ms(&self) -> Result<u64, OdgmError> {
-        let clock: Option<NumberRecord> =
-            self.message_record(&message_keys::clock(), "the clock")?;
-        Ok(clock.map_or(0, |clock| clock.value))
-    }
-
-    /// The number of the last message that this group has accepted from the group `from`.
-    pub(crate) fn high_water_mark(&self, from: u64) -> Result<u64, OdgmError> {
-        let mark: Option<NumberRecord> =
-            self.message_record(&message_keys::high_water_mark(from), "a high-water mark")?;
-        Ok(mark.map_or(0, |mark| mark.value))
-    }
-
-    /// The groups that there are undelivered messages for.
-    pub(crate) fn outbox_receivers(&self) -> Result<Vec<u64>, OdgmError> {
-        let prefix = message_keys::outboxes_prefix();
-        let mut groups = Vec::new();
-        for (key, value) in self.scan(&prefix, &prefix, usize::MAX)? {
-            let outbox: OutboxRecord = decode(&value, "an outbox")?;
-            if outbox.trimmed < outbox.last {
-                groups.push(
-                    message_keys::parse_outbox(&key)
-                        .ok_or_else(|| OdgmError::corrupt("an outbox", "its key"))?,
-                );
-            }
-        }
-        Ok(groups)
-    }
-
-    /// The numbers of the messages for the group `to`.
-    pub(crate) fn outbox(&self, to: u64) -> Result<OutboxRecord, OdgmError> {
-        let outbox: Option<OutboxRecord> =
-            self.message_record(&message_keys::outbox(to), "an outbox")?;
-        Ok(outbox.unwrap_or_default())
-    }
-
-    /// Encoded messages for the group `to` from number `first` on: at most `items`, and no more after their
-    /// total size has reached `bytes`. Their numbers must not have a gap.
-    pub(crate) fn outbox_messages(
-        &self,
-        to: u64,
-        first: u64,
-        items: usize,
-        bytes: usize,
-    ) -> Result<Vec<Vec<u8>>, OdgmError> {
-        let from = message_keys::outbox_message(to, first);
-        let stored = self.scan_page(
-            &from,
-            &message_keys::outbox_messages_prefix(to),
-            items,
-            bytes,
-        )?;
-        let mut page = Vec::with_capacity(stored.len());
-        for (number, (key, value)) in (first..).zip(stored) {
-            if key != message_keys::outbox_message(to, number) {
-                return Err(OdgmError::corrupt(
-                    "an outbox",
-                    format!("message {number} is missing"),
-                ));
-            }
-            page.push(value);
-        }
-        Ok(page)
-    }
-
-    /// The last time of a schedule that was decided; 0 if there is none.
-    pub(crate) fn schedule_decided_ms(&self, class: u64, name: &str) -> Result<u64, OdgmError> {
-        let decided: Option<NumberRecord> =
-            self.message_record(&message_keys::schedule(class, name), "a schedule")?;
-        Ok(decided.map_or(0, |decided| decided.value))
-    }
-
-    /// The number of senders whose messages wait for an object, up to `limit`.
-    pub(crate) fn waiting_senders(
-        &self,
-        class: &str,
-        object: &str,
-        limit: usize,
-    ) -> Result<usize, OdgmError> {
-        let prefix = message_keys::object_queues_prefix(class, object);
-        Ok(self.scan(&prefix, &prefix, limit)?.len())
-    }
-
-    /// Up to `limit` messages that may run now or later, from `from` on, in order of time.
-    pub(crate) fn ready_entries(
-        &self,
-        from: ReadyKey,
-        limit: usize,
-    ) -> Result<Vec<ReadyEntry>, OdgmError> {
-        self.ready_entries_in(from..ReadyKey::END, limit)
-    }
-
-    /// Like [`Self::ready_entries`], and reads no record or tombstone behind the range.
-    pub(crate) fn ready_entries_in(
-        &self,
-        keys: Range<ReadyKey>,
-        limit: usize,
-    ) -> Result<Vec<ReadyEntry>, OdgmError> {
-        let corrupt = |part: &str| OdgmError::corrupt("a message that is ready", part);
-        let space = self.space();
-        let skip = space.message_record(&[]).len();
-        let stored_key = |key| space.message_record(&message_keys::ready_message(key));
-        let keys = stored_key(keys.start)..stored_key(keys.end.max(keys.start));
-        let mut stored = self.db.newest().scan_between(keys);
-        let mut found = Vec::new();
-        while let Some((key, value)) = stored.item() {
-            let key = message_keys::parse_ready_message(&key[skip..])
-                .ok_or_else(|| corrupt("its key"))?;
-            let ReadyRecord { queue, .. } = decode(value, "a message that is ready")?;
-            let class = message_keys::receiver_class(&queue).ok_or_else(|| corrupt("its queue"))?;
-            found.push(ReadyEntry { key, class });
-            if found.len() >= limit {
-                break;
-            }
-            stored.advance();
-        }
-        stored
-            .status()
-            .map_err(OdgmError::database("read the state"))?;
-        Ok(found)
-    }
-
-    /// A message that may run. `None` if it was settled.
-    pub(crate) fn ready_message(&self, key: ReadyKey) -> Result<Option<ReadyMessage>, OdgmError> {
-        let record = self.ready_record(key)?;
-        let Some(ReadyRecord {
-            queue,
-            number,
-            attempts,
-            waiting_since_ms,
-            lost_runs,
-            ..
-        }) = record
-        else {
-            return Ok(None);
+    /// A message from an object to object `o`, which waits or runs at once.
+    fn outgoing(from: &str, due_ms: u64, key: Option<&str>) -> OutgoingMessage {
+        let message = Message {
+            from_class: "C".into(),
+            from_object: from.into(),
+            class: "C".into(),
+            object: "o".into(),
+            method: "m".into(),
+            ..Message::default()
         };
-        let message: Option<Message> =
-            self.message_record(&message_keys::queued_message(&queue, number), "a message")?;
-        Ok(message.map(|message| ReadyMessage {
-            key,
+        OutgoingMessage {
             message,
-            attempts,
-            waiting_since_ms,
-            lost_runs,
-        }))
-    }
-
-    /// Names the message with this key. `None` if it was settled.
-    pub(crate) fn ready_record(&self, key: ReadyKey) -> Result<Option<ReadyRecord>, OdgmError> {
-        self.message_record(&message_keys::ready_message(key), "a message that is ready")
-    }
-
-    /// Size of the message that each replica reads for a settlement; 0 if they read none.
-    pub(crate) fn settled_bytes(&self, settle: &SettleMessage) -> Result<usize, OdgmError> {
-        match self.ready_record(settle.key)? {
-            Some(ready) if reads_message(settle) => {
-                let key = message_keys::queued_message(&ready.queue, ready.number);
-                let message = self.db.get(&self.space().message_record(&key))?;
-                Ok(message.map_or(0, |message| message.len()))
-            }
-            _ => Ok(0),
+            to_group: 1,
+            due_ms,
+            key: key.map(str::to_owned),
         }
     }
 
-    /// Returns a page of a class's dead letters after `after`, and whether more follow. The page ends at
-    /// `items`, or when its size has reached `bytes`, but has at least one dead letter.
-    pub(crate) fn dead_letters(
-        &self,
-        class: &str,
-        after: Option<DeadLetterKey>,
-        items: usize,
-        bytes: usize,
-    ) -> Result<(Vec<(DeadLetterKey, DeadLetterRecord)>, bool), OdgmError> {
-        let prefix = message_keys::class_dead_letters_prefix(class);
-        let after =
-            after.map(|after| message_keys::dead_letter(class, after).split_off(prefix.len()));
-        let range = PageRange {
-            after: &after.unwrap_or_default(),
-            items,
-            bytes,
+    #[test]
+    fn timers_that_delete_the_object_or_a_field_are_not_listed() {
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        message_entry(&group, 1, 1_000, |messages| {
+            send(messages, 1, &OutgoingMessage::expiry("C", "o", 1, 7_000)).unwrap();
+            send(
+                messages,
+                1,
+                &OutgoingMessage::field_expiry("C", "o", 1, "k", 8_000),
+            )
+            .unwrap();
+            send(messages, 1, &outgoing("o", 9_000, Some("k"))).unwrap();
+        });
+        let (timers, _) = Messages(&group).timers(1, "o", "", 9, usize::MAX).unwrap();
+        assert_eq!(
+            timers
+                .iter()
+                .map(|timer| timer.name.as_str())
+                .collect::<Vec<_>>(),
+            ["k"]
+        );
+        let reader = Reader::newest(group.clone());
+        let due_ms = |name: &str| {
+            reader
+                .timer_due_ms(1, &ObjectId::parse("o").unwrap(), name)
+                .unwrap()
         };
-        let stored_prefix = self.space().message_record(&prefix);
-        let page = self.record_page(&stored_prefix, range, |value| {
-            decode(value, "a dead letter")
-        })?;
-        let mut letters = Vec::new();
-        for (position, record) in page.items {
-            let key = message_keys::parse_dead_letter(&[prefix.as_slice(), &position].concat())
-                .ok_or_else(|| OdgmError::corrupt("a dead letter", "its key"))?;
-            letters.push((key, record));
-        }
-        Ok((letters, page.more))
+        assert_eq!(
+            (due_ms(EXPIRY_TIMER), due_ms(&field_timer("k"))),
+            (Some(7_000), Some(8_000))
+        );
     }
 
-    /// How many of these dead letters, from the first one, have up to `bytes` together. At least one, if there is any. Also
-    /// returns their size.
-    pub(crate) fn dead_letters_within(
-        &self,
-        class: &str,
-        letters: &[DeadLetterKey],
-        bytes: usize,
-    ) -> Result<(usize, usize), OdgmError> {
-        let mut sizes = Vec::new();
-        let count = count_within(letters, bytes, |letter| {
-            let key = self
-                .space()
-                .message_record(&message_keys::dead_letter(class, *letter));
-            let size = self.db.get(&key)?.map_or(0, |record| record.len());
-            sizes.push(size);
-            Ok(size)
-        })?;
-        Ok((count, sizes.iter().take(count).sum()))
+    #[test]
+    fn senders_of_waiting_messages_are_counted() {
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        message_entry(&group, 1, 1_000, |messages| {
+            for (from, due_ms) in [("a", 0), ("a", 0), ("b", 0), ("c", 9_000)] {
+                send(messages, 1, &outgoing(from, due_ms, None)).unwrap();
+            }
+        });
+        assert_eq!(
+            Messages(&group).waiting_senders("C", "o", 9).unwrap(),
+            2,
+            "one timer is not due"
+        );
+        assert_eq!(Messages(&group).waiting_senders("C", "o", 1).unwrap(), 1);
+        assert_eq!(
+            Messages(&group).waiting_senders("C", "other", 9).unwrap(),
+            0
+        );
     }
 
-    /// Reads and decodes a record of the messaging state machine.
-    pub(crate) fn message_record<R: prost::Message + Default>(
-        &self,
-        key: &[u8],
-        what: &str,
-    ) -> Result<Option<R>, OdgmError> {
-        MessageStore::get(self, key)?
-            .map(|bytes| decode(&bytes, what))
-            .transpose()
+    #[test]
+    fn page_of_an_objects_timers_ends_at_its_number_or_size() {
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        message_entry(&group, 1, 1_000, |messages| {
+            for name in ["a", "b", "c"] {
+                send(messages, 1, &outgoing("o", 9_000, Some(name))).unwrap();
+            }
+        });
+        let page = |after, limit, bytes| {
+            let (timers, more) = Messages(&group)
+                .timers(1, "o", after, limit, bytes)
+                .unwrap();
+            (timers.len(), more)
+        };
+        assert_eq!(page("", 3, usize::MAX), (3, false));
+        assert_eq!(page("", 2, usize::MAX), (2, true));
+        assert_eq!(page("", 3, 1), (1, true));
+        assert_eq!(page("b", 3, 1), (1, false));
     }
 }

@@ -215,6 +215,7 @@ impl Partition {
             return Ok(None);
         };
         let own = self
+            .messages()
             .ready_message(key)?
             .filter(|ready| ready.message.owner() == class);
         Ok(own.map(|ready| ready.message.bytes() as u64))

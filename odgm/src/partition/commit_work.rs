@@ -10,6 +10,7 @@ use crate::commit::Change;
 use crate::error::OdgmError;
 use crate::index::rows::{ObjectWrite, index_work};
 use crate::locks::apply::{LockChange, ObjectLocks as _};
+use crate::messaging::Messages;
 use crate::objects::reader::Reader;
 use crate::state_machine::CommittedState as _;
 use crate::storage::GroupState;
@@ -35,7 +36,7 @@ impl CommitWork<'_> {
         let mut bytes = unless_small(self.old_value_bytes(commits)?);
         for commit in commits {
             if let Some(settle) = &commit.settle {
-                bytes += unless_small(self.state.settled_bytes(settle)?);
+                bytes += unless_small(Messages(&self.state).settled_bytes(settle)?);
             }
             bytes += self.object_lock_bytes(commit);
             let write = ObjectWrite {
@@ -75,7 +76,7 @@ impl CommitWork<'_> {
             if bytes >= all_bytes.min(LOOKED_UP_BYTES_MAX) {
                 return Ok(all_bytes.max(bytes));
             }
-            let timer = self.state.timer_size(commit.class, &commit.object, name)?;
+            let timer = Messages(&self.state).timer_size(commit.class, &commit.object, name)?;
             bytes += timer as u64 + TIMER_OVERHEAD_BYTES;
         }
         Ok(bytes)

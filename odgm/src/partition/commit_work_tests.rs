@@ -6,6 +6,7 @@ use std::slice::from_ref;
 
 use super::*;
 use crate::locks::apply::BeginLock;
+use crate::messaging::Messages;
 use crate::messaging::apply::{OutgoingMessage, ReadyKey, SettleAction, SettleMessage, send};
 use crate::testing::{TestDataDir, applied, commit, message_entry};
 
@@ -112,7 +113,9 @@ fn settlement_counts_with_the_message_that_replicas_read() {
             send(messages, 1, &outgoing).unwrap();
         }
     });
-    let ready = group.ready_entries(ReadyKey::default(), 3).unwrap();
+    let ready = Messages(&group)
+        .ready_entries(ReadyKey::default()..ReadyKey::END, 3)
+        .unwrap();
     let counted = |nth: usize, action: SettleAction, has_problem: bool| {
         let settle = Some(SettleMessage {
             key: ready[nth].key,

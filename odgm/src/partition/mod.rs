@@ -17,4 +17,5 @@ pub(crate) mod local_log;
 pub(crate) mod local_partitions;
 mod pending_entries;
 pub(crate) mod problems;
+mod side_commits;
 pub(crate) mod submission;

@@ -11,10 +11,11 @@ use rocksdb::WriteBatch;
 use super::records::{ClassRevisionRecord, PurgeClass, PurgeState};
 use crate::error::OdgmError;
 use crate::locks::apply::ObjectLocks as _;
+use crate::messaging::Messages;
 use crate::messaging::apply::{
-    DeadLetterKey, DeadLetterRecord, InvocationRecord, MessageStore as _, ReadyKey, TimerTotals,
-    message_keys,
+    DeadLetterKey, DeadLetterRecord, MessageStore as _, PendingInvocation, ReadyKey, TimerTotals,
 };
+use crate::messaging::keys::{self as message_keys, KeyParts as _};
 use crate::state_machine::{ClassUsage, StateWrite};
 use crate::storage::call_pages::{PageRange, RecordPage, count_within};
 use crate::storage::group_state::{GroupState, decode, get};
@@ -166,7 +167,7 @@ impl GroupState {
         let count = count_within(&objects, bytes, |object| {
             let turn_bytes = self.holds.turn_bytes(class, object);
             let key = message_keys::timer_totals(class, object);
-            let timers: Option<TimerTotals> = self.message_record(&key, "the totals of timers")?;
+            let timers: Option<TimerTotals> = Messages(self).get(&key)?;
             Ok(turn_bytes + timers.unwrap_or_default().bytes as usize)
         })?;
         objects.truncate(count);
@@ -181,7 +182,7 @@ impl GroupState {
         items: usize,
         bytes: usize,
     ) -> Result<TimerScan, OdgmError> {
-        let timers = self.timer_entries(from..ReadyKey::END, items, bytes)?;
+        let timers = Messages(self).timer_entries(from..ReadyKey::END, items, bytes)?;
         let mut found = BTreeMap::<u64, Vec<ReadyKey>>::new();
         for timer in timers.iter().filter(|timer| classes.contains(&timer.class)) {
             found.entry(timer.class).or_default().push(timer.key);
@@ -194,17 +195,17 @@ impl GroupState {
 
     /// The classes with asynchronous calls that wait or are dead letters.
     pub(crate) fn classes_with_invocations(&self) -> Result<Vec<u64>, OdgmError> {
-        self.classes_with(message_keys::class_invocations_prefix)
+        self.classes_with(|class| message_keys::INVOCATION.number(class))
     }
 
     /// The classes with unfinished tasks or workflows.
     pub(crate) fn classes_with_jobs(&self) -> Result<Vec<u64>, OdgmError> {
-        self.classes_with(message_keys::class_jobs_prefix)
+        self.classes_with(|class| message_keys::JOB.number(class))
     }
 
     /// The classes whose schedules have run. A class may have no commit in the partition of its schedule.
     pub(crate) fn classes_with_schedules(&self) -> Result<Vec<u64>, OdgmError> {
-        self.classes_with(message_keys::class_schedules_prefix)
+        self.classes_with(|class| message_keys::SCHEDULE.number(class))
     }
 
     /// The classes with message records below `class_prefix`, which must end with the number of the class.
@@ -231,15 +232,14 @@ impl GroupState {
         &self,
         range: PageRange<'_>,
     ) -> Result<RecordPage<DeadLetterOwner>, OdgmError> {
-        let prefix = message_keys::dead_letters_prefix();
+        let prefix = Vec::from(message_keys::DEAD_LETTER);
         let page = self.record_page(&self.space().message_record(&prefix), range, |value| {
             let DeadLetterRecord { message, .. } = decode(value, "a dead letter")?;
             Ok((message.bound_class(), message.class))
         })?;
         let mut items = Vec::new();
         for (position, (class, name)) in page.items {
-            let letter = message_keys::parse_dead_letter(&[prefix.as_slice(), &position].concat())
-                .ok_or_else(|| OdgmError::corrupt("a dead letter", "its key"))?;
+            let letter = message_keys::parse_dead_letter(&position)?;
             items.push((
                 position,
                 DeadLetterOwner {
@@ -261,11 +261,11 @@ impl GroupState {
         class: u64,
         limit: usize,
     ) -> Result<Vec<DeadInvocation>, OdgmError> {
-        let prefix = message_keys::class_invocations_prefix(class);
+        let prefix = message_keys::INVOCATION.number(class);
         let mut dead = Vec::new();
         for (_, value) in self.scan(&prefix, &prefix, limit)? {
-            let record: InvocationRecord = decode(&value, "an asynchronous call")?;
-            dead.extend(record.dead.map(|letter| DeadInvocation {
+            let record: PendingInvocation = decode(&value, "an asynchronous call")?;
+            dead.extend(record.letter.map(|letter| DeadInvocation {
                 class: record.class,
                 letter,
             }));

@@ -10,7 +10,10 @@ use oprc_types::wire::Tag;
 use super::*;
 use crate::commit::{Change, CommitReply, Rejection};
 use crate::locks::apply::{BeginLock, LockChange};
+use crate::messaging::Messages;
 use crate::messaging::apply::{Message, MessageTransaction, OutgoingMessage, purge_timers, send};
+use crate::messaging::keys as message_keys;
+use crate::messaging::queue_depths::QueueDepths;
 use crate::storage::records::{AppliedRecord, CommitRecord, LogIdRecord};
 use crate::testing::{TestDataDir, applied, apply_at, commit, message_entry};
 
@@ -20,7 +23,7 @@ fn purge(group: &Arc<GroupState>, index: u64, purge: &PurgeClass) {
     purge_timers(&mut messages, purge.class, &purge.timers).unwrap();
     let mut batch = WriteBatch::default();
     group.put_purge(&mut batch, purge).unwrap();
-    group.put_messages(&mut batch, messages);
+    Messages(&group).put(&mut batch, messages);
     let last_applied = Some(LogIdRecord { term: 1, index });
     group
         .write(
@@ -187,14 +190,14 @@ fn only_timers_of_the_class_are_deleted() {
     assert_eq!(second.found[&2], found[..1]);
     let all = group
         .scan(
-            &message_keys::timers_prefix(),
-            &message_keys::timers_prefix(),
+            &Vec::from(message_keys::TIMER),
+            &Vec::from(message_keys::TIMER),
             99,
         )
         .unwrap();
     let all: Vec<ReadyKey> = all
         .iter()
-        .filter_map(|(key, _)| message_keys::parse_timer(key))
+        .filter_map(|(key, _)| message_keys::parse_at(key).ok())
         .collect();
     let step = PurgeClass {
         class: 2,
@@ -205,7 +208,7 @@ fn only_timers_of_the_class_are_deleted() {
     };
     purge(&group, 2, &step);
     assert_eq!(
-        group.queue_depths(99, 0).unwrap().timers,
+        QueueDepths::count(Messages(&group), 99, 0).unwrap().timers,
         5,
         "those of class 1 remain"
     );
@@ -234,8 +237,8 @@ fn purged_class_counts_until_its_objects_and_due_timers_are_gone() {
     purge(&group, 4, &step(1, false));
     purge(&group, 5, &step(2, true));
     assert_eq!(counted(), [false, true, false]);
-    let timer = group.first_timer_in(ReadyKey::default()..ReadyKey::END);
-    let timers = vec![timer.unwrap().unwrap().key];
+    let timer = Messages(&group).first_timer(ReadyKey::default()..ReadyKey::END);
+    let timers = vec![timer.unwrap().unwrap()];
     purge(
         &group,
         6,
@@ -252,7 +255,7 @@ fn class_with_only_a_schedule_is_found() {
     let dir = TestDataDir::new();
     let group = dir.group(1);
     for (class, name) in [(2, "a"), (2, "b"), (300, "a")] {
-        let key = message_keys::schedule(class, name);
+        let key = message_keys::SCHEDULE.number(class).raw(name);
         let key = group.space().message_record(&key);
         group.db.db.put(key, [8, 1]).unwrap();
     }

@@ -287,7 +287,7 @@ async fn end_jobs(partition: &Partition, class: u64, kind: JobKind) -> Result<()
             items: JOBS_PER_ENTRY,
             bytes: BYTES_PER_ENTRY,
         };
-        let page = partition.jobs(class, kind, None, range)?.items;
+        let page = partition.messages().jobs(class, kind, None, range)?.items;
         let Some((last, _)) = page.last() else {
             return Ok(());
         };

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::group::Group;
 use crate::idempotency::RetainedOutcomes as _;
+use crate::messaging::Messages;
 use crate::storage::GroupState;
 
 impl Group {
@@ -13,7 +14,7 @@ impl Group {
         let host = self.rpc().clock().read();
         self.clock().now_ms(self.applied_term(), host, || {
             let stored_ms = |state: &Arc<GroupState>| {
-                let messages_ms = state.clock_ms();
+                let messages_ms = Messages(&state).clock_ms();
                 let outcomes_ms = state.outcome_clock_ms();
                 let audit_ms = state.audit_log_bounds().map(|bounds| bounds.last_ms);
                 // If the database cannot be read, no entry will be applied either.

@@ -12,6 +12,7 @@ use crate::events::EventWriter;
 use crate::idempotency::put_outcomes;
 use crate::index::records::IndexChange;
 use crate::locks::apply::ObjectLocks as _;
+use crate::messaging::Messages;
 use crate::messaging::apply::{
     MessageCommand, MessageReply, MessageTransaction, Wakeups, apply_command, purge_schedules,
     purge_timers, send_parked_timers, settle_purged,
@@ -85,7 +86,7 @@ impl PartitionApplier {
         state.put(batch, writes);
         put_outcomes(state, batch, writes)?;
         self.events.append(state, batch, sequences_after, writes);
-        self.wakeups = state.put_messages(batch, messages);
+        self.wakeups = Messages(&state).put(batch, messages);
         if writes
             .iter()
             .any(|write| matches!(write, StateWrite::Object(object) if object.orphan().is_some()))
@@ -105,7 +106,7 @@ impl PartitionApplier {
         let state = self.state.clone();
         let mut messages = begin_messages(&state, at, command.now_ms);
         let reply = apply_command(&mut messages, command, at.leader_id.term)?;
-        self.wakeups = state.put_messages(batch, messages);
+        self.wakeups = Messages(&state).put(batch, messages);
         Ok(reply)
     }
 
@@ -130,7 +131,7 @@ impl PartitionApplier {
             }
         }
         state.put_purge(batch, purge)?;
-        self.wakeups = state.put_messages(batch, messages);
+        self.wakeups = Messages(&state).put(batch, messages);
         Ok(())
     }
 

@@ -1,8 +1,7 @@
 //! Pages of the inbox in the state database, for listings.
 
-use super::group_state::{GroupState, decode};
+use super::group_state::GroupState;
 use crate::error::OdgmError;
-use crate::messaging::apply::{Message, message_keys};
 
 /// Which records a page contains.
 #[derive(Debug, Clone, Copy)]
@@ -41,19 +40,6 @@ pub(crate) fn count_within<T>(
 }
 
 impl GroupState {
-    /// A page of the messages in the delivery queues of a class, or of one of its objects.
-    pub(crate) fn inbox_page(
-        &self,
-        class: &str,
-        object: Option<&str>,
-        range: PageRange<'_>,
-    ) -> Result<RecordPage<Message>, OdgmError> {
-        let prefix = self
-            .space()
-            .message_record(&message_keys::receiver_messages_prefix(class, object));
-        self.record_page(&prefix, range, |value| decode(value, "a message"))
-    }
-
     pub(crate) fn record_page<T>(
         &self,
         prefix: &[u8],
@@ -85,7 +71,8 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
-    use crate::messaging::apply::{OutgoingMessage, send};
+    use crate::messaging::Messages;
+    use crate::messaging::apply::{Message, OutgoingMessage, send};
     use crate::testing::{TestDataDir, message_entry};
 
     #[test]
@@ -124,13 +111,13 @@ mod tests {
             items: 9,
             bytes: usize::MAX,
         };
-        let first = group
+        let first = Messages(&group)
             .inbox_page("C", Some("o"), all)
             .unwrap()
             .items
             .remove(0);
         let page = |object, range| {
-            let page = group.inbox_page("C", object, range).unwrap();
+            let page = Messages(&group).inbox_page("C", object, range).unwrap();
             (page.items.len(), page.more)
         };
         assert_eq!(page(None, all), (5, false));

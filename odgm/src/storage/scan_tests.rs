@@ -11,7 +11,8 @@ use super::dense_deletions::SKIPPED_KEYS_MAX;
 use super::read_meter::{SKIPPED_KEY_BYTES, read_within, skipped_keys};
 use super::{GroupState, bytes_read};
 use crate::commit::Change;
-use crate::messaging::apply::{MessageStore as _, message_keys};
+use crate::messaging::apply::MessageStore as _;
+use crate::messaging::keys as message_keys;
 use crate::objects::field_range::FieldRange;
 use crate::objects::reader::Reader;
 use crate::state_machine::CommittedState as _;
@@ -74,7 +75,7 @@ fn deleted_fields_behind_live_ones_make_a_read_large_and_are_compacted() {
 fn deleted_timers_are_compacted() {
     let dir = TestDataDir::new();
     let group = dir.group(1);
-    let names = message_keys::timer_names_prefix(1, "o");
+    let names = message_keys::timer_name(1, "o", "");
     let stored = group.space().message_record(&names);
     delete_keys(&group, &stored, SKIPPED_KEYS_MAX + 1);
     assert!(group.scan(&names, &names, usize::MAX).unwrap().is_empty());

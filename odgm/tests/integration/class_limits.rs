@@ -153,7 +153,14 @@ async fn overdue_timers_all_fire_in_order() {
         }
     };
     timeout(TIMEOUT, all_fired).await.unwrap();
-    let read = |entry: ReadyEntry| partition.ready_message(entry.key).unwrap().unwrap().message;
+    let read = |entry: ReadyEntry| {
+        partition
+            .messages()
+            .ready_message(entry.key)
+            .unwrap()
+            .unwrap()
+            .message
+    };
     let messages: Vec<_> = ready().into_iter().map(read).collect();
     for class in &classes {
         let own = messages

@@ -34,7 +34,10 @@ async fn stored_error_bytes(partition: &Partition) -> usize {
     };
     let term = partition.leader_term().unwrap();
     partition.settle(term, settle).await.unwrap();
-    let (letters, _) = partition.dead_letters("R", None, 9, usize::MAX).unwrap();
+    let (letters, _) = partition
+        .messages()
+        .dead_letters("R", None, 9, usize::MAX)
+        .unwrap();
     let problem = &letters.last().unwrap().1.problem;
     assert_eq!(problem.kind(), Code::FunctionError);
     problem.error.len()

@@ -206,9 +206,9 @@ async fn settlement_of_another_term_fails_and_the_message_remains() {
     let term = partition.leader_term().unwrap();
     let late = partition.settle(term + 1, settle.clone()).await;
     assert_eq!(late.unwrap_err().kind(), Code::NotLeader);
-    assert!(partition.ready_message(key).unwrap().is_some());
+    assert!(partition.messages().ready_message(key).unwrap().is_some());
     partition.settle(term, settle).await.unwrap();
-    assert!(partition.ready_message(key).unwrap().is_none());
+    assert!(partition.messages().ready_message(key).unwrap().is_none());
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
 
@@ -278,7 +278,10 @@ async fn dead_letters_are_listed_in_pages_and_can_be_purged_and_retried() {
     let mut found = Vec::new();
     loop {
         let after = found.last().map(|(key, _)| *key);
-        let (page, more) = partition.dead_letters("R", after, 7, 1 << 20).unwrap();
+        let (page, more) = partition
+            .messages()
+            .dead_letters("R", after, 7, 1 << 20)
+            .unwrap();
         assert!(page.len() <= 7);
         found.extend(page);
         if !more {
@@ -296,6 +299,7 @@ async fn dead_letters_are_listed_in_pages_and_can_be_purged_and_retried() {
     );
     assert!(
         partition
+            .messages()
             .dead_letters("Other", None, 7, 1 << 20)
             .unwrap()
             .0
@@ -324,6 +328,7 @@ async fn dead_letters_are_listed_in_pages_and_can_be_purged_and_retried() {
     run_until(std::slice::from_ref(&host), 10, &mut received).await;
     assert_eq!(
         partition
+            .messages()
             .dead_letters("R", None, 99, 1 << 20)
             .unwrap()
             .0
@@ -425,7 +430,10 @@ async fn large_dead_letters_are_retried_with_an_entry_each() {
         };
         partition.settle(term, settle).await.unwrap();
     }
-    let (letters, _) = partition.dead_letters("R", None, 9, usize::MAX).unwrap();
+    let (letters, _) = partition
+        .messages()
+        .dead_letters("R", None, 9, usize::MAX)
+        .unwrap();
     let retry = ChangeDeadLetters {
         class: "R".into(),
         letters: letters.iter().map(|(key, _)| *key).collect(),

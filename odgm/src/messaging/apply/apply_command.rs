@@ -1,11 +1,13 @@
 //! Applies the log entries that change messages without a turn.
 
-use super::commands::{
-    EnqueueInvocation, EnqueueResult, MessageCommand, MessageOperation, MessageReply,
-};
 use super::transaction::MessageTransaction;
 use super::{dead_letters, delivery_queues, invocation_index, outbox, replies, schedules, timers};
 use crate::error::OdgmError;
+use crate::messaging::keys;
+use crate::messaging::records::{
+    EnqueueInvocation, EnqueueResult, MessageCommand, MessageOperation, MessageReply,
+    PendingInvocation, Totals,
+};
 
 /// Applies a command from an entry of this term.
 ///
@@ -20,39 +22,26 @@ pub(crate) fn apply_command(
     if command.term != term {
         return Ok(MessageReply::StaleTerm);
     }
-    let operation = command.operation.as_ref();
-    match operation
-        .ok_or_else(|| OdgmError::corrupt("a message command in the log", "unknown operation"))?
-    {
-        MessageOperation::Accept(batch) => Ok(MessageReply::Accepted {
-            high_water_mark: outbox::accept(messages, batch)?,
-        }),
-        MessageOperation::TrimOutbox(trim) => {
-            Ok(MessageReply::Done(outbox::trim(messages, *trim)?))
-        }
-        MessageOperation::ReturnOutbox(trim) => {
-            Ok(MessageReply::Done(outbox::take_back(messages, *trim)?))
-        }
-        MessageOperation::FireTimers(fire) => {
-            Ok(MessageReply::Done(timers::fire(messages, *fire)?))
-        }
+    let unknown = || OdgmError::corrupt("a message command in the log", "unknown operation");
+    let number = match command.operation.as_ref().ok_or_else(unknown)? {
+        MessageOperation::Accept(batch) => outbox::accept(messages, batch)?,
+        MessageOperation::TrimOutbox(trim) => outbox::trim(messages, *trim, false)?,
+        MessageOperation::ReturnOutbox(trim) => outbox::trim(messages, *trim, true)?,
+        MessageOperation::FireTimers(fire) => timers::fire(messages, *fire)?,
         MessageOperation::PurgeQueues(purge) => {
             let purged = delivery_queues::purge(messages, purge)?;
             for message in &purged {
                 replies::finish(messages, message, None)?;
             }
-            Ok(MessageReply::Done(purged.len() as u64))
+            purged.len() as u64
         }
-        MessageOperation::ChangeDeadLetters(change) => {
-            Ok(MessageReply::Done(dead_letters::change(messages, change)?))
-        }
-        MessageOperation::RunSchedule(run) => {
-            Ok(MessageReply::Done(schedules::run(messages, run)?))
-        }
+        MessageOperation::ChangeDeadLetters(change) => dead_letters::change(messages, change)?,
+        MessageOperation::RunSchedule(run) => schedules::run(messages, run)?,
         MessageOperation::Enqueue(call) => {
-            Ok(MessageReply::Enqueued(enqueue_invocation(messages, call)?))
+            return enqueue_invocation(messages, call).map(MessageReply::Enqueued);
         }
-    }
+    };
+    Ok(MessageReply::Done(number))
 }
 
 /// Appends a client's asynchronous call to its delivery queue, unless its id is in use or too many calls wait.
@@ -64,17 +53,16 @@ fn enqueue_invocation(
     let call =
         call.ok_or_else(|| OdgmError::corrupt("an asynchronous call in the log", "it has no id"))?;
     let object = &enqueue.message.object;
-    if let Some(stored) = invocation_index::find(messages, object, call)? {
-        let is_same = stored.fingerprint == call.fingerprint;
-        return Ok(if is_same {
-            EnqueueResult::Duplicate
-        } else {
-            EnqueueResult::Conflict
-        });
+    let key = keys::invocation(call.class, object, &call.invocation);
+    match messages.get::<PendingInvocation>(&key)? {
+        Some(old) if old.fingerprint == call.fingerprint => return Ok(EnqueueResult::Duplicate),
+        Some(_) => return Ok(EnqueueResult::Conflict),
+        None => {}
     }
-    let queued = invocation_index::queued(messages, call.class, object)?;
+    let totals = invocation_index::totals_key(call, object);
+    let queued: Totals = messages.get(&totals)?.unwrap_or_default();
     let bytes = queued.bytes + enqueue.message.bytes() as u64;
-    if queued.calls >= enqueue.calls_max || (queued.calls > 0 && bytes > enqueue.bytes_max) {
+    if queued.count >= enqueue.calls_max || (queued.count > 0 && bytes > enqueue.bytes_max) {
         return Ok(EnqueueResult::Full);
     }
     let mut message = enqueue.message.clone();

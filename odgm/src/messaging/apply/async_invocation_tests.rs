@@ -7,6 +7,7 @@ use prost::Message as _;
 
 use super::test_partition::{TestPartition, settlement};
 use super::*;
+use crate::messaging::keys;
 
 const CALLS_MAX: u64 = 3;
 
@@ -44,11 +45,9 @@ fn enqueue(partition: &mut TestPartition, message: Message) -> EnqueueResult {
     }
 }
 
-fn find(partition: &TestPartition, object: &str, id: &str) -> Option<InvocationRecord> {
-    let record = partition
-        .get(&message_keys::invocation(7, object, id))
-        .unwrap();
-    record.map(|record| InvocationRecord::decode(&*record).unwrap())
+fn find(partition: &TestPartition, object: &str, id: &str) -> Option<PendingInvocation> {
+    let record = partition.get(&keys::invocation(7, object, id)).unwrap();
+    record.map(|record| PendingInvocation::decode(&*record).unwrap())
 }
 
 fn first(partition: &TestPartition) -> ReadyKey {
@@ -188,7 +187,7 @@ fn dead_call_is_found_until_it_is_purged() {
     enqueue(&mut partition, call("r", "b", b"1"));
     let key = first(&partition);
     partition.settle(2, &dead(key));
-    let letter = find(&partition, "r", "a").unwrap().dead.unwrap();
+    let letter = find(&partition, "r", "a").unwrap().letter.unwrap();
     assert_eq!(
         enqueue(&mut partition, call("r", "a", b"1")),
         EnqueueResult::Duplicate,
@@ -217,7 +216,7 @@ fn dead_call_is_found_until_it_is_purged() {
         partition.settle(2, &dead(key));
     }
     for id in ["a", "b"] {
-        let letter = find(&partition, "r", id).unwrap().dead.unwrap();
+        let letter = find(&partition, "r", id).unwrap().letter.unwrap();
         assert_eq!(
             change(&mut partition, letter, DeadLetterAction::Purge),
             MessageReply::Done(1)

@@ -3,12 +3,14 @@
 //! Only the first message of a queue is ready. So messages of a pair run in order, and a message that keeps
 //! failing delays only its own queue.
 
-use super::commands::PurgeQueues;
-use super::message::{Message, MessageKind, ReadyKey};
-use super::records::{QueueRecord, ReadyRecord};
 use super::transaction::MessageTransaction;
-use super::{invocation_index, job_index, message_keys};
+use super::{invocation_index, job_index};
 use crate::error::OdgmError;
+use crate::messaging::keys::{self, KeyParts as _};
+use crate::messaging::records::{
+    JobRecord, Message, MessageKind, PendingInvocation, PurgeQueues, QueueRecord, ReadyKey,
+    ReadyRecord,
+};
 
 /// One entry purges no further message after this size.
 const PURGED_BYTES_MAX: usize = 256 * 1024;
@@ -18,63 +20,66 @@ pub(super) fn push(
     messages: &mut MessageTransaction<'_>,
     message: &Message,
 ) -> Result<(), OdgmError> {
-    let queue = message_keys::queue_of(message);
-    let mut bounds: QueueRecord = messages
-        .get(&message_keys::queue(&queue))?
-        .unwrap_or_default();
-    messages.put(message_keys::queued_message(&queue, bounds.next), message);
-    messages.count_waiting(message, 1);
-    invocation_index::add_queued(messages, message, &queue, bounds.next)?;
-    job_index::add(messages, message)?;
-    if bounds.head == bounds.next {
-        let job = job_index::key_of(message).filter(|_| message.has_own_queue());
-        make_ready(messages, queue.clone(), bounds.next, job)?;
+    if let Some(ready) = append(messages, message)? {
+        put_ready(messages, 0, &ready)?;
     }
-    bounds.next += 1;
-    messages.put(message_keys::queue(&queue), &bounds);
     Ok(())
 }
 
-/// The number of messages in the queue that a message would enter.
-pub(super) fn waiting(
-    messages: &MessageTransaction<'_>,
-    message: &Message,
-) -> Result<u64, OdgmError> {
-    let key = message_keys::queue(&message_keys::queue_of(message));
-    let QueueRecord { head, next } = messages.get(&key)?.unwrap_or_default();
-    Ok(next.saturating_sub(head))
-}
-
-fn make_ready(
+/// Appends a message to its queue. If it is the first one, returns its ready record, which is not stored.
+pub(super) fn append(
     messages: &mut MessageTransaction<'_>,
-    queue: Vec<u8>,
-    number: u64,
-    job: Option<Vec<u8>>,
+    message: &Message,
+) -> Result<Option<ReadyRecord>, OdgmError> {
+    let queue = keys::queue_of(message);
+    let key = keys::QUEUE.raw(&queue);
+    let mut bounds: QueueRecord = messages.get(&key)?.unwrap_or_default();
+    let number = bounds.next;
+    bounds.next += 1;
+    messages.put(key, &bounds);
+    messages.put(keys::queued_message(&queue, number), message);
+    count(messages, message, 1)?;
+    let call = PendingInvocation {
+        workflow: message.job().map(|job| job.name.to_owned()),
+        ..PendingInvocation::default()
+    };
+    invocation_index::add(messages, message, call);
+    job_index::add(messages, message)?;
+    Ok((number == bounds.head).then(|| ReadyRecord {
+        queue,
+        number,
+        job: job_index::key_of(message).filter(|_| message.has_own_queue()),
+        ..ReadyRecord::default()
+    }))
+}
+
+/// Counts a message that enters (1) or leaves (-1) its queue.
+fn count(
+    messages: &mut MessageTransaction<'_>,
+    message: &Message,
+    change: i64,
 ) -> Result<(), OdgmError> {
-    let now_ms = messages.now_ms()?;
-    put_ready(
-        messages,
-        now_ms,
-        &ReadyRecord {
-            queue,
-            number,
-            job,
-            ..ReadyRecord::default()
-        },
-    )?;
+    messages.count_waiting(message, change);
+    if let Some(call) = &message.async_invocation {
+        let key = invocation_index::totals_key(call, &message.object);
+        messages.count_in(key, message.bytes(), change)?;
+    }
     Ok(())
 }
 
-/// Makes the first message of a queue ready to run from `at_ms` on. Returns its new key.
+/// Makes the first message of a queue ready to run from `at_ms` on, or from now on if that is later. Returns its new key.
 pub(super) fn put_ready(
     messages: &mut MessageTransaction<'_>,
     at_ms: u64,
     ready: &ReadyRecord,
 ) -> Result<ReadyKey, OdgmError> {
+    let at_ms = at_ms.max(messages.now_ms()?);
     let key = messages.new_key(at_ms);
-    messages.put(message_keys::ready_message(key), ready);
+    messages.put(keys::READY_MESSAGE.at(key), ready);
     messages.wakeups.ready = true;
-    job_index::update(messages, ready.job.clone(), |job| job.ready = Some(key))?;
+    messages.update(ready.job.clone(), |job: &mut JobRecord| {
+        job.ready = Some(key)
+    })?;
     Ok(key)
 }
 
@@ -83,7 +88,7 @@ pub(super) fn take_ready(
     messages: &mut MessageTransaction<'_>,
     key: ReadyKey,
 ) -> Result<ReadyRecord, OdgmError> {
-    let key = message_keys::ready_message(key);
+    let key = keys::READY_MESSAGE.at(key);
     let ready = messages.get(&key)?;
     messages.delete(key);
     ready.ok_or_else(|| OdgmError::corrupt("a job", "its message is not ready"))
@@ -94,9 +99,7 @@ pub(crate) fn is_ready(
     messages: &MessageTransaction<'_>,
     key: ReadyKey,
 ) -> Result<bool, OdgmError> {
-    Ok(messages
-        .get::<ReadyRecord>(&message_keys::ready_message(key))?
-        .is_some())
+    Ok(messages.get::<()>(&keys::READY_MESSAGE.at(key))?.is_some())
 }
 
 /// Reads the message of a ready record.
@@ -104,41 +107,45 @@ pub(super) fn first(
     messages: &MessageTransaction<'_>,
     ready: &ReadyRecord,
 ) -> Result<Message, OdgmError> {
-    let message = messages.get(&message_keys::queued_message(&ready.queue, ready.number))?;
+    let message = messages.get(&keys::queued_message(&ready.queue, ready.number))?;
     message
         .ok_or_else(|| OdgmError::corrupt("a message that is ready", "it is missing in its queue"))
 }
 
-/// Removes and returns the first message of a queue, and makes the next one ready.
-pub(super) fn pop(
-    messages: &mut MessageTransaction<'_>,
-    ready: &ReadyRecord,
-) -> Result<Message, OdgmError> {
-    let message = first(messages, ready)?;
-    if remove_first(messages, ready, &message)? {
-        make_ready(messages, ready.queue.clone(), ready.number + 1, None)?;
-    }
-    Ok(message)
-}
-
-/// Removes `message`, which is the first one of its queue. Returns whether another one follows.
+/// Removes `message`, which is the first one of its queue. Returns the ready record of the next one, which is not stored.
 fn remove_first(
     messages: &mut MessageTransaction<'_>,
     ready: &ReadyRecord,
     message: &Message,
-) -> Result<bool, OdgmError> {
-    invocation_index::remove_queued(messages, message, ready)?;
-    messages.count_waiting(message, -1);
-    messages.delete(message_keys::queued_message(&ready.queue, ready.number));
-    let key = message_keys::queue(&ready.queue);
+) -> Result<Option<ReadyRecord>, OdgmError> {
+    invocation_index::remove(messages, message)?;
+    count(messages, message, -1)?;
+    messages.delete(keys::queued_message(&ready.queue, ready.number));
+    let key = keys::QUEUE.raw(&ready.queue);
     let mut bounds: QueueRecord = messages.get(&key)?.unwrap_or_default();
     bounds.head = ready.number + 1;
     if bounds.head >= bounds.next {
         messages.delete(key);
-        return Ok(false);
+        return Ok(None);
     }
     messages.put(key, &bounds);
-    Ok(true)
+    Ok(Some(ReadyRecord {
+        queue: ready.queue.clone(),
+        number: bounds.head,
+        ..ReadyRecord::default()
+    }))
+}
+
+/// Removes `message`, which is the [`first`] one of its queue, and makes the next one ready.
+pub(super) fn pop(
+    messages: &mut MessageTransaction<'_>,
+    ready: &ReadyRecord,
+    message: &Message,
+) -> Result<(), OdgmError> {
+    if let Some(next) = remove_first(messages, ready, message)? {
+        put_ready(messages, 0, &next)?;
+    }
+    Ok(())
 }
 
 /// Deletes the messages of queues without running them, up to [`PURGED_BYTES_MAX`]. Returns them.
@@ -152,27 +159,27 @@ pub(super) fn purge(
     let mut purged = Vec::new();
     let mut bytes = 0;
     for key in &purge.queues {
-        let key = message_keys::ready_message(*key);
-        let Some(mut ready) = messages.get::<ReadyRecord>(&key)? else {
-            continue;
-        };
-        let head = ready.number;
-        let mut has_more = true;
-        while has_more && bytes < PURGED_BYTES_MAX {
-            let message = first(messages, &ready)?;
+        let key = keys::READY_MESSAGE.at(*key);
+        let mut next = messages.get::<ReadyRecord>(&key)?;
+        let before = purged.len();
+        while let Some(ready) = next.as_ref().filter(|_| bytes < PURGED_BYTES_MAX) {
+            let message = first(messages, ready)?;
             let remains = !message.is_call() || message.kind() == MessageKind::ResumedWorkflow;
-            if remains || messages.is_object_locked(purge.class, &message.object)? {
+            if remains
+                || messages
+                    .store
+                    .is_object_locked(purge.class, &message.object)?
+            {
                 break;
             }
-            has_more = remove_first(messages, &ready, &message)?;
-            ready.number += 1;
+            next = remove_first(messages, ready, &message)?;
             bytes += message.bytes();
             purged.push(message);
         }
-        if ready.number > head {
+        if purged.len() > before {
             messages.delete(key);
-            if has_more {
-                make_ready(messages, ready.queue, ready.number, None)?;
+            if let Some(next) = next {
+                put_ready(messages, 0, &next)?;
             }
         }
     }

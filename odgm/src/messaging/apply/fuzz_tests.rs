@@ -116,6 +116,6 @@ proptest! {
         let messages = vec![outgoing("s", "r", 1, "x").message];
         let batch = AcceptMessages { from_group: 42, first: 1, messages, trimmed: 0 };
         let accepted = partition.command(1, MessageOperation::Accept(batch));
-        prop_assert_eq!(accepted, MessageReply::Accepted { high_water_mark: 1 });
+        prop_assert_eq!(accepted, MessageReply::Done(1));
     }
 }

@@ -2,11 +2,10 @@
 
 use oprc_types::wire::JobKind;
 
-use super::message::Message;
-use super::message_keys;
-use super::records::JobRecord;
 use super::transaction::MessageTransaction;
 use crate::error::OdgmError;
+use crate::messaging::keys::{self, KeyParts as _};
+use crate::messaging::records::{JobRecord, Message};
 
 /// Adds the job of a message, unless it is known.
 pub(super) fn add(
@@ -16,7 +15,7 @@ pub(super) fn add(
     let Some(job) = message.job() else {
         return Ok(());
     };
-    let key = message_keys::job(job);
+    let key = keys::job(job);
     let mut record = JobRecord {
         object: job.object.to_owned(),
         name: job.name.to_owned(),
@@ -32,24 +31,9 @@ pub(super) fn add(
     Ok(())
 }
 
-/// Changes the record under `key`, if there is one.
-pub(super) fn update(
-    messages: &mut MessageTransaction<'_>,
-    key: Option<Vec<u8>>,
-    change: impl FnOnce(&mut JobRecord),
-) -> Result<(), OdgmError> {
-    if let Some(key) = key
-        && let Some(mut record) = messages.get(&key)?
-    {
-        change(&mut record);
-        messages.put(key, &record);
-    }
-    Ok(())
-}
-
 /// The key of the record of a message's job.
 pub(super) fn key_of(message: &Message) -> Option<Vec<u8>> {
-    message.job().map(message_keys::job)
+    message.job().map(keys::job)
 }
 
 /// Removes the job of a message, with its journal.
@@ -60,10 +44,10 @@ pub(super) fn remove(
     let Some(job) = message.job() else {
         return Ok(());
     };
-    let key = message_keys::job(job);
+    let key = keys::job(job);
     let record: JobRecord = messages.get(&key)?.unwrap_or_default();
     for position in 0..record.entries {
-        messages.delete(message_keys::journal_entry(job.name, position));
+        messages.delete(keys::JOURNAL.text(job.name).number(position));
     }
     messages.count_bytes(job.class, -record.bytes.cast_signed());
     messages.delete(key);

@@ -8,6 +8,7 @@ use prost::Message as _;
 
 use super::test_partition::{TestPartition, at, outgoing, settlement};
 use super::*;
+use crate::messaging::keys::{self, KeyParts as _};
 
 const GROUP: u64 = 1;
 
@@ -94,7 +95,7 @@ fn waiting_workflow() -> (TestPartition, String) {
 }
 
 fn inputs(partition: &TestPartition, id: &str) -> Vec<JournalEvent> {
-    let prefix = message_keys::journal_prefix(id);
+    let prefix = keys::JOURNAL.text(id);
     let entries = partition.scan(&prefix, &prefix, usize::MAX).unwrap();
     entries
         .iter()

@@ -7,13 +7,11 @@
 //! After `oprc recover`, one of the two partitions may lack its last entries. A sender then skips all numbers that it may have used
 //! in them. A receiver passes over the messages that it has lost and the sender has deleted.
 
-use super::commands::{AcceptMessages, TrimOutbox};
-use super::job_records::JournalEvent;
-use super::message::Message;
-use super::records::OutboxRecord;
 use super::transaction::MessageTransaction;
-use super::{delivery_queues, message_keys, workflows};
+use super::{delivery_queues, workflows};
 use crate::error::OdgmError;
+use crate::messaging::keys::{self, KeyParts as _};
+use crate::messaging::records::{AcceptMessages, JournalEvent, Message, OutboxRecord, TrimOutbox};
 
 /// Sends a message that is due: to the outbox, or directly to a delivery queue if the receiver is in this
 /// partition.
@@ -27,8 +25,8 @@ pub(super) fn route(
     }
     let mut outbox = outbox(messages, to_group)?;
     let number = outbox.take_number(messages.sequences_after);
-    messages.put(message_keys::outbox_message(to_group, number), message);
-    messages.put(message_keys::outbox(to_group), &outbox);
+    messages.put(keys::outbox_message(to_group, number), message);
+    messages.put(keys::OUTBOX.number(to_group), &outbox);
     messages.count_waiting(message, 1);
     messages.wakeups.outbox = true;
     Ok(())
@@ -46,7 +44,7 @@ fn receive(messages: &mut MessageTransaction<'_>, message: &Message) -> Result<(
 
 fn outbox(messages: &MessageTransaction<'_>, to_group: u64) -> Result<OutboxRecord, OdgmError> {
     Ok(messages
-        .get(&message_keys::outbox(to_group))?
+        .get(&keys::OUTBOX.number(to_group))?
         .unwrap_or_default())
 }
 
@@ -59,7 +57,7 @@ pub(super) fn accept(
     messages: &mut MessageTransaction<'_>,
     batch: &AcceptMessages,
 ) -> Result<u64, OdgmError> {
-    let key = message_keys::high_water_mark(batch.from_group);
+    let key = keys::HIGH_WATER_MARK.number(batch.from_group);
     let before = messages.number(&key)?;
     let mut mark = before.max(batch.trimmed);
     let numbers = (0_u64..).map_while(|position| batch.first.checked_add(position));
@@ -70,42 +68,33 @@ pub(super) fn accept(
         }
     }
     if mark > before {
-        messages.put_number(key, mark);
+        messages.put(key, &mark);
     }
     Ok(mark)
 }
 
-/// Deletes messages that the receiving group has accepted. Returns their number.
+/// Deletes messages that the receiving group has accepted. Returns their number. With `takes_back`, that group was
+/// deleted instead, and the messages move into this partition's own delivery queues.
 pub(super) fn trim(
     messages: &mut MessageTransaction<'_>,
     trim: TrimOutbox,
+    takes_back: bool,
 ) -> Result<u64, OdgmError> {
     let mut outbox = outbox(messages, trim.to_group)?;
     let numbers: Vec<u64> = outbox.numbers(trim.through).collect();
     for number in &numbers {
-        let key = message_keys::outbox_message(trim.to_group, *number);
+        let key = keys::outbox_message(trim.to_group, *number);
         if let Some(message) = messages.get(&key)? {
             messages.count_waiting(&message, -1);
+            if takes_back {
+                receive(messages, &message)?;
+            }
         }
         messages.delete(key);
     }
     if let Some(last) = numbers.last() {
         outbox.trim(*last);
-        messages.put(message_keys::outbox(trim.to_group), &outbox);
+        messages.put(keys::OUTBOX.number(trim.to_group), &outbox);
     }
     Ok(numbers.len() as u64)
-}
-
-/// Moves messages for a deleted group into this partition's own delivery queues. Returns their number.
-pub(super) fn take_back(
-    messages: &mut MessageTransaction<'_>,
-    trim: TrimOutbox,
-) -> Result<u64, OdgmError> {
-    let outbox = outbox(messages, trim.to_group)?;
-    for number in outbox.numbers(trim.through) {
-        if let Some(message) = messages.get(&message_keys::outbox_message(trim.to_group, number))? {
-            receive(messages, &message)?;
-        }
-    }
-    self::trim(messages, trim)
 }

@@ -8,13 +8,14 @@ use prost::Message as _;
 
 use super::test_partition::{TestPartition, outgoing};
 use super::*;
+use crate::messaging::keys::{self, KeyParts as _};
 use crate::state_machine::{EntryNumbers, term_after_recovery};
 
 const SENDER: u64 = 1;
 const RECEIVER: u64 = 2;
 
 fn outbox(sender: &TestPartition) -> OutboxRecord {
-    let stored = sender.get(&message_keys::outbox(RECEIVER)).unwrap();
+    let stored = sender.get(&keys::OUTBOX.number(RECEIVER)).unwrap();
     stored
         .map(|bytes| OutboxRecord::decode(&*bytes).unwrap())
         .unwrap_or_default()
@@ -50,7 +51,7 @@ fn deliver(
         trimmed,
     };
     match receiver.command(1, MessageOperation::Accept(batch)) {
-        MessageReply::Accepted { high_water_mark } => high_water_mark,
+        MessageReply::Done(high_water_mark) => high_water_mark,
         other => panic!("{other:?}"),
     }
 }

@@ -6,12 +6,11 @@
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{JobKind, Outcome, OutcomeKind};
 
-use super::job_records::{JobAddress, step_task_key};
-use super::message::{Message, MessageKind};
-use super::records::JobRecord;
 use super::transaction::MessageTransaction;
-use super::{delivery_queues, job_index, message_keys, outbox};
+use super::{delivery_queues, job_index, outbox};
 use crate::error::OdgmError;
+use crate::messaging::keys::{self, KeyParts as _};
+use crate::messaging::records::{JobRecord, Message, MessageKind, step_task_key};
 
 /// Ends a message that has left its queue or the dead letters for good. `outcome` is `None` if it is deleted without a run.
 pub(super) fn finish(
@@ -81,12 +80,7 @@ pub(super) fn drop_tasks(
 }
 
 fn task_key(class: u64, object: &str, name: &str) -> Vec<u8> {
-    message_keys::job(JobAddress {
-        class,
-        kind: JobKind::Task,
-        object,
-        name,
-    })
+    keys::jobs(class, JobKind::Task).text(object).raw(name)
 }
 
 fn cancel_record(
@@ -98,7 +92,8 @@ fn cancel_record(
         return Ok(());
     };
     let ready = delivery_queues::take_ready(messages, key)?;
-    let mut task = delivery_queues::pop(messages, &ready)?;
+    let mut task = delivery_queues::first(messages, &ready)?;
+    delivery_queues::pop(messages, &ready, &task)?;
     task.reply_to.take_if(|_| !replies);
     finish(messages, &task, Some(Outcome::of(OutcomeKind::Cancelled)))
 }

@@ -1,10 +1,10 @@
 //! Runs of schedules. Each of their times is decided once, also if the leader of the partition changes.
 
-use super::commands::RunSchedule;
 use super::delivery_queues;
-use super::message_keys;
 use super::transaction::MessageTransaction;
 use crate::error::OdgmError;
+use crate::messaging::keys::{self, KeyParts as _};
+use crate::messaging::records::{QueueRecord, RunSchedule};
 
 /// Decides about the times of a schedule up to `run.through_ms`, and sends the message of the run if there is
 /// one. Returns 0 if these times were decided before, or if too many runs wait.
@@ -12,25 +12,27 @@ pub(super) fn run(
     messages: &mut MessageTransaction<'_>,
     run: &RunSchedule,
 ) -> Result<u64, OdgmError> {
-    let key = message_keys::schedule(run.class, &run.name);
+    let key = keys::SCHEDULE.number(run.class).raw(&run.name);
     if messages.number(&key)? >= run.through_ms {
         return Ok(0);
     }
     if let Some(message) = &run.message {
-        if delivery_queues::waiting(messages, message)? >= run.waiting_max {
+        let queue = keys::QUEUE.raw(keys::queue_of(message));
+        let QueueRecord { head, next } = messages.get(&queue)?.unwrap_or_default();
+        if next - head >= run.waiting_max {
             return Ok(0);
         }
         let mut message = message.clone();
         messages.assign_id(&mut message)?;
         delivery_queues::push(messages, &message)?;
     }
-    messages.put_number(key, run.through_ms);
+    messages.put(key, &run.through_ms);
     Ok(1)
 }
 
 /// Forgets the schedules of a purged class.
 pub(crate) fn purge(messages: &mut MessageTransaction<'_>, class: u64) -> Result<(), OdgmError> {
-    for key in messages.keys(&message_keys::class_schedules_prefix(class))? {
+    for key in messages.keys(&keys::SCHEDULE.number(class))? {
         messages.delete(key);
     }
     Ok(())

@@ -1,10 +1,12 @@
 //! Sends the messages of a commit.
 
-use super::job_records::JournalEvent;
-use super::message::{Message, MessageKind, OutgoingMessage, ReadyKey};
 use super::transaction::MessageTransaction;
 use super::{job_index, outbox, replies, timers, workflows};
 use crate::error::OdgmError;
+use crate::messaging::keys::{self, KeyParts as _};
+use crate::messaging::records::{
+    JournalEvent, Message, MessageKind, OutgoingMessage, ReadyKey, Totals,
+};
 
 /// Sends a message of a commit, or stores it as a timer. `class` is the number of the sender's class.
 ///
@@ -50,7 +52,8 @@ fn send_call(
     }
     let is_due = outgoing.due_ms <= now_ms;
     // A due timer of the same pair may still wait to be fired. This message must not overtake it.
-    if is_due && !timers::has_earlier_timers(messages, &outgoing.message)? {
+    let earlier = keys::QUEUE_TIMERS.raw(keys::queue_of(&outgoing.message));
+    if is_due && messages.get::<Totals>(&earlier)?.is_none() {
         return outbox::route(messages, &outgoing.message, outgoing.to_group);
     }
     // A workflow that an object starts on itself gets the signals that follow, also while it waits behind timers.

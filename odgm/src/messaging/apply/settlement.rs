@@ -3,34 +3,29 @@
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{Outcome, TurnEffects};
 
-use super::message::{Message, MessageKind, ReadyKey, SettleAction, SettleMessage};
-use super::records::{InvocationFailure, ReadyRecord};
 use super::transaction::MessageTransaction;
 use super::{
-    dead_letters, delivery_queues, invocation_index, job_index, message_keys, outbox, replies,
-    workflows,
+    dead_letters, delivery_queues, invocation_index, job_index, outbox, replies, workflows,
 };
 use crate::error::OdgmError;
+use crate::messaging::keys::{self, KeyParts as _};
+use crate::messaging::records::{
+    DeadLetterRecord, InvocationFailure, JobRecord, Message, MessageKind, PendingInvocation,
+    ReadyKey, ReadyRecord, SettleAction, SettleMessage,
+};
 
 /// Settles a ready message. A message that was settled before does not change.
 pub(crate) fn settle(
     messages: &mut MessageTransaction<'_>,
     settle: &SettleMessage,
 ) -> Result<(), OdgmError> {
-    let action = SettleAction::try_from(settle.action).map_err(|unknown| {
-        OdgmError::corrupt(
-            "a commit in the log",
-            format!("unknown settle action {unknown}"),
-        )
-    })?;
-    let key = message_keys::ready_message(settle.key);
-    let Some(ready) = messages.get::<ReadyRecord>(&key)? else {
+    let action = SettleAction::try_from(settle.action)
+        .map_err(|unknown| OdgmError::corrupt("a settlement in the log", unknown))?;
+    let key = keys::READY_MESSAGE.at(settle.key);
+    let Some(mut ready) = messages.get::<ReadyRecord>(&key)? else {
         return Ok(());
     };
-    let ready = ReadyRecord {
-        lost_runs: settle.lost_runs,
-        ..ready
-    };
+    ready.lost_runs = settle.lost_runs;
     if !matches!(action, SettleAction::SetLostRuns | SettleAction::Publish) {
         messages.delete(key.clone());
     }
@@ -38,32 +33,26 @@ pub(crate) fn settle(
         SettleAction::Publish => Ok(()),
         SettleAction::SetLostRuns => {
             messages.put(key, &ready);
-            job_index::update(messages, ready.job, |job| job.runs += 1)
+            messages.update(ready.job, |job: &mut JobRecord| job.runs += 1)
         }
         SettleAction::Suspend => {
             let missing = || OdgmError::corrupt("a commit in the log", "it has no suspension");
             let suspension = settle.suspension.as_ref().ok_or_else(missing)?;
             workflows::suspend(messages, ready, suspension)
         }
-        SettleAction::Consumed => {
-            let message = delivery_queues::pop(messages, &ready)?;
-            replies::finish(messages, &message, settle.outcome.clone())
+        SettleAction::Retry => {
+            ready.attempts += 1;
+            ready.waiting_since_ms = None;
+            run_again(messages, settle, ready)
         }
-        SettleAction::Retry => run_again(
-            messages,
-            settle,
-            &ReadyRecord {
-                attempts: ready.attempts + 1,
-                waiting_since_ms: None,
-                ..ready
-            },
-        ),
-        SettleAction::Postpone => run_again(messages, settle, &ready),
-        SettleAction::Forward | SettleAction::Dead => {
+        SettleAction::Postpone => run_again(messages, settle, ready),
+        SettleAction::Consumed | SettleAction::Forward | SettleAction::Dead => {
             let message = delivery_queues::first(messages, &ready)?;
-            let is_cancelled = invocation_index::is_cancelled(messages, &message)?;
-            delivery_queues::pop(messages, &ready)?;
-            if is_cancelled {
+            let is_cancelled = invocation_index::remove(messages, &message)?;
+            delivery_queues::pop(messages, &ready, &message)?;
+            if action == SettleAction::Consumed {
+                replies::finish(messages, &message, settle.outcome.clone())
+            } else if is_cancelled {
                 // The mark would not stay with the call, so it could still run.
                 replies::finish(messages, &message, None)
             } else if action == SettleAction::Forward {
@@ -87,11 +76,8 @@ fn give_up(
     settle: &SettleMessage,
 ) -> Result<(), OdgmError> {
     if message.kind() != MessageKind::ResumedWorkflow {
-        replies::finish(
-            messages,
-            &message,
-            settle.problem.clone().map(Outcome::failed),
-        )?;
+        let failure = settle.problem.clone().map(Outcome::failed);
+        replies::finish(messages, &message, failure)?;
         if message.reply_to.take().is_some() && settle.effects.is_none() {
             return Ok(());
         }
@@ -99,9 +85,16 @@ fn give_up(
     if message.kind() == MessageKind::Task {
         message.key.clear(); // another task may have it when the letter is retried
     }
-    let letter = dead_letters::add(messages, message.clone(), ready, settle)?;
-    invocation_index::add_dead(messages, &message, letter);
-    job_index::update(messages, ready.job.clone(), |job| {
+    let letter = DeadLetterRecord {
+        message,
+        attempts: ready.attempts + 1,
+        problem: settle.problem.clone().unwrap_or_default(),
+        failed_at_ms: messages.now_ms()?,
+        effects: settle.effects.clone(),
+        is_synchronous: false,
+    };
+    let letter = dead_letters::add(messages, letter);
+    messages.update(ready.job.clone(), |job: &mut JobRecord| {
         job.ready = None;
         job.dead = Some(letter);
         job.problem.clone_from(&settle.problem);
@@ -126,13 +119,11 @@ pub(crate) fn settle_purged(
     messages: &mut MessageTransaction<'_>,
     key: ReadyKey,
 ) -> Result<(), OdgmError> {
-    let Some(ready) = messages.get::<ReadyRecord>(&message_keys::ready_message(key))? else {
+    let Some(ready) = messages.get::<ReadyRecord>(&keys::READY_MESSAGE.at(key))? else {
         return Ok(());
     };
-    if delivery_queues::first(messages, &ready)?
-        .async_invocation
-        .is_some()
-    {
+    let message = delivery_queues::first(messages, &ready)?;
+    if message.async_invocation.is_some() {
         return Ok(());
     }
     // The text becomes part of the state, so all builds must have the same one.
@@ -154,19 +145,15 @@ pub(crate) fn settle_purged(
 fn run_again(
     messages: &mut MessageTransaction<'_>,
     settle: &SettleMessage,
-    ready: &ReadyRecord,
+    mut ready: ReadyRecord,
 ) -> Result<(), OdgmError> {
-    let ready = &ReadyRecord {
-        waiting_since_ms: settle.waiting_since_ms.or(ready.waiting_since_ms),
-        ..ready.clone()
-    };
-    let at_ms = settle.retry_at_ms.max(messages.now_ms()?);
-    let key = delivery_queues::put_ready(messages, at_ms, ready)?;
+    ready.waiting_since_ms = settle.waiting_since_ms.or(ready.waiting_since_ms);
+    let key = delivery_queues::put_ready(messages, settle.retry_at_ms, &ready)?;
     let Some(problem) = settle.problem.clone() else {
         return Ok(());
     };
-    let message = delivery_queues::first(messages, ready)?;
-    job_index::update(messages, job_index::key_of(&message), |job| {
+    let message = delivery_queues::first(messages, &ready)?;
+    messages.update(job_index::key_of(&message), |job: &mut JobRecord| {
         job.problem = Some(problem.clone());
     })?;
     let failure = InvocationFailure {
@@ -174,5 +161,10 @@ fn run_again(
         attempts: ready.attempts,
         problem,
     };
-    invocation_index::set_failure(messages, &message, ready, failure)
+    let key = invocation_index::key_of(&message);
+    messages.update(key, |call: &mut PendingInvocation| {
+        if call.message == message.id {
+            call.failure = Some(failure);
+        }
+    })
 }

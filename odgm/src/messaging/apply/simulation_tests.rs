@@ -10,6 +10,7 @@ use proptest::prelude::*;
 
 use super::test_partition::{TestPartition, outgoing, settlement};
 use super::*;
+use crate::messaging::keys::{self, KeyParts as _};
 
 const GROUPS: u64 = 3;
 const OBJECTS: u64 = 4;
@@ -179,7 +180,7 @@ impl World {
 
     fn trimmed(&self, from: u64, to: u64) -> u64 {
         let outbox = self.partitions[from as usize]
-            .get(&message_keys::outbox(to))
+            .get(&keys::OUTBOX.number(to))
             .unwrap();
         outbox.map_or(0, |bytes| {
             <OutboxRecord as prost::Message>::decode(&*bytes)
@@ -198,7 +199,7 @@ impl World {
         let reply = self
             .partition(to)
             .command(now, MessageOperation::Accept(batch));
-        let MessageReply::Accepted { high_water_mark } = reply else {
+        let MessageReply::Done(high_water_mark) = reply else {
             panic!("{reply:?}")
         };
         // Replies may arrive out of order.

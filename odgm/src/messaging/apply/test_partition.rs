@@ -10,6 +10,7 @@ use prost::Message as _;
 
 use super::*;
 use crate::error::OdgmError;
+use crate::messaging::keys::{self, KeyParts as _};
 use crate::state_machine::ClassUsage;
 
 /// The messages of a partition, and its log position.
@@ -139,11 +140,11 @@ impl TestPartition {
     }
 
     pub(super) fn ready_messages(&self) -> Vec<(ReadyKey, ReadyRecord, Message)> {
-        let prefix = message_keys::ready_messages_prefix();
+        let prefix = Vec::from(keys::READY_MESSAGE);
         let read = |(key, value): (Vec<u8>, Vec<u8>)| {
-            let key = message_keys::parse_ready_message(&key).unwrap();
+            let key = keys::parse_at(&key).unwrap();
             let ready = ReadyRecord::decode(&*value).unwrap();
-            let message = &self.stored[&message_keys::queued_message(&ready.queue, ready.number)];
+            let message = &self.stored[&keys::queued_message(&ready.queue, ready.number)];
             let message = Message::decode(&**message).unwrap();
             (key, ready, message)
         };
@@ -175,13 +176,9 @@ impl TestPartition {
 
     /// The messages in the outbox for `to_group` from number `first` on.
     pub(super) fn outbox(&self, to_group: u64, first: u64, limit: usize) -> Vec<Message> {
-        let from = message_keys::outbox_message(to_group, first);
+        let from = keys::outbox_message(to_group, first);
         let found = self
-            .scan(
-                &from,
-                &message_keys::outbox_messages_prefix(to_group),
-                limit,
-            )
+            .scan(&from, &keys::OUTBOX_MESSAGE.number(to_group), limit)
             .unwrap();
         found
             .into_iter()
@@ -190,11 +187,11 @@ impl TestPartition {
     }
 
     pub(super) fn dead_letters(&self, class: &str) -> Vec<(DeadLetterKey, DeadLetterRecord)> {
-        let prefix = message_keys::class_dead_letters_prefix(class);
+        let prefix = keys::DEAD_LETTER.text(class);
         let found = self.scan(&prefix, &prefix, usize::MAX).unwrap();
         let read = |(key, value): (Vec<u8>, Vec<u8>)| {
             (
-                message_keys::parse_dead_letter(&key).unwrap(),
+                keys::parse_dead_letter(&key).unwrap(),
                 DeadLetterRecord::decode(&*value).unwrap(),
             )
         };
@@ -203,7 +200,7 @@ impl TestPartition {
 
     /// Number of records, except for the clock, outbox bounds and high-water marks, which are never deleted.
     pub(super) fn record_count(&self) -> usize {
-        let is_permanent = |key: &Vec<u8>| *key == message_keys::clock() || key[0] == 0x0a;
+        let is_permanent = |key: &Vec<u8>| *key == keys::CLOCK.0 || key[0] == 0x0a;
         let count = self.stored.keys().filter(|key| !is_permanent(key)).count();
         assert!(count > 0 || self.usage.is_zero(), "{:?}", self.usage);
         count

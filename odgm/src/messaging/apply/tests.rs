@@ -25,7 +25,7 @@ fn accept_after(partition: &mut TestPartition, trimmed: u64, first: u64, payload
         trimmed,
     };
     match partition.command(1, MessageOperation::Accept(batch)) {
-        MessageReply::Accepted { high_water_mark } => high_water_mark,
+        MessageReply::Done(high_water_mark) => high_water_mark,
         other => panic!("{other:?}"),
     }
 }

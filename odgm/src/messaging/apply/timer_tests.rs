@@ -6,6 +6,7 @@ use prost::Message as _;
 
 use super::test_partition::{TestPartition, at, named, outgoing};
 use super::*;
+use crate::messaging::keys;
 
 #[test]
 fn timers_fire_in_order_and_never_early() {
@@ -86,7 +87,7 @@ fn timers_of_an_object_are_counted_until_they_are_sent_or_cancelled() {
         send(messages, 1, &outgoing("s", "q", 1, "now")).unwrap();
     });
     let totals = |partition: &TestPartition| {
-        let stored = &partition.stored[&message_keys::timer_totals(1, "s")];
+        let stored = &partition.stored[&keys::timer_totals(1, "s")];
         TimerTotals::decode(&**stored).unwrap()
     };
     let both = totals(&partition);

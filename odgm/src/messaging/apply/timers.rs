@@ -1,19 +1,15 @@
 //! Messages that are not due yet. They wait in the sender's partition, so that the sender can replace or
 //! cancel them in its own commit.
 
-use prost::Message as _;
-
-use super::commands::FireTimers;
-use super::message::{Message, OutgoingMessage, ReadyKey};
-use super::records::{TimerNameRecord, TimerRecord, TimerTotals};
 use super::transaction::MessageTransaction;
-use super::{job_index, message_keys, outbox};
+use super::{job_index, outbox};
 use crate::error::OdgmError;
+use crate::messaging::keys::{self, KeyParts as _};
+use crate::messaging::records::{FireTimers, OutgoingMessage, ReadyKey, TimerRecord};
+use crate::storage::scan::decode;
 
 /// Size of the timers that one entry fires. A single timer may be larger.
 const FIRED_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// A timer up to this size costs no more to read than its name.
-const SMALL_TIMER_BYTES_MAX: usize = 4 * 1024;
 
 /// Whether the sender has a timer of this name.
 pub(crate) fn has_timer(
@@ -22,21 +18,8 @@ pub(crate) fn has_timer(
     object: &str,
     name: &str,
 ) -> Result<bool, OdgmError> {
-    Ok(messages
-        .get::<ReadyKey>(&message_keys::timer_name(class, object, name))?
-        .is_some())
-}
-
-/// Whether timers wait whose messages will enter the same delivery queue as `message`.
-pub(super) fn has_earlier_timers(
-    messages: &MessageTransaction<'_>,
-    message: &Message,
-) -> Result<bool, OdgmError> {
-    Ok(
-        messages.number(&message_keys::queue_timers(&message_keys::queue_of(
-            message,
-        )))? > 0,
-    )
+    let key = keys::timer_name(class, object, name);
+    Ok(messages.get::<ReadyKey>(&key)?.is_some())
 }
 
 /// Stores a timer. `class` is the number of the sender's class.
@@ -46,38 +29,14 @@ pub(super) fn set(
     at: ReadyKey,
     outgoing: OutgoingMessage,
 ) -> Result<(), OdgmError> {
-    let timer = TimerRecord { outgoing, class };
-    let outgoing = &timer.outgoing;
     if let Some(name) = &outgoing.key {
-        let bytes = timer.encoded_len();
-        // With the size in its name, the leader need not read a large timer to count a commit.
-        let has_size = bytes > SMALL_TIMER_BYTES_MAX;
-        messages.put(
-            message_keys::timer_name(class, &outgoing.message.from_object, name),
-            &TimerNameRecord {
-                at_ms: at.at_ms,
-                index: at.index,
-                nth: at.nth,
-                bytes: if has_size { bytes as u64 } else { 0 },
-            },
-        );
+        let key = keys::timer_name(class, &outgoing.message.from_object, name);
+        messages.put(key, &at);
     }
-    let queue_timers = message_keys::queue_timers(&message_keys::queue_of(&outgoing.message));
-    let count = messages.number(&queue_timers)?;
-    messages.put_number(queue_timers, count + 1);
-    let key = message_keys::timer_totals(class, &outgoing.message.from_object);
-    let TimerTotals { timers, bytes } = messages.get(&key)?.unwrap_or_default();
-    messages.put(
-        key,
-        &TimerTotals {
-            timers: timers + 1,
-            bytes: bytes + outgoing.bytes() as u64,
-        },
-    );
-    messages.put(message_keys::timer(at), &timer);
-    messages.count_stored(&outgoing.message, 1);
+    let timer = TimerRecord { outgoing, class };
+    messages.put(keys::TIMER.at(at), &timer);
     messages.wakeups.timers = true;
-    Ok(())
+    count(messages, &timer, 1)
 }
 
 /// Cancels the sender's timer of this name. Returns whether there was one.
@@ -87,12 +46,16 @@ pub(crate) fn cancel(
     object: &str,
     name: &str,
 ) -> Result<bool, OdgmError> {
-    cancel_by_key(
-        messages,
-        class,
-        object,
-        &message_keys::timer_name(class, object, name),
-    )
+    let Some(at) = messages.get(&keys::timer_name(class, object, name))? else {
+        return Ok(false);
+    };
+    let parked = keys::PARKED_TIMER.number(class).text(object).at(at);
+    for key in [keys::TIMER.at(at), parked] {
+        if let Some(timer) = messages.get(&key)? {
+            return remove(messages, key, &timer).map(|()| true);
+        }
+    }
+    Ok(false)
 }
 
 /// Cancels all timers of an object, because it is deleted.
@@ -101,24 +64,12 @@ pub(crate) fn cancel_all(
     class: u64,
     object: &str,
 ) -> Result<(), OdgmError> {
-    for key in messages.keys(&message_keys::timer_names_prefix(class, object))? {
-        cancel_by_key(messages, class, object, &key)?;
+    let prefix = keys::timer_name(class, object, "");
+    for key in messages.keys(&prefix)? {
+        let name = String::from_utf8_lossy(&key[prefix.len()..]);
+        cancel(messages, class, object, &name)?;
     }
     Ok(())
-}
-
-/// Cancels the timer that the record under `key` names.
-fn cancel_by_key(
-    messages: &mut MessageTransaction<'_>,
-    class: u64,
-    object: &str,
-    key: &[u8],
-) -> Result<bool, OdgmError> {
-    let Some(at) = messages.get::<ReadyKey>(key)? else {
-        return Ok(false);
-    };
-    Ok(remove(messages, message_keys::timer(at))?
-        || remove(messages, message_keys::parked_timer(class, object, at))?)
 }
 
 /// Deletes those of the timers that objects of `class` have set.
@@ -128,51 +79,42 @@ pub(crate) fn purge(
     timers: &[ReadyKey],
 ) -> Result<(), OdgmError> {
     for at in timers {
-        let key = message_keys::timer(*at);
+        let key = keys::TIMER.at(*at);
         if let Some(timer) = messages.get::<TimerRecord>(&key)?
             && timer.class == class
         {
             job_index::remove(messages, &timer.outgoing.message)?;
-            remove(messages, key)?;
+            remove(messages, key, &timer)?;
         }
     }
     Ok(())
 }
 
-/// Removes the timer with this key, and everything that refers to it. Returns whether there was one.
-fn remove(messages: &mut MessageTransaction<'_>, key: Vec<u8>) -> Result<bool, OdgmError> {
-    let Some(TimerRecord { outgoing, class }) = messages.get(&key)? else {
-        return Ok(false);
-    };
+/// Removes the timer with this key, and everything that refers to it.
+fn remove(
+    messages: &mut MessageTransaction<'_>,
+    key: Vec<u8>,
+    timer: &TimerRecord,
+) -> Result<(), OdgmError> {
     messages.delete(key);
-    messages.count_stored(&outgoing.message, -1);
-    if let Some(name) = &outgoing.key {
-        messages.delete(message_keys::timer_name(
-            class,
-            &outgoing.message.from_object,
-            name,
-        ));
+    if let Some(name) = &timer.outgoing.key {
+        let object = &timer.outgoing.message.from_object;
+        messages.delete(keys::timer_name(timer.class, object, name));
     }
-    let queue_timers = message_keys::queue_timers(&message_keys::queue_of(&outgoing.message));
-    match messages.number(&queue_timers)? {
-        0 | 1 => messages.delete(queue_timers),
-        count => messages.put_number(queue_timers, count - 1),
-    }
-    let key = message_keys::timer_totals(class, &outgoing.message.from_object);
-    match messages.get(&key)? {
-        None | Some(TimerTotals { timers: 0 | 1, .. }) => messages.delete(key),
-        Some(TimerTotals { timers, bytes }) => {
-            let bytes = bytes.saturating_sub(outgoing.bytes() as u64);
-            messages.put(
-                key,
-                &TimerTotals {
-                    timers: timers - 1,
-                    bytes,
-                },
-            );
-        }
-    }
-    Ok(true)
+    count(messages, timer, -1)
+}
+
+/// Counts a timer that is stored (1) or removed (-1): for its class, for its delivery queue and for its object.
+fn count(
+    messages: &mut MessageTransaction<'_>,
+    timer: &TimerRecord,
+    change: i64,
+) -> Result<(), OdgmError> {
+    let message = &timer.outgoing.message;
+    messages.count_stored(message, change);
+    messages.count_in(keys::QUEUE_TIMERS.raw(keys::queue_of(message)), 0, change)?;
+    let totals = keys::timer_totals(timer.class, &message.from_object);
+    messages.count_in(totals, timer.outgoing.bytes(), change)
 }
 
 /// Sends the messages of due timers, ordered by due time and then by commit, up to the limits of one entry.
@@ -183,46 +125,33 @@ pub(super) fn fire(
     fire: FireTimers,
 ) -> Result<u64, OdgmError> {
     let now_ms = messages.now_ms()?;
-    let end = message_keys::timers_from(now_ms.saturating_add(1));
-    let mut from = message_keys::timers_from(fire.from_ms);
+    let end = keys::TIMER.number(now_ms.saturating_add(1));
+    let mut from = keys::TIMER.number(fire.from_ms);
     let mut fired = 0;
     let mut bytes = 0;
     // One at a time, because they can be large.
     while fired < fire.limit
-        && let Some((key, record)) = messages.first_stored(&from[..]..&end[..])?
+        && let Some((key, record)) = messages.store.first(&from[..]..&end[..])?
     {
-        let at = message_keys::parse_timer(&key)
-            .ok_or_else(|| OdgmError::corrupt("a timer", "its key"))?;
         bytes += record.len();
         if bytes > FIRED_BYTES_MAX && fired > 0 {
             break;
         }
-        let timer =
-            TimerRecord::decode(&*record).map_err(|error| OdgmError::corrupt("a timer", error))?;
-        from.clone_from(&key);
-        from.push(0); // the next key
-        fire_one(messages, key, at, &timer)?;
+        let timer: TimerRecord = decode(&record)?;
+        from = key.clone().raw([0]); // the next key
+        let object = &*timer.outgoing.message.from_object;
+        if messages.store.is_object_locked(timer.class, object)? {
+            // The turn was told that the timer exists, and may still cancel or replace it.
+            let parked = keys::PARKED_TIMER.number(timer.class).text(object);
+            messages.put(parked.at(keys::parse_at(&key)?), &timer);
+            messages.delete(key);
+        } else {
+            remove(messages, key, &timer)?;
+            outbox::route(messages, &timer.outgoing.message, timer.outgoing.to_group)?;
+        }
         fired += 1;
     }
     Ok(u64::from(fired))
-}
-
-/// Sends the message of a due timer, or parks it.
-fn fire_one(
-    messages: &mut MessageTransaction<'_>,
-    key: Vec<u8>,
-    at: ReadyKey,
-    timer: &TimerRecord,
-) -> Result<(), OdgmError> {
-    let object = &timer.outgoing.message.from_object;
-    if messages.is_object_locked(timer.class, object)? {
-        // The turn was told that the timer exists, and may still cancel or replace it.
-        messages.put(message_keys::parked_timer(timer.class, object, at), timer);
-        messages.delete(key);
-        return Ok(());
-    }
-    remove(messages, key)?;
-    outbox::route(messages, &timer.outgoing.message, timer.outgoing.to_group)
 }
 
 /// Sends the messages of an object's timers that became due while a turn held the object.
@@ -231,12 +160,11 @@ pub(crate) fn send_parked(
     class: u64,
     object: &str,
 ) -> Result<(), OdgmError> {
-    let prefix = message_keys::parked_timers_prefix(class, object);
-    for (key, record) in messages.scan_stored(&prefix)? {
-        let timer =
-            TimerRecord::decode(&*record).map_err(|error| OdgmError::corrupt("a timer", error))?;
-        remove(messages, key)?;
-        outbox::route(messages, &timer.outgoing.message, timer.outgoing.to_group)?;
+    for key in messages.keys(&keys::PARKED_TIMER.number(class).text(object))? {
+        if let Some(timer) = messages.get::<TimerRecord>(&key)? {
+            remove(messages, key, &timer)?;
+            outbox::route(messages, &timer.outgoing.message, timer.outgoing.to_group)?;
+        }
     }
     Ok(())
 }

@@ -4,17 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::message::{Message, MessageKind, ReadyKey};
-use super::message_keys;
 use crate::error::OdgmError;
+use crate::messaging::keys;
+use crate::messaging::records::{Message, MessageKind, ReadyKey, Totals};
 use crate::state_machine::class_usage::ClassUsage;
+use crate::storage::scan::decode;
 
 /// A key and its value.
 pub(crate) type Record = (Vec<u8>, Vec<u8>);
 /// Records with their keys.
 pub(crate) type Records = Vec<Record>;
 
-/// The stored records of a partition's messages. Keys are those of [`super::message_keys`].
+/// The stored records of a partition's messages. Keys are those of [`keys`].
 pub(crate) trait MessageStore {
     /// Reads one record.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, OdgmError>;
@@ -39,7 +40,8 @@ pub(crate) struct Wakeups {
 
 /// The changes that one log entry makes to a partition's messages.
 pub(crate) struct MessageTransaction<'s> {
-    store: &'s dyn MessageStore,
+    /// The state before this entry.
+    pub(super) store: &'s dyn MessageStore,
     /// The partition's Raft group.
     pub(super) group: u64,
     /// The entry's position in the log: [`crate::state_machine::EntryNumbers::position`].
@@ -92,18 +94,13 @@ impl<'s> MessageTransaction<'s> {
         if let Some(now_ms) = self.now_ms {
             return Ok(now_ms);
         }
-        let stored_ms = self.number(&message_keys::clock())?;
+        let stored_ms = self.number(keys::CLOCK.0)?;
         let now_ms = stored_ms.max(self.proposed_ms);
         if now_ms > stored_ms {
-            self.put_number(message_keys::clock(), now_ms);
+            self.put(keys::CLOCK.into(), &now_ms);
         }
         self.now_ms = Some(now_ms);
         Ok(now_ms)
-    }
-
-    /// Whether a turn held the object before this entry.
-    pub(super) fn is_object_locked(&self, class: u64, object: &str) -> Result<bool, OdgmError> {
-        self.store.is_object_locked(class, object)
     }
 
     /// Creates a key that sorts after all earlier keys with the same time.
@@ -131,9 +128,6 @@ impl<'s> MessageTransaction<'s> {
         &self,
         key: &[u8],
     ) -> Result<Option<R>, OdgmError> {
-        let decode = |bytes: &[u8]| {
-            R::decode(bytes).map_err(|error| OdgmError::corrupt("a record of messages", error))
-        };
         match self.changes.get(key) {
             Some(changed) => changed.as_deref().map(decode).transpose(),
             None => self.store.get(key)?.as_deref().map(decode).transpose(),
@@ -167,54 +161,50 @@ impl<'s> MessageTransaction<'s> {
         self.usage.entry(class).or_default().message_bytes += bytes;
     }
 
-    /// Reads a number; 0 if it is not stored.
-    pub(super) fn number(&self, key: &[u8]) -> Result<u64, OdgmError> {
-        Ok(self.get::<Number>(key)?.map_or(0, |number| number.value))
+    /// Counts a message of this size that enters (1) or leaves (-1) some [`Totals`]. Empty ones are not stored.
+    pub(super) fn count_in(
+        &mut self,
+        key: Vec<u8>,
+        bytes: usize,
+        change: i64,
+    ) -> Result<(), OdgmError> {
+        let before: Totals = self.get(&key)?.unwrap_or_default();
+        let bytes = change * (bytes as u64).cast_signed();
+        let bytes = before.bytes.saturating_add_signed(bytes);
+        match before.count.saturating_add_signed(change) {
+            0 => self.delete(key),
+            count => self.put(key, &Totals { count, bytes }),
+        }
+        Ok(())
     }
 
-    pub(super) fn put_number(&mut self, key: Vec<u8>, value: u64) {
-        self.put(key, &Number { value });
+    /// Changes the record under `key`, if there is one.
+    pub(super) fn update<R: prost::Message + Default>(
+        &mut self,
+        key: Option<Vec<u8>>,
+        change: impl FnOnce(&mut R),
+    ) -> Result<(), OdgmError> {
+        if let Some(key) = key
+            && let Some(mut record) = self.get(&key)?
+        {
+            change(&mut record);
+            self.put(key, &record);
+        }
+        Ok(())
+    }
+
+    /// Reads a number; 0 if it is not stored.
+    pub(super) fn number(&self, key: &[u8]) -> Result<u64, OdgmError> {
+        Ok(self.get(key)?.unwrap_or(0))
     }
 
     /// The keys that begin with `prefix`, with the entry's changes.
     pub(super) fn keys(&self, prefix: &[u8]) -> Result<Vec<Vec<u8>>, OdgmError> {
-        let stored = self.scan_stored(prefix)?.into_iter().map(|(key, _)| key);
-        let changed = self
-            .changes
-            .range(prefix.to_vec()..)
-            .take_while(|(key, _)| key.starts_with(prefix));
-        let added = changed
-            .filter(|(_, value)| value.is_some())
-            .map(|(key, _)| key.clone());
-        Ok(stored
-            .chain(added)
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .collect())
+        let stored = self.store.scan(prefix, prefix, usize::MAX)?;
+        let mut keys: BTreeSet<_> = stored.into_iter().map(|(key, _)| key).collect();
+        let changed = self.changes.range(prefix.to_vec()..).map(|(key, _)| key);
+        keys.extend(changed.take_while(|key| key.starts_with(prefix)).cloned());
+        keys.retain(|key| self.changes.get(key) != Some(&None));
+        Ok(Vec::from_iter(keys))
     }
-
-    /// The stored records whose keys begin with `prefix`, without those that the entry has deleted. Records that it has added
-    /// are missing, and changed ones have their old value.
-    pub(super) fn scan_stored(&self, prefix: &[u8]) -> Result<Records, OdgmError> {
-        let mut found = self.store.scan(prefix, prefix, usize::MAX)?;
-        found.retain(|(key, _)| !self.has_deleted(key));
-        Ok(found)
-    }
-
-    /// The first stored record of a range, unless the entry has deleted it.
-    pub(super) fn first_stored(&self, keys: Range<&[u8]>) -> Result<Option<Record>, OdgmError> {
-        let first = self.store.first(keys)?;
-        Ok(first.filter(|(key, _)| !self.has_deleted(key)))
-    }
-
-    fn has_deleted(&self, key: &[u8]) -> bool {
-        matches!(self.changes.get(key), Some(None))
-    }
-}
-
-/// A record that is a single number.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-struct Number {
-    #[prost(uint64, tag = "1")]
-    value: u64,
 }

@@ -11,12 +11,13 @@
 
 use oprc_types::wire::JobKind;
 
-use super::job_records::{JobAddress, JournalEntry, JournalEvent, Suspension};
-use super::message::{Message, MessageKind};
-use super::records::{JobRecord, ReadyRecord};
 use super::transaction::MessageTransaction;
-use super::{delivery_queues, job_index, message_keys};
+use super::{delivery_queues, job_index};
 use crate::error::OdgmError;
+use crate::messaging::keys::{self, KeyParts as _};
+use crate::messaging::records::{
+    JobRecord, JournalEntry, JournalEvent, Message, MessageKind, ReadyRecord, Suspension,
+};
 
 /// When a workflow without a timeout is ready.
 pub const NEVER_MS: u64 = u64::MAX / 2;
@@ -24,27 +25,27 @@ pub const NEVER_MS: u64 = u64::MAX / 2;
 /// Appends what a turn of a workflow has done to its journal, and lets it wait. The record `ready` is removed already.
 pub(super) fn suspend(
     messages: &mut MessageTransaction<'_>,
-    ready: ReadyRecord,
+    mut ready: ReadyRecord,
     suspension: &Suspension,
 ) -> Result<(), OdgmError> {
     // A failed attempt has left its problem in the record of the asynchronous call, which a new queue clears too.
-    let ready = match &ready.job {
-        Some(key) if job(messages, key)?.problem.is_none() => ready,
-        _ => move_to_own_queue(messages, &ready, suspension.class)?,
+    let known = ready.job.is_some().then(|| job(messages, &ready));
+    let mut job = match known.transpose()? {
+        Some(job) if job.problem.is_none() => job,
+        _ => {
+            ready = move_to_own_queue(messages, &ready, suspension.class)?;
+            job(messages, &ready)?
+        }
     };
-    let key = ready.job.clone().unwrap_or_default();
-    let mut job = job(messages, &key)?;
     let has_new_inputs = job.entries > suspension.read_entries;
     for entry in &suspension.entries {
         append(messages, suspension.class, &mut job, entry);
     }
     job.step.clone_from(&suspension.step);
     job.problem = None;
-    messages.put(key, &job);
-    let mut at_ms = messages.now_ms()?;
-    if !has_new_inputs {
-        at_ms = at_ms.max(suspension.due_ms.unwrap_or(NEVER_MS).min(NEVER_MS));
-    }
+    messages.put(ready.job.clone().unwrap_or_default(), &job);
+    let due_ms = suspension.due_ms.unwrap_or(NEVER_MS).min(NEVER_MS);
+    let at_ms = if has_new_inputs { 0 } else { due_ms };
     delivery_queues::put_ready(messages, at_ms, &ready).map(drop)
 }
 
@@ -54,19 +55,20 @@ fn move_to_own_queue(
     ready: &ReadyRecord,
     class: u64,
 ) -> Result<ReadyRecord, OdgmError> {
-    let mut message = delivery_queues::pop(messages, ready)?;
+    let mut message = delivery_queues::first(messages, ready)?;
+    delivery_queues::pop(messages, ready, &message)?;
     if message.bound_class() != Some(class) {
         job_index::remove(messages, &message)?;
         message.class_number = Some(class);
     }
     message.set_kind(MessageKind::ResumedWorkflow);
-    delivery_queues::push(messages, &message)?;
-    let job = job(messages, &job_index::key_of(&message).unwrap_or_default())?;
-    delivery_queues::take_ready(messages, job.ready.unwrap_or_default())
+    delivery_queues::append(messages, &message)?
+        .ok_or_else(|| OdgmError::corrupt("a workflow", "its queue has another message"))
 }
 
-fn job(messages: &MessageTransaction<'_>, key: &[u8]) -> Result<JobRecord, OdgmError> {
+fn job(messages: &MessageTransaction<'_>, ready: &ReadyRecord) -> Result<JobRecord, OdgmError> {
     let missing = || OdgmError::corrupt("a workflow", "its record is missing");
+    let key = ready.job.as_ref().ok_or_else(missing)?;
     messages.get(key)?.ok_or_else(missing)
 }
 
@@ -78,15 +80,10 @@ pub(super) fn add_input(
     event: &JournalEvent,
 ) -> Result<(), OdgmError> {
     let class = message.class_number.unwrap_or(0);
-    let key = message_keys::job(JobAddress {
-        class,
-        kind: JobKind::Workflow,
-        object: &message.object,
-        name: message.workflow.as_deref().unwrap_or_default(),
-    });
-    let keys = match message.workflow {
-        Some(_) => vec![key],
-        None => messages.keys(&key)?,
+    let all = keys::jobs(class, JobKind::Workflow).text(&*message.object);
+    let keys = match &message.workflow {
+        Some(workflow) => vec![all.raw(workflow)],
+        None => messages.keys(&all)?,
     };
     for key in keys {
         let Some(mut job) = messages.get::<JobRecord>(&key)? else {
@@ -122,7 +119,7 @@ fn append(
     job: &mut JobRecord,
     entry: &JournalEntry,
 ) {
-    messages.put(message_keys::journal_entry(&job.name, job.entries), entry);
+    messages.put(keys::JOURNAL.text(&*job.name).number(job.entries), entry);
     messages.count_bytes(class, entry.bytes().cast_signed());
     job.entries += 1;
     job.bytes += entry.bytes();

@@ -7,7 +7,6 @@
 mod accept_delivery;
 mod leader_tasks;
 mod outbox;
-mod schedule_agenda;
 mod schedules;
 mod timers;
 

@@ -1,11 +1,10 @@
 //! Empties the outboxes of a partition. For each receiving partition, one relay has one batch in flight.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use oprc_telemetry::failpoint::failpoint;
@@ -19,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::accept_delivery::accept_delivery;
 use crate::catalog::SharedCatalog;
 use crate::cluster::peers::peer_client::{PeerClient, unexpected_reply};
-use crate::error::OdgmError;
+
 use crate::messaging::apply::{MessageOperation, TrimOutbox};
 use crate::partition::handle::Partition;
 use crate::partition::local_partitions::LocalPartitions;
@@ -32,8 +31,7 @@ const BATCH_BYTES: usize = 512 * 1024;
 const DELIVER_MS: u64 = 5_000;
 /// Messages that one entry deletes from the outbox.
 const TRIM_MAX: usize = 1_024;
-/// Receivers whose leader a partition remembers. Beyond it, the partition forgets the oldest group.
-const LEADERS_MAX: usize = 1_024;
+
 /// Pause after the first failed delivery. It doubles with each further failure.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -50,61 +48,36 @@ pub(crate) struct RelayContext {
 pub(crate) async fn relay_messages(context: &RelayContext, partition: &Partition) {
     let mut relays = FuturesUnordered::new();
     let mut active = BTreeSet::new();
-    let mut leaders = LastLeaders::default();
+    // The hosts that have answered the last delivery to each group. The next relay begins there, and needs no probe.
+    let mut leaders = BTreeMap::new();
     loop {
-        match partition.state().outbox_receivers() {
-            Ok(groups) => {
-                for to_group in groups {
-                    if active.insert(to_group) {
-                        let leader = leaders.get(to_group, || context.peers.others());
-                        relays.push(
-                            OutboxRelay {
-                                context,
-                                partition,
-                                to_group,
-                                leader,
-                                has_reply: leader.is_some(),
-                            }
-                            .run(),
-                        );
-                    }
-                }
-            }
+        let groups = match partition.messages().outbox_receivers() {
+            Ok(groups) => groups,
             Err(error) => {
                 tracing::warn!(group = partition.group(), %error, "cannot read the outbox");
                 sleep(PAUSE_MAX).await;
+                Vec::new()
             }
+        };
+        for to_group in groups.into_iter().filter(|group| active.insert(*group)) {
+            // A request to a dead host could take all of `DELIVER_MS`.
+            let is_alive = |host: &NodeId| context.peers.others().contains(host);
+            let leader = leaders.remove(&to_group).filter(is_alive);
+            let relay = OutboxRelay {
+                context,
+                partition,
+                to_group,
+                leader,
+                has_reply: leader.is_some(),
+            };
+            relays.push(relay.run());
         }
         tokio::select! {
             Some((to_group, leader)) = relays.next(), if !relays.is_empty() => {
                 active.remove(&to_group);
-                leaders.set(to_group, leader);
+                leaders.extend(leader.map(|leader| (to_group, leader)));
             }
             () = partition.state().message_notify().outbox.notified() => {}
-        }
-    }
-}
-
-/// The hosts that have answered the last delivery to each group. The next relay begins there, and needs no probe.
-#[derive(Default)]
-struct LastLeaders(BTreeMap<u64, NodeId>);
-
-impl LastLeaders {
-    /// The last leader of a group, if it is alive. A request to a dead host could take all of [`DELIVER_MS`].
-    fn get(&self, group: u64, alive: impl FnOnce() -> Vec<NodeId>) -> Option<NodeId> {
-        let leader = self.0.get(&group).copied();
-        leader.filter(|leader| alive().contains(leader))
-    }
-
-    /// Notes how the relay of a group has ended.
-    fn set(&mut self, group: u64, leader: Option<NodeId>) {
-        let Some(leader) = leader else {
-            self.0.remove(&group);
-            return;
-        };
-        self.0.insert(group, leader);
-        if self.0.len() > LEADERS_MAX {
-            self.0.pop_first();
         }
     }
 }
@@ -139,24 +112,22 @@ impl OutboxRelay<'_> {
 
     /// Delivers all messages, batch by batch. While a batch is delivered, the previous one is deleted.
     async fn deliver_all(&mut self, pause: &mut Duration) -> Result<(), Problem> {
-        let mut accepted = self.partition.state().outbox(self.to_group)?.trimmed;
+        let (partition, to_group) = (self.partition, self.to_group);
+        let stored = partition.messages();
+        let mut accepted = stored.outbox(to_group)?.trimmed;
         let mut trimmed = accepted;
         loop {
-            let Some(numbers) = self
-                .partition
-                .state()
-                .outbox(self.to_group)?
-                .next_range(accepted)
-            else {
-                return trim(self.partition, self.to_group, &mut trimmed, accepted).await;
+            let Some(numbers) = stored.outbox(to_group)?.next_range(accepted) else {
+                return trim(partition, to_group, &mut trimmed, accepted).await;
             };
             if *numbers.start() > accepted + 1 {
                 // A recovery has skipped the numbers in between. The receiver passes over them as if their messages were deleted.
-                trim(self.partition, self.to_group, &mut trimmed, accepted).await?;
+                trim(partition, to_group, &mut trimmed, accepted).await?;
                 accepted = numbers.start() - 1;
                 trimmed = accepted;
             }
-            let messages = self.read_batch(&numbers)?;
+            let messages =
+                stored.outbox_messages(to_group, numbers.take(BATCH_ITEMS), BATCH_BYTES)?;
             failpoint("before-deliver");
             let before = accepted;
             let deliver = Deliver {
@@ -166,8 +137,7 @@ impl OutboxRelay<'_> {
                 messages,
                 trimmed,
             };
-            let partition = self.partition;
-            let to_group = self.to_group;
+
             let (high_water_mark, trim_result) = tokio::join!(
                 self.deliver(deliver),
                 trim(partition, to_group, &mut trimmed, before)
@@ -180,14 +150,6 @@ impl OutboxRelay<'_> {
             }
             failpoint("before-trim");
         }
-    }
-
-    /// Reads the first of the messages with these numbers.
-    fn read_batch(&self, numbers: &RangeInclusive<u64>) -> Result<Vec<Bytes>, OdgmError> {
-        let items = (numbers.end() - numbers.start()).min(BATCH_ITEMS as u64 - 1) as usize + 1;
-        let state = self.partition.state();
-        let stored = state.outbox_messages(self.to_group, *numbers.start(), items, BATCH_BYTES)?;
-        Ok(stored.into_iter().map(Bytes::from).collect())
     }
 
     /// Delivers a batch to the leader of the receiving group. Returns the group's high-water mark.
@@ -222,18 +184,12 @@ impl OutboxRelay<'_> {
     async fn request(&mut self, host: NodeId, deliver: Deliver) -> Result<u64, Problem> {
         self.has_reply = false;
         let deadline = Instant::now() + Duration::from_millis(DELIVER_MS);
-        match self
-            .context
-            .peers
-            .request(host, PeerOperation::Deliver(deliver), deadline)
-            .await
-        {
-            Ok(PeerResult::Delivered(Delivered {
-                high_water_mark: mark,
-            })) => {
+        let request = PeerOperation::Deliver(deliver);
+        match self.context.peers.request(host, request, deadline).await {
+            Ok(PeerResult::Delivered(Delivered { high_water_mark })) => {
                 self.leader = Some(host);
                 self.has_reply = true;
-                Ok(mark)
+                Ok(high_water_mark)
             }
             Ok(_) => Err(unexpected_reply(host)),
             Err(problem) => {
@@ -287,7 +243,7 @@ async fn trim(
     through: u64,
 ) -> Result<(), Problem> {
     while *trimmed < through {
-        let outbox = partition.state().outbox(to_group)?;
+        let outbox = partition.messages().outbox(to_group)?;
         let Some(step) = outbox.numbers(through).take(TRIM_MAX).last() else {
             // The receiver has accepted messages that a recovery has lost here.
             *trimmed = through;
@@ -302,26 +258,4 @@ async fn trim(
         *trimmed = step;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn leader_is_remembered_until_it_dies_or_fails_or_is_the_oldest_of_too_many() {
-        let host = NodeId(7);
-        let alive = || vec![host];
-        let mut leaders = LastLeaders::default();
-        for group in 1..=LEADERS_MAX as u64 {
-            leaders.set(group, Some(host));
-        }
-        assert_eq!(leaders.get(1, alive), Some(host));
-        assert_eq!(leaders.get(1, Vec::new), None);
-        leaders.set(u64::MAX, Some(host));
-        assert_eq!(leaders.get(1, alive), None);
-        assert_eq!(leaders.get(2, alive), Some(host));
-        leaders.set(2, None);
-        assert_eq!(leaders.get(2, alive), None);
-    }
 }

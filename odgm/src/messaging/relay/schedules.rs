@@ -3,185 +3,182 @@
 //! The leader of a schedule's partition decides about each of its times. The partition stores the last one that
 //! was decided, so that another leader continues there.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use oprc_types::catalog::{CatalogView, Class, Schedule};
-use oprc_types::error::Problem;
+use oprc_types::catalog::{CatalogView, Class, ClassList, Schedule};
+use oprc_types::error::{Code, Problem};
 use oprc_types::limits::SCHEDULE_RUNS_WAITING_MAX;
 use oprc_types::schedules::{ScheduleDecision, Timetable, decide};
 use oprc_types::wire::PayloadForm;
 
-use super::schedule_agenda::{PlannedSchedule, ScheduleAgenda};
 use crate::catalog::SharedCatalog;
 use crate::cluster::clock::Sleeper;
 use crate::error::OdgmError;
 use crate::messaging::apply::{Message, MessageOperation, RunSchedule};
+use crate::messaging::keys::{self, KeyParts as _};
 use crate::partition::handle::Partition;
 
 /// Longest sleep before the clock is read again, because it may be corrected meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(30);
+/// Schedules of a partition that are decided at the same time. Each has an entry of its own in the log.
+const CONCURRENT_MAX: usize = 8;
+/// Pause after a failure, and while too many runs wait. It doubles with each further attempt.
+const RETRY_MS_MIN: u64 = 1_000;
+const RETRY_MS_MAX: u64 = 16_000;
+
+/// A schedule that the partition runs, and when it needs the next decision.
+struct Planned {
+    class: Arc<Class>,
+    schedule: Schedule,
+    timetable: Timetable,
+    /// Earlier times do not count as missed, because the schedule did not exist.
+    start_ms: u64,
+    /// `u64::MAX` if it has no further time.
+    due_ms: u64,
+    /// The pause before `due_ms` if the last attempt has failed; otherwise 0.
+    retry_ms: u64,
+}
 
 /// Runs the schedules of a partition until the future is dropped. Run it only while this host leads the partition.
 pub(crate) async fn run_schedules(partition: &Partition, catalog: &SharedCatalog) {
     let mut views = catalog.watch();
     let mut sleeper = Sleeper::default();
-    let mut agenda = ScheduleAgenda::default();
+    let mut known = ClassList::default();
+    let mut agenda: Vec<Planned> = Vec::new();
     loop {
+        // Only the classes that have changed are planned again.
         let view = views.borrow_and_update().clone();
-        agenda.update(&view.classes, |class, schedule| {
-            is_run_by(partition.group(), &view, class, schedule)
-        });
-        loop {
-            let pause = run_due(partition, &mut agenda).await;
-            tokio::select! {
-                biased;
-                changed = views.changed() => if changed.is_ok() { break } else { return },
-                // A decision to wait needs no entry, so thousands of them would keep the thread.
-                () = tokio::task::yield_now(), if pause == Some(Duration::ZERO) => {}
-                () = sleeper.sleep(pause.unwrap_or(SLEEP_MAX)), if pause.is_some() => {}
+        let changes = view.classes.changes_since(&known);
+        agenda.retain(|planned| changes.old.iter().all(|old| old.id != planned.class.id));
+        for class in changes.new {
+            agenda.extend(plan(partition.group(), &view, class));
+        }
+        known = view.classes.clone();
+
+        agenda.sort_by_key(|planned| planned.due_ms);
+        let mut runs = Vec::new();
+        let now_ms = partition.now_ms();
+        for planned in &mut agenda {
+            if runs.len() < CONCURRENT_MAX && planned.is_due(now_ms) {
+                runs.push(planned.run(partition));
             }
+        }
+        join_all(runs).await;
+        let next_ms = agenda.iter().map(|planned| planned.due_ms).min();
+        let pause_ms = next_ms
+            .unwrap_or(u64::MAX)
+            .saturating_sub(partition.now_ms());
+        let pause = Duration::from_millis(pause_ms).min(SLEEP_MAX);
+        tokio::select! {
+            biased;
+            result = views.changed() => if result.is_err() { return },
+            // A decision to wait needs no entry, so thousands of them would keep the thread.
+            () = tokio::task::yield_now(), if pause.is_zero() => {}
+            () = sleeper.sleep(pause), if !pause.is_zero() && next_ms.is_some() => {}
         }
     }
 }
 
-/// Decides about some of the schedules that are due. Returns the time until the next call; `None` if the partition has no
-/// schedules.
-async fn run_due(partition: &Partition, agenda: &mut ScheduleAgenda) -> Option<Duration> {
-    let now_ms = partition.now_ms();
-    let mut runs = Vec::new();
-    for (class, planned) in agenda.next_due(now_ms) {
-        runs.push(run_or_delay(partition, class, planned));
-    }
-    if !join_all(runs).await.is_empty() {
-        return Some(Duration::ZERO);
-    }
-    Some(Duration::from_millis(agenda.next_ms()?.saturating_sub(now_ms)).min(SLEEP_MAX))
-}
-
-fn is_run_by(group: u64, view: &CatalogView, class: &Class, schedule: &Schedule) -> bool {
-    view.locate_schedule(class, schedule)
-        .is_some_and(|owner| owner.group == group)
-}
-
-/// The schedules that a partition runs, with their classes and the times from which they apply.
-fn schedules_of(group: u64, view: &CatalogView) -> Vec<(&Class, &Schedule, u64)> {
-    let mut schedules = Vec::new();
-    for class in view.classes.iter() {
-        for (schedule, start_ms) in class
-            .settings
-            .schedules
-            .iter()
-            .zip(&class.schedule_starts_ms)
-        {
-            if is_run_by(group, view, class, schedule) {
-                schedules.push((&**class, schedule, *start_ms));
+/// The schedules of a class that the partition `group` runs. All are due, because their next times are not known yet.
+fn plan(group: u64, view: &CatalogView, class: &Arc<Class>) -> Vec<Planned> {
+    let mut planned = Vec::new();
+    let schedules = &class.settings.schedules;
+    for (schedule, &start_ms) in schedules.iter().zip(&class.schedule_starts_ms) {
+        let owner = view.locate_schedule(class, schedule);
+        if owner.is_none_or(|owner| owner.group != group) {
+            continue;
+        }
+        match Timetable::of(schedule) {
+            Ok(timetable) => planned.push(Planned {
+                class: class.clone(),
+                schedule: schedule.clone(),
+                timetable,
+                start_ms,
+                due_ms: 0,
+                retry_ms: 0,
+            }),
+            // A newer version of oprc can know more time zones.
+            Err(error) => {
+                tracing::warn!(class = %class.name, schedule = %schedule.name, %error, "this host cannot run a schedule");
             }
         }
     }
-    schedules
+    planned
 }
 
 /// Whether a schedule of the partition has a time that is due and not decided.
-///
-/// # Errors
-/// The database cannot be read.
 pub(crate) fn has_due_schedule(
     partition: &Partition,
     view: &CatalogView,
 ) -> Result<bool, OdgmError> {
-    for (class, schedule, start_ms) in schedules_of(partition.group(), view) {
-        let Ok(timetable) = Timetable::of(schedule) else {
-            continue;
-        };
-        let decided_ms = partition
-            .state()
-            .schedule_decided_ms(class.id, &schedule.name)?
-            .max(start_ms);
-        if timetable
-            .next_after(decided_ms)
-            .is_some_and(|next_ms| next_ms <= partition.now_ms())
-        {
+    let plan = |class| plan(partition.group(), view, class);
+    for planned in view.classes.iter().flat_map(plan) {
+        if !matches!(planned.decision(partition)?, ScheduleDecision::Wait(_)) {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-/// Makes one decision about a schedule, and plans the next one.
-async fn run_or_delay(partition: &Partition, class: &Class, planned: &mut PlannedSchedule) {
-    let schedule = &class.settings.schedules[planned.position];
-    let start_ms = class.schedule_starts_ms[planned.position];
-    let timetable = match planned
-        .timetable
-        .take()
-        .map_or_else(|| Timetable::of(schedule), Ok)
-    {
-        Ok(timetable) => timetable,
-        Err(error) => {
-            // A newer version of oprc can know more time zones.
-            tracing::warn!(class = %class.name, schedule = %schedule.name, %error, "this host cannot run a schedule");
-            planned.wait_until(None);
-            return;
-        }
-    };
-    match run(partition, class, schedule, &timetable, start_ms).await {
-        Ok(NextDecision::At(due_ms)) => planned.wait_until(due_ms),
-        Ok(NextDecision::AfterPause) => planned.retry_later(partition.now_ms()),
-        Err(problem) => {
-            tracing::debug!(class = %class.name, schedule = %schedule.name, %problem, "a schedule is delayed");
-            planned.retry_later(partition.now_ms());
+impl Planned {
+    fn is_due(&self, now_ms: u64) -> bool {
+        let was_clock_set_back = self.retry_ms > 0 && now_ms + self.retry_ms < self.due_ms;
+        self.due_ms <= now_ms || was_clock_set_back
+    }
+
+    /// Records that a decision has had no effect.
+    fn retry_later(&mut self, now_ms: u64) {
+        self.retry_ms = (2 * self.retry_ms).clamp(RETRY_MS_MIN, RETRY_MS_MAX);
+        self.due_ms = now_ms + self.retry_ms;
+    }
+
+    /// What to do about the times after the last decided one.
+    fn decision(&self, partition: &Partition) -> Result<ScheduleDecision, OdgmError> {
+        let key = keys::SCHEDULE
+            .number(self.class.id)
+            .raw(&self.schedule.name);
+        let decided_ms = partition.messages().number(&key)?.max(self.start_ms);
+        let (missed, now_ms) = (self.schedule.missed(), partition.now_ms());
+        Ok(decide(&self.timetable, missed, decided_ms, now_ms))
+    }
+
+    /// Makes one decision, and plans the next one.
+    async fn run(&mut self, partition: &Partition) {
+        match self.propose(partition).await {
+            Ok(next_ms) => {
+                // A schedule that makes up for missed times goes behind the others that are due.
+                self.due_ms = next_ms.unwrap_or(u64::MAX).max(partition.now_ms());
+                self.retry_ms = 0;
+            }
+            Err(problem) => {
+                tracing::debug!(class = %self.class.name, schedule = %self.schedule.name, %problem, "a schedule is delayed");
+                self.retry_later(partition.now_ms());
+            }
         }
     }
-    planned.timetable = Some(timetable);
-}
 
-/// When a schedule needs another decision.
-enum NextDecision {
-    /// At its next time; `None` if it has none.
-    At(Option<u64>),
-    /// The last one has had no effect, because too many runs wait.
-    AfterPause,
-}
-
-/// Decides about the next time of a schedule if it is due.
-async fn run(
-    partition: &Partition,
-    class: &Class,
-    schedule: &Schedule,
-    timetable: &Timetable,
-    start_ms: u64,
-) -> Result<NextDecision, Problem> {
-    let decided_ms = partition
-        .state()
-        .schedule_decided_ms(class.id, &schedule.name)?
-        .max(start_ms);
-    let now_ms = partition.now_ms();
-    let (through_ms, message) = match decide(timetable, schedule.missed(), decided_ms, now_ms) {
-        ScheduleDecision::Wait(next_ms) => return Ok(NextDecision::At(next_ms)),
-        ScheduleDecision::Run(through_ms) => {
-            let mut message = message(class, schedule);
-            message.class_number = Some(class.id);
-            (through_ms, Some(message))
+    /// Decides about the next time if it is due. Returns the time of the next decision, if there is one.
+    async fn propose(&self, partition: &Partition) -> Result<Option<u64>, Problem> {
+        let (through_ms, message) = match self.decision(partition)? {
+            ScheduleDecision::Wait(next_ms) => return Ok(next_ms),
+            ScheduleDecision::Run(at_ms) => (at_ms, Some(message(&self.class, &self.schedule))),
+            ScheduleDecision::Skip(at_ms) => (at_ms, None),
+        };
+        partition.check_class_space(self.class.id)?;
+        let run = MessageOperation::RunSchedule(RunSchedule {
+            class: self.class.id,
+            name: self.schedule.name.clone(),
+            through_ms,
+            message,
+            waiting_max: SCHEDULE_RUNS_WAITING_MAX,
+        });
+        if partition.change_messages(run).await? == 0 {
+            return Err(Problem::new(Code::Overloaded, "too many runs wait"));
         }
-        ScheduleDecision::Skip(through_ms) => (through_ms, None),
-    };
-    partition.check_class_space(class.id)?;
-    let decision = RunSchedule {
-        class: class.id,
-        name: schedule.name.clone(),
-        through_ms,
-        message,
-        waiting_max: SCHEDULE_RUNS_WAITING_MAX,
-    };
-    let changed = partition
-        .change_messages(MessageOperation::RunSchedule(decision))
-        .await?;
-    Ok(if changed == 0 {
-        NextDecision::AfterPause
-    } else {
-        NextDecision::At(timetable.next_after(through_ms))
-    })
+        Ok(self.timetable.next_after(through_ms))
+    }
 }
 
 /// The call that a schedule makes. The schedule takes the place of a sending object, so that its runs are in order.
@@ -193,7 +190,36 @@ fn message(class: &Class, schedule: &Schedule) -> Message {
         object: schedule.object.clone().unwrap_or_default(),
         method: schedule.method.clone(),
         payload: schedule.arguments.clone().into(),
+        class_number: Some(class.id),
         form: PayloadForm::Json as i32,
         ..Message::default()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_between_attempts_grows_up_to_its_limit() {
+        let schedule = Schedule {
+            cron: "* * * * *".into(),
+            timezone: "UTC".into(),
+            ..Schedule::default()
+        };
+        let mut planned = Planned {
+            class: Arc::default(),
+            timetable: Timetable::of(&schedule).unwrap(),
+            schedule,
+            start_ms: 0,
+            due_ms: 0,
+            retry_ms: 0,
+        };
+        for pause_ms in [1_000, 2_000, 4_000, 8_000, RETRY_MS_MAX, RETRY_MS_MAX] {
+            planned.retry_later(5);
+            assert!(!planned.is_due(4 + pause_ms) && planned.is_due(5 + pause_ms));
+            assert!(planned.is_due(4), "the clock was set back");
+        }
     }
 }

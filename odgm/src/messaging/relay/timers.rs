@@ -9,6 +9,7 @@ use oprc_telemetry::failpoint::failpoint;
 
 use crate::cluster::clock::Sleeper;
 use crate::error::OdgmError;
+use crate::messaging::Messages;
 use crate::messaging::apply::{FireTimers, MessageOperation, ReadyKey};
 use crate::partition::handle::Partition;
 use crate::storage::GroupState;
@@ -50,13 +51,13 @@ impl TimerSearch {
         self.searched_ms = now_ms;
         let end_ms = (lookahead_ms < LOOKAHEAD_MAX_MS).then_some(now_ms + lookahead_ms);
         // Before the search: the timers of entries that it misses are due at this clock or later.
-        let clock_ms = state.clock_ms()?;
+        let clock_ms = Messages(state).clock_ms()?;
         let start = ReadyKey::first_at(self.from_ms);
         let end = end_ms.map_or(ReadyKey::END, ReadyKey::first_at);
         let first = state
-            .run_search(move |state| state.first_timer_in(start..end))
+            .run_search(move |state| Messages(state).first_timer(start..end))
             .await?;
-        let next_ms = first.map(|timer| timer.key.at_ms).or(end_ms);
+        let next_ms = first.map(|timer| timer.at_ms).or(end_ms);
         self.from_ms = next_ms.map_or(clock_ms, |next_ms| next_ms.min(clock_ms));
         Ok(next_ms)
     }
@@ -238,7 +239,13 @@ mod tests {
         let mut search = TimerSearch::default();
         assert_eq!(search.next_due_ms(&group, 200).await.unwrap(), Some(150));
         let by_this_thread = bytes_read() - before;
-        assert_eq!(group.first_timer(0).unwrap(), Some(150));
+        assert_eq!(
+            Messages(&group)
+                .first_timer(ReadyKey::first_at(0)..ReadyKey::END)
+                .unwrap()
+                .map(|key| key.at_ms),
+            Some(150)
+        );
         let by_whole_search = bytes_read() - before - by_this_thread;
         assert!(by_this_thread < by_whole_search / 2);
     }

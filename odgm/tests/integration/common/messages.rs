@@ -61,7 +61,7 @@ pub(crate) async fn run_ready(
     };
     let mut run = 0;
     for ReadyEntry { key, .. } in partition.ready_entries(ReadyKey::default(), 64).unwrap() {
-        let Some(ready) = partition.ready_message(key).unwrap() else {
+        let Some(ready) = partition.messages().ready_message(key).unwrap() else {
             continue;
         };
         let settle = SettleMessage {

@@ -1,4 +1,4 @@
-//! The records of messages in a partition's state. Their keys are in [`super::message_keys`]. Tags never change.
+//! The records of messages in a partition's state. Their keys are in [`crate::messaging::keys`]. Tags never change.
 
 use std::iter;
 use std::ops::RangeInclusive;
@@ -17,20 +17,6 @@ pub(crate) struct TimerRecord {
     /// The number of the sender's class.
     #[prost(uint64, tag = "2")]
     pub(crate) class: u64,
-}
-
-/// The record under the name of a timer: the fields of its [`ReadyKey`], and its size. Most readers decode only the key.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(crate) struct TimerNameRecord {
-    #[prost(uint64, tag = "1")]
-    pub(crate) at_ms: u64,
-    #[prost(uint64, tag = "2")]
-    pub(crate) index: u64,
-    #[prost(uint32, tag = "3")]
-    pub(crate) nth: u32,
-    /// Size of the [`TimerRecord`]. 0 if it is small.
-    #[prost(uint64, tag = "15")]
-    pub(crate) bytes: u64,
 }
 
 /// Number and size of the messages of one object that are not due yet, or wait because a turn holds the object.
@@ -70,7 +56,7 @@ pub(crate) struct SkippedNumbers {
 
 impl OutboxRecord {
     /// Returns the number of the next message, which is higher than `after`.
-    pub(super) fn take_number(&mut self, after: u64) -> u64 {
+    pub(crate) fn take_number(&mut self, after: u64) -> u64 {
         if self.last < after {
             if self.trimmed == self.last {
                 self.trimmed = after;
@@ -87,7 +73,7 @@ impl OutboxRecord {
     }
 
     /// Removes the messages up to number `through`.
-    pub(super) fn trim(&mut self, through: u64) {
+    pub(crate) fn trim(&mut self, through: u64) {
         self.trimmed = through.max(self.trimmed);
         while let Some(skipped) = self
             .skipped
@@ -206,32 +192,33 @@ pub struct JobRecord {
     pub is_cancelled: bool,
 }
 
-/// Where an asynchronous call is stored, by its invocation id: in a delivery queue or among the dead letters.
+/// An accepted asynchronous call without an outcome. Its message is in a delivery queue or among the dead letters.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct InvocationRecord {
+pub struct PendingInvocation {
+    /// Distinguishes the call from another one with the same id.
     #[prost(bytes = "bytes", tag = "1")]
-    pub(crate) fingerprint: Bytes,
-    /// The queue's name, as in keys.
-    #[prost(bytes = "vec", tag = "2")]
-    pub(crate) queue: Vec<u8>,
-    /// The call's number in the queue.
-    #[prost(uint64, tag = "3")]
-    pub(crate) number: u64,
-    /// Set if the call is a dead letter instead.
+    pub fingerprint: Bytes,
+    /// The id of its message. A call that is forwarded from another partition can have the same invocation id.
+    #[prost(string, tag = "2")]
+    pub(crate) message: String,
+    /// Its dead letter without the arguments, if the call has used up its attempts. Otherwise it waits for its turn or runs.
+    #[prost(message, optional, tag = "3")]
+    pub dead: Option<DeadLetterRecord>,
+    /// The key of that letter.
     #[prost(message, optional, tag = "4")]
-    pub(crate) dead: Option<DeadLetterKey>,
-    /// The class of the dead letter.
+    pub(crate) letter: Option<DeadLetterKey>,
+    /// The class of that letter.
     #[prost(string, tag = "5")]
     pub(crate) class: String,
-    /// Set after a failed attempt.
+    /// The last failed attempt, if the call waits for another one.
     #[prost(message, optional, tag = "6")]
-    pub(crate) failure: Option<InvocationFailure>,
-    /// The call must not run, even if its stored outcome has expired.
+    pub failure: Option<InvocationFailure>,
+    /// The call must not run, even if its stored outcome has expired. It only waits to leave its queue.
     #[prost(bool, tag = "7")]
-    pub(crate) is_cancelled: bool,
-    /// The id of the workflow that the call runs.
+    pub is_cancelled: bool,
+    /// The id of the workflow that the call runs, unless it is a dead letter.
     #[prost(string, optional, tag = "8")]
-    pub(crate) workflow: Option<String>,
+    pub workflow: Option<String>,
 }
 
 /// Why an asynchronous call waits for another attempt.
@@ -246,15 +233,6 @@ pub struct InvocationFailure {
     /// The error of the last one.
     #[prost(message, required, tag = "3")]
     pub problem: Problem,
-}
-
-/// Number and size of the asynchronous calls that wait for one object, or for the functions of a class.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(super) struct QueuedInvocationsRecord {
-    #[prost(uint64, tag = "1")]
-    pub(super) calls: u64,
-    #[prost(uint64, tag = "2")]
-    pub(super) bytes: u64,
 }
 
 /// A message that has used up its attempts, or a released turn.
@@ -289,4 +267,13 @@ pub struct DeadLetterKey {
     /// Distinguishes the dead letters of one entry.
     #[prost(uint32, tag = "2")]
     pub nth: u32,
+}
+
+/// Number and size of some messages. The timers of an object are counted like this, and read as [`TimerTotals`].
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct Totals {
+    #[prost(uint64, tag = "1")]
+    pub(crate) count: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) bytes: u64,
 }

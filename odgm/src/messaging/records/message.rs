@@ -8,7 +8,7 @@ use oprc_types::error::Problem;
 use oprc_types::text::truncated;
 use oprc_types::wire::{Header, JobKind, Outcome, TaskRun, TurnEffects};
 
-use super::job_records::{JobAddress, Suspension};
+use super::jobs::{JobAddress, Suspension};
 
 /// Approximate size of a message without its content.
 const OVERHEAD_BYTES: usize = 64;
@@ -64,8 +64,7 @@ pub struct Message {
     /// The message was sent with a delay, so its turn begins a new trace.
     #[prost(bool, tag = "15")]
     pub delayed: bool,
-    /// The number that the receiver's class had when the message was sent. Absent if no class had the name. From log
-    /// version 10 on.
+    /// The number that the receiver's class had when the message was sent. Absent if no class had the name.
     #[prost(uint64, optional, tag = "17")]
     pub class_number: Option<u64>,
     /// The number of the sender's class; assigned with the id. Absent for an asynchronous call and for the run of a schedule.
@@ -158,7 +157,7 @@ impl Message {
     }
 
     /// Whether it has a delivery queue to itself, because it takes long.
-    pub(super) fn has_own_queue(&self) -> bool {
+    pub(crate) fn has_own_queue(&self) -> bool {
         matches!(
             self.kind(),
             MessageKind::Task | MessageKind::ResumedWorkflow

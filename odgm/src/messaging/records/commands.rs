@@ -1,8 +1,8 @@
 //! The log entries that change messages without a turn: deliveries between partitions, due timers,
-//! asynchronous calls and actions on dead letters. [`super::apply_command`] applies them. Tags never change.
+//! asynchronous calls and actions on dead letters. [`crate::messaging::apply_command`] applies them. Tags never change.
 
 use super::message::{Message, ReadyKey};
-use super::records::DeadLetterKey;
+use super::state::DeadLetterKey;
 
 /// One log entry.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -187,10 +187,9 @@ pub enum EnqueueResult {
 pub(crate) enum MessageReply {
     /// The entry was appended in another term than the command's, and had no effect.
     StaleTerm,
-    /// To [`MessageOperation::Accept`]: the new high-water mark.
-    Accepted { high_water_mark: u64 },
+
     /// To [`MessageOperation::Enqueue`].
     Enqueued(EnqueueResult),
-    /// To the other operations: the number of changed records.
+    /// To [`MessageOperation::Accept`], the new high-water mark. To the others, the number of changed records.
     Done(u64),
 }

@@ -1,0 +1,67 @@
+//! The timers that end the time of objects and of single fields. Their messages delete them.
+
+use super::message::{Message, OutgoingMessage};
+
+/// The name of an object's timer. Guests and clients can neither see nor cancel it, because their names have no control
+/// characters.
+pub const EXPIRY_TIMER: &str = "\0expiry";
+/// The sender of its message, in place of a class. So the message has a delivery queue of its own.
+const EXPIRY_SENDER: &str = "$expiry";
+/// What listings show in place of a method.
+const EXPIRY_METHOD: &str = "expire";
+
+/// The name of a field's timer begins with this. The key of the field follows. Guests and clients can neither see nor cancel
+/// it, because their names have no control characters.
+const TIMER_PREFIX: &str = "\0field/";
+/// The sender of its message, in place of a class. So these messages have a delivery queue of their own.
+const FIELD_SENDER: &str = "$field-expiry";
+/// What listings show in place of a method.
+const FIELD_METHOD: &str = "expire-field";
+
+/// The name of the timer that deletes the field with this key.
+pub fn field_timer(key: &str) -> String {
+    format!("{TIMER_PREFIX}{key}")
+}
+
+impl OutgoingMessage {
+    /// The timer of an object in the partition `group`. It replaces an earlier one.
+    pub fn expiry(class: &str, object: &str, group: u64, due_ms: u64) -> Self {
+        let message = Message {
+            from_class: EXPIRY_SENDER.to_owned(),
+            from_object: object.to_owned(),
+            class: class.to_owned(),
+            object: object.to_owned(),
+            method: EXPIRY_METHOD.to_owned(),
+            ..Message::default()
+        };
+        Self {
+            message,
+            to_group: group,
+            due_ms,
+            key: Some(EXPIRY_TIMER.to_owned()),
+        }
+    }
+
+    /// The timer of a field, for an object in the partition `group`. It replaces an earlier one.
+    pub fn field_expiry(class: &str, object: &str, group: u64, key: &str, due_ms: u64) -> Self {
+        let mut timer = Self::expiry(class, object, group, due_ms);
+        timer.message.from_class = FIELD_SENDER.into();
+        timer.message.method = FIELD_METHOD.into();
+        timer.message.payload = key.to_owned().into();
+        timer.key = Some(field_timer(key));
+        timer
+    }
+}
+
+impl Message {
+    /// Whether the message deletes its receiver instead of calling a method.
+    pub fn is_expiry(&self) -> bool {
+        self.from_class == EXPIRY_SENDER
+    }
+
+    /// The key of the field that the message deletes. `None` if it calls a method, or deletes the whole object.
+    pub fn expired_field(&self) -> Option<&str> {
+        let key = (self.from_class == FIELD_SENDER).then_some(&self.payload)?;
+        std::str::from_utf8(key).ok()
+    }
+}

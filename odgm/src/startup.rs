@@ -25,7 +25,7 @@ use crate::cluster::stall_monitor::monitor_stalls;
 use crate::cluster::wrong_clock_handover;
 use crate::config::{JoinConfig, OdgmConfig};
 use crate::error::OdgmError;
-use crate::index::builder::maintain_indexes;
+use crate::index::maintain_indexes;
 use crate::messaging::relay::{
     RelayContext, fire_timers, relay_messages, run_schedules, while_leading,
 };
@@ -33,7 +33,7 @@ use crate::node::{Odgm, led_groups};
 use crate::objects::garbage_collector;
 use crate::partition::leadership::HostLeaderships;
 use crate::partition::local_partitions::LocalPartitions;
-use crate::purge::leader::purge_classes;
+use crate::purge::purge_classes;
 use crate::raft::{
     Group, GroupContext, GroupKind, RaftRpc, checkpoint, finish_destroying_replicas,
 };

@@ -1,16 +1,19 @@
 //! Defines and builds the indexes of classes in a partition, through the log.
 //!
 //! The leader of each partition compares the indexes that the catalog demands with those that the partition has.
-//! See `storage/indexes.rs` for what the entries do.
+//! See [`super::definitions`] for what the entries do.
+//!
+//! The classes take turns, so one with many objects delays each step of another class by at most one entry.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_types::catalog::{ClassList, Index};
-use oprc_types::error::{Code, Problem};
+use oprc_types::catalog::{Class, ClassList, Index};
+use oprc_types::error::Problem;
 use oprc_types::wire::ObjectEntry;
 
-use super::records::{BuildIndex, DefineIndexes, IndexChange, IndexOperation};
-use super::rotation::{IndexRotation, IndexStep, PendingClass};
+use super::records::{BuildIndex, DefineIndexes, IndexChange, IndexOperation, StoredIndex};
 use super::values::IndexValues;
 use crate::catalog::SharedCatalog;
 use crate::error::OdgmError;
@@ -25,114 +28,94 @@ const BYTES_PER_ENTRY: usize = 1024 * 1024;
 /// Pause after a failure.
 const RETRY: Duration = Duration::from_secs(1);
 
+/// What a class needs next.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    /// Define its indexes if the partition has other ones.
+    Compare,
+    /// Define its indexes in any case, because an earlier definition may still take effect.
+    Define,
+    /// Add objects to an index that is not built.
+    Build,
+    /// Nothing: its indexes are complete.
+    Done,
+}
+
 /// Maintains the indexes until the future is dropped. Run it only while this host leads the partition.
 pub(crate) async fn maintain_indexes(partition: &Partition, catalog: &SharedCatalog) {
-    let mut rotation = loop {
-        match partition.state().indexed_classes() {
-            Ok(stored) => break IndexRotation::new(stored.into_keys()),
-            Err(error) => {
-                tracing::debug!(group = partition.group(), %error, "indexes are built later");
-            }
-        }
-        tokio::time::sleep(RETRY).await;
-    };
     let mut views = catalog.watch();
     let mut known = ClassList::default();
-    let mut is_changed = true;
-    let mut refused_steps = 0;
+    let mut pending: BTreeMap<u64, (Arc<Class>, Step)> = BTreeMap::new();
     loop {
-        if is_changed {
-            views.mark_unchanged();
-            follow_catalog(&mut rotation, &mut known, partition, catalog);
+        let view = views.borrow_and_update().clone();
+        if let Some(grid) = view.grid_of(partition.group()) {
+            let changed = view.classes.changes_since(&known).new;
+            for class in changed.into_iter().filter(|class| class.grid == grid.name) {
+                let step = match pending.get(&class.id) {
+                    Some((_, Step::Define)) => Step::Define,
+                    _ => Step::Compare,
+                };
+                pending.insert(class.id, (class.clone(), step));
+            }
+            known.clone_from(&view.classes);
         }
-        let Some((class, pending)) = rotation.next_class() else {
-            if views.changed().await.is_err() {
+        // A class that fails, for example at its storage quota, must not delay the others.
+        let mut has_advanced = false;
+        for (class, step) in pending.values_mut() {
+            match take_step(partition, class, step).await {
+                Ok(()) => has_advanced = true,
+                Err(problem) => {
+                    tracing::debug!(group = partition.group(), class = class.id, %problem, "indexes are built later");
+                }
+            }
+            tokio::task::yield_now().await; // A step without an entry does not wait for anything.
+        }
+        pending.retain(|_, (_, step)| *step != Step::Done);
+        if pending.is_empty() {
+            let Ok(()) = views.changed().await else {
                 return;
-            }
-            is_changed = true;
-            continue;
-        };
-        match take_step(partition, class, pending).await {
-            Ok(true) => refused_steps = 0,
-            Ok(false) => rotation.finish(class),
-            // A class at its storage quota must not delay the others.
-            Err(problem)
-                if problem.kind() == Code::DiskFull
-                    && refused_steps < rotation.pending_classes() =>
-            {
-                refused_steps += 1;
-            }
-            Err(problem) => {
-                refused_steps = 0;
-                tracing::debug!(group = partition.group(), class, %problem, "indexes are built later");
-                let _ = tokio::time::timeout(RETRY, views.clone().changed()).await; // Either way it continues.
-            }
+            };
+        } else if !has_advanced {
+            let _ = tokio::time::timeout(RETRY, views.changed()).await; // Either way it continues.
         }
-        tokio::task::yield_now().await; // A step without an entry does not wait for anything.
-        let Ok(has_changed) = views.has_changed() else {
-            return;
-        };
-        is_changed = has_changed;
     }
 }
 
-/// Passes the classes of the partition that have changed since `known` to the rotation.
-fn follow_catalog(
-    rotation: &mut IndexRotation,
-    known: &mut ClassList,
-    partition: &Partition,
-    catalog: &SharedCatalog,
-) {
-    let view = catalog.view();
-    let Some(grid) = view.grid_of(partition.group()) else {
-        return;
+/// Proposes at most one entry for the indexes of a class.
+async fn take_step(partition: &Partition, class: &Class, step: &mut Step) -> Result<(), Problem> {
+    let stored = partition.state().indexes(class.id)?;
+    let definitions = stored.items.iter().map(|index| &index.definition);
+    if *step == Step::Compare && definitions.ne(&class.settings.indexes) {
+        *step = Step::Define;
+    }
+    let operation = if *step == Step::Define {
+        IndexOperation::Define(DefineIndexes {
+            revision: class.revision,
+            indexes: class.settings.indexes.clone(),
+        })
+    } else if let Some(index) = stored.items.iter().find(|index| !index.is_built) {
+        partition.check_class_space(class.id)?;
+        IndexOperation::Build(next_objects(partition, class.id, index.clone()).await?)
+    } else {
+        *step = Step::Done;
+        return Ok(());
     };
-    let changed = view.classes.changes_since(known).new.into_iter();
-    rotation.update(
-        changed
-            .map(|class| &**class)
-            .filter(|class| class.grid == grid.name),
-    );
-    known.clone_from(&view.classes);
-    rotation.forget(|classes| catalog.purged(classes));
+    let change = IndexChange {
+        class: class.id,
+        operation: Some(operation),
+    };
+    partition.change_indexes(change).await?;
+    *step = Step::Build;
+    Ok(())
 }
 
-/// Proposes at most one entry for the indexes of a class. Returns `false` if they are complete.
-async fn take_step(
+/// Lists the objects that the next entry adds to an index.
+async fn next_objects(
     partition: &Partition,
     class: u64,
-    pending: &mut PendingClass,
-) -> Result<bool, Problem> {
-    if pending.step == IndexStep::Compare {
-        let stored = partition.state().indexes(class)?;
-        let definitions = stored.items.iter().map(|index| &index.definition);
-        pending.step = if definitions.eq(&pending.indexes) {
-            IndexStep::Build
-        } else {
-            IndexStep::Define
-        };
-    }
-    if pending.step == IndexStep::Build {
-        return build_next(partition, class).await;
-    }
-    let define = DefineIndexes {
-        revision: pending.revision,
-        indexes: pending.indexes.clone(),
-    };
-    change(partition, class, IndexOperation::Define(define)).await?;
-    pending.step = IndexStep::Build;
-    Ok(true)
-}
-
-/// Adds the next objects to an index of a class that is not built. Returns whether there was such an index.
-async fn build_next(partition: &Partition, class: u64) -> Result<bool, Problem> {
-    let indexes = partition.state().indexes(class)?;
-    let Some(index) = indexes.items.iter().find(|index| !index.is_built) else {
-        return Ok(false);
-    };
-    partition.check_class_space(class)?;
+    index: StoredIndex,
+) -> Result<BuildIndex, OdgmError> {
     let reader = partition.reader();
-    let index = index.clone();
     let search = move |state: &GroupState| -> Result<BuildIndex, OdgmError> {
         let (found, more) = reader.objects(class, "", &index.built_through, OBJECTS_PER_ENTRY)?;
         let found_all = found.len();
@@ -146,9 +129,7 @@ async fn build_next(partition: &Partition, class: u64) -> Result<bool, Problem> 
             is_last,
         })
     };
-    let build = partition.state().run_search(search).await?;
-    change(partition, class, IndexOperation::Build(build)).await?;
-    Ok(true)
+    partition.state().run_search(search).await
 }
 
 /// The ids of the first objects whose values have up to [`BYTES_PER_ENTRY`] together, but of at least one.
@@ -179,18 +160,6 @@ fn value_bytes(
         return Ok(0);
     };
     IndexValues::new([index]).stored_bytes(state, class, object, head)
-}
-
-async fn change(
-    partition: &Partition,
-    class: u64,
-    operation: IndexOperation,
-) -> Result<(), Problem> {
-    let change = IndexChange {
-        class,
-        operation: Some(operation),
-    };
-    partition.change_indexes(change).await.map(drop)
 }
 
 #[cfg(test)]

@@ -33,9 +33,7 @@ fn change(group: &GroupState, position: u64, operation: IndexOperation) {
         operation: Some(operation),
     };
     let mut batch = WriteBatch::default();
-    group
-        .put_index_change(&mut batch, &change, position)
-        .unwrap();
+    put_index_change(group, &mut batch, &change, position).unwrap();
     write(group, position, batch);
 }
 
@@ -455,17 +453,17 @@ fn changed_index_is_replaced_and_others_are_kept() {
     assert_eq!(find(&group, &by_y, &[], false).unwrap(), ["a"]);
 
     let mut batch = WriteBatch::default();
-    group
-        .put_purge(
-            &mut batch,
-            &PurgeClass {
-                class: 1,
-                revision: 9,
-                ..PurgeClass::default()
-            },
-        )
-        .unwrap();
+    crate::purge::put_purge(
+        &group,
+        &mut batch,
+        &PurgeClass {
+            class: 1,
+            revision: 9,
+            ..PurgeClass::default()
+        },
+    )
+    .unwrap();
     write(&group, 7, batch);
     define(&group, 8, 6, &[by_y]);
-    assert_eq!((group.indexed_classes().unwrap().len(), all_rows()), (0, 0));
+    assert_eq!((group.indexes(1).unwrap().items.len(), all_rows()), (0, 0));
 }

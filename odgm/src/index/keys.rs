@@ -18,7 +18,10 @@ use oprc_types::float::parse_float;
 use oprc_types::indexes::{IndexField, IndexTime};
 use oprc_types::limits::{INDEX_TEXT_BYTES_MAX, INDEXED_VALUE_BYTES_MAX};
 use oprc_types::scalar::Scalar;
-use oprc_types::wire::{Condition, ConditionOperator};
+use oprc_types::wire::Condition;
+use oprc_types::wire::ConditionOperator::{
+    AtLeast, AtMost, Equal, Greater, Less, NotEqual, Prefix,
+};
 
 use crate::storage::key_encoding::{prefix_end, push_bytes, push_text};
 
@@ -132,14 +135,14 @@ pub(super) fn matching_rows(
             .collect();
         match of_field[..] {
             [] => break,
-            [only] if only.operator() == ConditionOperator::Equal => {
+            [only] if only.operator() == Equal => {
                 let field = IndexField { path: "", ..field }; // The pointer does not apply to the condition's value.
                 push_field(&mut rows, field, Some(only.value.as_bytes()));
             }
             _ => {
                 let ranges = of_field
                     .iter()
-                    .filter(|condition| condition.operator() != ConditionOperator::NotEqual)
+                    .filter(|condition| condition.operator() != NotEqual)
                     .map(|condition| range(&rows, field, condition));
                 return ranges.fold(all_with(rows.clone()), intersection);
             }
@@ -154,14 +157,11 @@ pub(super) fn matching_ranges(
     index: &Index,
     conditions: &[Condition],
 ) -> Vec<Range<Vec<u8>>> {
-    let is_equal = |condition: &&Condition| condition.operator() == ConditionOperator::Equal;
+    let is_equal = |condition: &&Condition| condition.operator() == Equal;
     let mut ranges = vec![matching_rows(rows.to_vec(), index, conditions)];
-    for excluding in conditions
-        .iter()
-        .filter(|it| it.operator() == ConditionOperator::NotEqual)
-    {
+    for excluding in conditions.iter().filter(|it| it.operator() == NotEqual) {
         let equal = Condition {
-            operator: ConditionOperator::Equal as i32,
+            operator: Equal as i32,
             ..excluding.clone()
         };
         let excluded: Vec<_> = conditions
@@ -188,72 +188,36 @@ pub(super) fn matching_ranges(
 
 /// Whether the value of a condition's field meets the condition, exactly as in an index.
 pub(super) fn meets_condition(condition: &Condition, value: Option<&[u8]>) -> bool {
-    let field = IndexField {
-        path: &condition.field,
-        is_descending: false,
-        is_time: condition.is_time,
-    };
+    let field = field_of(condition);
     let mut row = vec![0]; // stands for the prefix of an index's rows
     let matching = range(&row, field, condition);
     push_field(&mut row, field, value);
-    matching.contains(&row) != (condition.operator() == ConditionOperator::NotEqual)
+    matching.contains(&row) != (condition.operator() == NotEqual)
+}
+
+/// The field that a condition compares.
+pub(super) fn field_of(condition: &Condition) -> IndexField<'_> {
+    IndexField {
+        path: &condition.field,
+        is_descending: false,
+        is_time: condition.is_time,
+    }
 }
 
 /// All keys that begin with `prefix`.
 fn all_with(prefix: Vec<u8>) -> Range<Vec<u8>> {
-    prefix.clone()..after_all(prefix)
-}
-
-/// The first key after those that begin with `prefix`. There is one, because keys begin with the number of a
-/// group.
-fn after_all(prefix: Vec<u8>) -> Vec<u8> {
-    prefix_end(prefix).unwrap_or_default()
+    // There is an end, because keys begin with the number of a group.
+    prefix.clone()..prefix_end(prefix).unwrap_or_default()
 }
 
 fn intersection(left: Range<Vec<u8>>, right: Range<Vec<u8>>) -> Range<Vec<u8>> {
     left.start.max(right.start)..left.end.min(right.end)
 }
 
-/// An end of a range of values: before or after all values that begin with `prefix`.
-struct Bound {
-    prefix: Vec<u8>,
-    is_after: bool,
-}
-
-impl Bound {
-    fn before(prefix: &[u8]) -> Self {
-        Self {
-            prefix: prefix.to_vec(),
-            is_after: false,
-        }
-    }
-
-    fn after(prefix: &[u8]) -> Self {
-        Self {
-            prefix: prefix.to_vec(),
-            is_after: true,
-        }
-    }
-
-    /// The same place among inverted values.
-    fn inverted(mut self) -> Self {
-        invert(&mut self.prefix);
-        Self {
-            is_after: !self.is_after,
-            ..self
-        }
-    }
-
-    fn key(self, rows: &[u8]) -> Vec<u8> {
-        let key = [rows, &self.prefix].concat();
-        if self.is_after { after_all(key) } else { key }
-    }
-}
-
 /// The keys that begin with `rows` and then have a value of `field` that meets the condition. For `!=`, those that do not.
 fn range(rows: &[u8], field: IndexField<'_>, condition: &Condition) -> Range<Vec<u8>> {
     let mut value = Vec::new();
-    if condition.operator() == ConditionOperator::Prefix {
+    if condition.operator() == Prefix {
         value.push(TEXT);
         push_text(&mut value, &condition.value);
         value.truncate(value.len() - 2); // without the end of the text
@@ -264,20 +228,17 @@ fn range(rows: &[u8], field: IndexField<'_>, condition: &Condition) -> Range<Vec
             &Scalar::of_field(condition.value.as_bytes(), ""),
         );
     }
-    let same_type = &value[..1];
-    let (start, end) = match condition.operator() {
-        ConditionOperator::Equal | ConditionOperator::NotEqual | ConditionOperator::Prefix => {
-            (Bound::before(&value), Bound::after(&value))
-        }
-        ConditionOperator::Less => (Bound::before(same_type), Bound::before(&value)),
-        ConditionOperator::AtMost => (Bound::before(same_type), Bound::after(&value)),
-        ConditionOperator::Greater => (Bound::after(&value), Bound::after(same_type)),
-        ConditionOperator::AtLeast => (Bound::before(&value), Bound::after(same_type)),
-    };
     if field.is_descending {
-        end.inverted().key(rows)..start.inverted().key(rows)
-    } else {
-        start.key(rows)..end.key(rows)
+        invert(&mut value);
+    }
+    let equal = all_with([rows, &value].concat());
+    let same_type = all_with([rows, &value[..1]].concat());
+    match (condition.operator(), field.is_descending) {
+        (Equal | NotEqual | Prefix, _) => equal,
+        (Less, false) | (Greater, true) => same_type.start..equal.start,
+        (AtMost, false) | (AtLeast, true) => same_type.start..equal.end,
+        (Greater, false) | (Less, true) => equal.end..same_type.end,
+        (AtLeast, false) | (AtMost, true) => equal.start..same_type.end,
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::cmp::Ordering;
 
+use oprc_types::wire::ConditionOperator;
 use proptest::prelude::*;
 
 use super::*;

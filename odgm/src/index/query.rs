@@ -6,11 +6,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_types::id::ObjectId;
-use oprc_types::indexes::IndexField;
 use oprc_types::limits::{COUNT_STEP_MAX, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX};
 use oprc_types::wire::{Condition, Field, ObjectEntry, QueryMatch, QueryObjects};
 
-use super::keys::meets_condition;
+use super::keys::{field_of, meets_condition};
 use super::query_rows::RowMerge;
 use crate::commit::Head;
 use crate::error::OdgmError;
@@ -206,13 +205,5 @@ impl Reader {
             }
         }
         Ok(true)
-    }
-}
-
-fn field_of(condition: &Condition) -> IndexField<'_> {
-    IndexField {
-        path: &condition.field,
-        is_descending: false,
-        is_time: condition.is_time,
     }
 }

@@ -8,20 +8,16 @@ use std::collections::binary_heap::PeekMut;
 use std::collections::{BinaryHeap, VecDeque};
 use std::ops::Range;
 
+use oprc_types::id::ObjectId;
 use oprc_types::limits::{SCAN_BYTES_MAX, SCAN_OBJECTS_MAX};
 use oprc_types::wire::{ObjectEntry, QueryObjects};
 
-use super::definitions::CLASS_INDEXES;
 use super::keys::{invert, matching_ranges, push_field, row_key};
 use super::records::ClassIndexes;
 use crate::commit::Head;
 use crate::error::OdgmError;
 use crate::objects::reader::Reader;
-use crate::storage::group_state::decode;
-use crate::storage::read_meter;
-use crate::storage::scan::Scan;
-use crate::storage::state_db::total_order;
-use oprc_types::id::ObjectId;
+use crate::storage::scan::Records;
 
 /// Stands for the prefix of an index's rows in a scan.
 const SCAN_PREFIX: &[u8] = &[0];
@@ -30,11 +26,11 @@ const SCAN_PREFIX: &[u8] = &[0];
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Row {
     /// The row's key without its prefix, inverted if the index is read from its end. So positions ascend in the result.
-    pub(crate) position: Vec<u8>,
+    pub(super) position: Vec<u8>,
     /// The id of the object.
-    pub(crate) object: Vec<u8>,
+    pub(super) object: Vec<u8>,
     /// The place of the row's partition among the readers of the merge.
-    pub(crate) partition: usize,
+    pub(super) partition: usize,
     /// The place of the row's range in the merge.
     range: usize,
 }
@@ -51,7 +47,10 @@ pub(super) struct RowMerge<'r> {
 
 /// The remaining rows of one partition, in the order of the query.
 enum PartitionRows<'r> {
-    Stored { rows: Scan<'r>, prefix_bytes: usize },
+    Stored {
+        rows: Records<'r>,
+        prefix_bytes: usize,
+    },
     Computed(VecDeque<ScannedRow>),
 }
 
@@ -64,7 +63,7 @@ struct ScannedRow {
 impl<'r> RowMerge<'r> {
     /// Finds the first row of each partition. `None` if a partition does not have the whole index, or if its scan exceeds
     /// the limits.
-    pub(crate) fn open(
+    pub(super) fn open(
         readers: &'r [Reader],
         class: u64,
         query: &QueryObjects,
@@ -78,13 +77,13 @@ impl<'r> RowMerge<'r> {
                 reader.index_rows(class, query)?
             };
             let Some(rows) = rows else { return Ok(None) };
-            for rows in rows {
+            for mut rows in rows {
                 let mut row = Row {
                     partition,
                     range: ranges.len(),
                     ..Row::default()
                 };
-                if rows.copy_current(&mut row, query.is_reversed)? {
+                if rows.read_next(&mut row, query.is_reversed)? {
                     current.push(Reverse(row));
                 }
                 ranges.push(rows);
@@ -99,18 +98,17 @@ impl<'r> RowMerge<'r> {
     }
 
     /// The first of the remaining rows.
-    pub(crate) fn first(&self) -> Option<&Row> {
+    pub(super) fn first(&self) -> Option<&Row> {
         self.current.peek().map(|Reverse(row)| row)
     }
 
     /// Removes the first row.
-    pub(crate) fn advance(&mut self) -> Result<(), OdgmError> {
+    pub(super) fn advance(&mut self) -> Result<(), OdgmError> {
         let Some(mut first) = self.current.peek_mut() else {
             return Ok(());
         };
         let rows = &mut self.ranges[first.0.range];
-        rows.advance();
-        if rows.copy_current(&mut first.0, self.is_reversed)? {
+        if rows.read_next(&mut first.0, self.is_reversed)? {
             self.rows_read += 1;
         } else {
             PeekMut::pop(first);
@@ -125,37 +123,24 @@ impl<'r> RowMerge<'r> {
 }
 
 impl PartitionRows<'_> {
-    /// Copies the current row into the buffers of `row`. Returns `false` after the last one.
-    fn copy_current(&self, row: &mut Row, is_reversed: bool) -> Result<bool, OdgmError> {
-        let current = match self {
-            Self::Stored { rows, prefix_bytes } => {
-                rows.status()
-                    .map_err(OdgmError::database("read the state"))?;
-                rows.item()
-                    .map(|(key, object)| (&key[*prefix_bytes..], object))
+    /// Reads the next row into the buffers of `row`. Returns `false` after the last one.
+    fn read_next(&mut self, row: &mut Row, is_reversed: bool) -> Result<bool, OdgmError> {
+        let mut fill = |position: &[u8], object: &[u8]| {
+            position.clone_into(&mut row.position);
+            object.clone_into(&mut row.object);
+            if is_reversed {
+                invert(&mut row.position);
             }
+        };
+        let filled = match self {
+            Self::Stored { rows, prefix_bytes } => rows
+                .next_record()?
+                .map(|(key, object)| fill(&key[*prefix_bytes..], object)),
             Self::Computed(rows) => rows
-                .front()
-                .map(|first| (&first.key[SCAN_PREFIX.len()..], first.object.as_bytes())),
+                .pop_front()
+                .map(|next| fill(&next.key[SCAN_PREFIX.len()..], next.object.as_bytes())),
         };
-        let Some((key, object)) = current else {
-            return Ok(false);
-        };
-        read_meter::check()?;
-        read_meter::count(key.len() + object.len());
-        key.clone_into(&mut row.position);
-        object.clone_into(&mut row.object);
-        if is_reversed {
-            invert(&mut row.position);
-        }
-        Ok(true)
-    }
-
-    fn advance(&mut self) {
-        match self {
-            Self::Stored { rows, .. } => rows.advance(),
-            Self::Computed(rows) => drop(rows.pop_front()),
-        }
+        Ok(filled.is_some())
     }
 }
 
@@ -173,26 +158,22 @@ impl Reader {
         query: &QueryObjects,
     ) -> Result<Option<Vec<PartitionRows<'_>>>, OdgmError> {
         let space = self.space();
-        let Some(stored) = self.get(&space.class_indexes(class))? else {
+        let state = self.scan_source();
+        let indexes: ClassIndexes = state.get(&space.class_indexes(class))?.unwrap_or_default();
+        let mut built = indexes.items.iter().filter(|index| index.is_built);
+        let Some(index) = built.find(|index| index.definition == query.index) else {
             return Ok(None);
         };
-        let indexes: ClassIndexes = decode(&stored, CLASS_INDEXES)?;
-        let index = indexes
-            .items
-            .iter()
-            .find(|index| index.is_built && index.definition == query.index);
-        let Some(index) = index else { return Ok(None) };
         let prefix = space.index_rows_prefix(class, index.number);
-        let stored = |range| PartitionRows::Stored {
-            rows: self.rows(range, query.is_reversed),
-            prefix_bytes: prefix.len(),
-        };
-        Ok(Some(
-            remaining_rows(&prefix, query)
-                .into_iter()
-                .map(stored)
-                .collect(),
-        ))
+        let prefix_bytes = prefix.len();
+        let ranges = remaining_rows(&prefix, query).into_iter().map(|range| {
+            let mut rows = state.range(range);
+            if query.is_reversed {
+                rows = rows.reversed();
+            }
+            PartitionRows::Stored { rows, prefix_bytes }
+        });
+        Ok(Some(ranges.collect()))
     }
 
     /// Computes the rows that a query finds from all objects of the class, in the order of the query. `None` beyond
@@ -234,14 +215,6 @@ impl Reader {
             rows.reverse();
         }
         Ok(Some(PartitionRows::Computed(rows.into())))
-    }
-
-    /// An iterator over the keys of a range, at the first one, or at the last one if it is to run backwards.
-    fn rows(&self, range: Range<Vec<u8>>, is_reversed: bool) -> Scan<'_> {
-        let mut options = total_order(); // Prefix filters do not support the reverse order.
-        options.set_iterate_lower_bound(range.start.clone());
-        options.set_iterate_upper_bound(range.end.clone());
-        self.scan_source().scan_range(options, range, is_reversed)
     }
 }
 

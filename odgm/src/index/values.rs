@@ -12,21 +12,21 @@ use crate::state_machine::committed_state::CommittedState;
 
 /// The values of the distinct fields of some indexes.
 #[derive(Clone)]
-pub(crate) struct IndexValues<'i> {
+pub(super) struct IndexValues<'i> {
     fields: Vec<FieldValues<'i>>,
 }
 
 /// The values that indexes take from one field of the object.
 #[derive(Clone)]
-pub(crate) struct FieldValues<'i> {
-    pub(crate) key: &'i str,
+pub(super) struct FieldValues<'i> {
+    pub(super) key: &'i str,
     /// Each value as it is in a row.
     values: Vec<(IndexField<'i>, Vec<u8>)>,
 }
 
 impl<'i> IndexValues<'i> {
     /// Lists the fields of these indexes. Their values are not set yet.
-    pub(crate) fn new(indexes: impl IntoIterator<Item = &'i Index>) -> Self {
+    pub(super) fn new(indexes: impl IntoIterator<Item = &'i Index>) -> Self {
         let mut fields: Vec<FieldValues<'i>> = Vec::new();
         for field in indexes.into_iter().flat_map(Index::parsed_fields) {
             let key = field.key();
@@ -42,7 +42,7 @@ impl<'i> IndexValues<'i> {
         Self { fields }
     }
 
-    pub(crate) fn fields(&self) -> &[FieldValues<'i>] {
+    pub(super) fn fields(&self) -> &[FieldValues<'i>] {
         &self.fields
     }
 
@@ -51,7 +51,7 @@ impl<'i> IndexValues<'i> {
     }
 
     /// Sets all values to those of a stored object.
-    pub(crate) fn read(
+    pub(super) fn read(
         &mut self,
         state: &impl CommittedState,
         class: u64,
@@ -67,7 +67,7 @@ impl<'i> IndexValues<'i> {
     }
 
     /// The bytes that [`Self::read`] reads and parses.
-    pub(crate) fn stored_bytes(
+    pub(super) fn stored_bytes(
         &self,
         state: &impl CommittedState,
         class: u64,
@@ -82,7 +82,7 @@ impl<'i> IndexValues<'i> {
     }
 
     /// The values of the row in `index`, which is one of those given to [`Self::new`].
-    pub(crate) fn row(&self, index: &Index) -> Vec<u8> {
+    pub(super) fn row(&self, index: &Index) -> Vec<u8> {
         let mut row = Vec::new();
         for field in index.parsed_fields() {
             let mut all = self.fields.iter().flat_map(|known| &known.values);
@@ -96,7 +96,7 @@ impl<'i> IndexValues<'i> {
 
 impl FieldValues<'_> {
     /// Takes the values from the content of the field.
-    pub(crate) fn set(&mut self, content: Option<&[u8]>) {
+    pub(super) fn set(&mut self, content: Option<&[u8]>) {
         for (field, value) in &mut self.values {
             value.clear();
             push_field(value, *field, content);

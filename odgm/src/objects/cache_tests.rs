@@ -222,16 +222,16 @@ fn objects_of_a_purged_class_are_not_found() {
     let group = dir.group(1);
     create(&group, 1, "a");
     let mut batch = WriteBatch::default();
-    group
-        .put_purge(
-            &mut batch,
-            &PurgeClass {
-                class: 1,
-                revision: 9,
-                ..PurgeClass::default()
-            },
-        )
-        .unwrap();
+    crate::purge::put_purge(
+        &group,
+        &mut batch,
+        &PurgeClass {
+            class: 1,
+            revision: 9,
+            ..PurgeClass::default()
+        },
+    )
+    .unwrap();
     let newest = Reader::newest(group.clone());
     for _ in 0..3 {
         assert!(head(&newest, "a").is_some(), "the entry is not written");

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use oprc_types::catalog::CLUSTER_VERSION;
@@ -11,9 +12,12 @@ use super::*;
 use crate::commit::{Change, CommitReply, Rejection};
 use crate::locks::apply::{BeginLock, LockChange};
 use crate::messaging::Messages;
+use crate::messaging::Messages;
 use crate::messaging::apply::{Message, MessageTransaction, OutgoingMessage, purge_timers, send};
 use crate::messaging::keys as message_keys;
+use crate::messaging::keys as message_keys;
 use crate::messaging::queue_depths::QueueDepths;
+use crate::purge::reads::{locked_objects, timers_of_classes, unpurged_classes};
 use crate::storage::records::{AppliedRecord, CommitRecord, LogIdRecord};
 use crate::testing::{TestDataDir, applied, apply_at, commit, message_entry};
 
@@ -22,7 +26,7 @@ fn purge(group: &Arc<GroupState>, index: u64, purge: &PurgeClass) {
     let mut messages = MessageTransaction::new(&**group, group.space().group, index, 0);
     purge_timers(&mut messages, purge.class, &purge.timers).unwrap();
     let mut batch = WriteBatch::default();
-    group.put_purge(&mut batch, purge).unwrap();
+    put_purge(group, &mut batch, purge).unwrap();
     Messages(&group).put(&mut batch, messages);
     let last_applied = Some(LogIdRecord { term: 1, index });
     group
@@ -61,7 +65,7 @@ fn purged_class_is_empty_and_rejects_commits() {
         let second = commit("a", tag, Change::Replace, &[("x", Some("2"))]);
         applied(&group, index + 10, CommitRecord { class, ..second });
     }
-    assert_eq!(group.unpurged_classes().unwrap(), [1, 2, 3]);
+    assert_eq!(unpurged_classes(&group,).unwrap(), [1, 2, 3]);
     let step = PurgeClass {
         class: 2,
         revision: 9,
@@ -70,7 +74,7 @@ fn purged_class_is_empty_and_rejects_commits() {
     purge(&group, 20, &step);
     assert_eq!([1, 2, 3].map(|class| records(&group, class)), [3, 0, 3]);
     assert_eq!(
-        group.unpurged_classes().unwrap(),
+        unpurged_classes(&group,).unwrap(),
         [1, 2, 3],
         "timers may be left"
     );
@@ -82,7 +86,7 @@ fn purged_class_is_empty_and_rejects_commits() {
             ..step.clone()
         },
     );
-    assert_eq!(group.unpurged_classes().unwrap(), [1, 3]);
+    assert_eq!(unpurged_classes(&group,).unwrap(), [1, 3]);
     // a turn that began before the purge, and another leader that repeats the purge
     let late = apply_at(&group, 22, &[create(2, "b"), create(3, "b")]);
     assert_eq!(
@@ -92,7 +96,7 @@ fn purged_class_is_empty_and_rejects_commits() {
     assert!(matches!(late[1], CommitReply::Committed(_)));
     purge(&group, 23, &step);
     assert_eq!(
-        (group.unpurged_classes().unwrap(), records(&group, 2)),
+        (unpurged_classes(&group,).unwrap(), records(&group, 2)),
         (vec![1, 3], 0)
     );
 }
@@ -117,7 +121,7 @@ fn object_of_a_turn_that_ends_during_the_purge_is_deleted() {
         ..PurgeClass::default()
     };
     purge(&group, 2, &step);
-    assert_eq!(group.locked_objects(2, 9, usize::MAX).unwrap(), ["a"]);
+    assert_eq!(locked_objects(&group, 2, 9, usize::MAX).unwrap(), ["a"]);
     applied(
         &group,
         3,
@@ -136,7 +140,7 @@ fn object_of_a_turn_that_ends_during_the_purge_is_deleted() {
         },
     );
     assert_eq!(
-        (records(&group, 2), group.unpurged_classes().unwrap()),
+        (records(&group, 2), unpurged_classes(&group,).unwrap()),
         (0, vec![])
     );
 }
@@ -166,9 +170,7 @@ fn only_timers_of_the_class_are_deleted() {
     });
     let search = |classes: &[u64], from, items, bytes| {
         let classes: BTreeSet<u64> = classes.iter().copied().collect();
-        group
-            .timers_of_classes(&classes, from, items, bytes)
-            .unwrap()
+        timers_of_classes(&group, &classes, from, items, bytes).unwrap()
     };
     let both = search(&[1, 2], ReadyKey::default(), 99, usize::MAX).found;
     assert_eq!([both[&1].len(), both[&2].len()], [5, 5]);
@@ -259,7 +261,7 @@ fn class_with_only_a_schedule_is_found() {
         let key = group.space().message_record(&key);
         group.db.db.put(key, [8, 1]).unwrap();
     }
-    assert_eq!(group.classes_with_schedules().unwrap(), [2, 300]);
+    assert_eq!(unpurged_classes(&group,).unwrap(), [2, 300]);
 }
 
 #[test]
@@ -275,7 +277,7 @@ fn object_locks_of_one_entry_have_a_limited_size_with_their_timers() {
         let unchanged = commit(object, Tag::default(), Change::Keep, &[]);
         applied(&group, id, CommitRecord { hold, ..unchanged });
     }
-    let count = |bytes| group.locked_objects(1, 9, bytes).unwrap().len();
+    let count = |bytes| locked_objects(&group, 1, 9, bytes).unwrap().len();
     assert_eq!([300, 299, 1].map(count), [3, 2, 1]);
     message_entry(&group, 4, 1_000, |messages| {
         send(messages, 1, &OutgoingMessage::expiry("C", "c", 1, 9_000)).unwrap();

@@ -1,6 +1,18 @@
 //! The deletion of all that a class has stored.
+//!
+//! When the catalog has purged a class, the [`leader`] of each partition finds its data ([`reads`]) and proposes entries that
+//! [`apply`] deletes it with. The class goes through the states of [`records::PurgeState`]:
+//!
+//! 1. The first entry deletes objects, outcomes and indexes. From then on, only turns that hold their objects can commit.
+//! 2. Further entries give up these turns, and then delete timers.
+//! 3. The last entry repeats the deletions of the first one.
+//!
+//! Each entry may be repeated, so a new leader simply begins again.
 
-pub(crate) mod apply;
-pub(crate) mod leader;
+mod apply;
+mod leader;
+mod reads;
 pub(crate) mod records;
-pub(crate) mod unpurged_classes;
+
+pub(crate) use self::apply::put_purge;
+pub(crate) use self::leader::purge_classes;

@@ -130,7 +130,7 @@ impl PartitionApplier {
                 settle_purged(&mut messages, message)?;
             }
         }
-        state.put_purge(batch, purge)?;
+        crate::purge::put_purge(&state, batch, purge)?;
         self.wakeups = Messages(&state).put(batch, messages);
         Ok(())
     }
@@ -142,8 +142,7 @@ impl PartitionApplier {
         at: &LogId,
     ) -> Result<(), OdgmError> {
         self.is_changed = true;
-        self.state
-            .put_index_change(batch, change, numbers(at).position)
+        crate::index::put_index_change(&self.state, batch, change, numbers(at).position)
     }
 
     /// Lets others see the changes of an entry, once they are stored.

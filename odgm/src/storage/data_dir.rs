@@ -20,12 +20,13 @@ use crate::error::OdgmError;
 /// The directories of the two databases.
 pub(super) const DATABASES: [&str; 2] = ["log", "state"];
 
+const FORMAT: &str = "format";
 const CLUSTER: &str = "cluster";
 const PLEDGE: &str = "enlisted";
 const NODE_ID: &str = "node-id";
 const STARTS: &str = "starts";
 const START_WRITES: &str = "start-writes";
-pub(super) const RESTORING: &str = "restoring";
+const RESTORING: &str = "restoring";
 pub(super) const LOCK: &str = "lock";
 /// The end of the names of files that are being written.
 pub(super) const UNFINISHED: &str = ".new";
@@ -90,17 +91,9 @@ impl DataDir {
         create_with_parents(path).map_err(OdgmError::io("create", path))?;
         let lock = lock(path)?;
         warn_if_accessible(path)?;
-        if stored_format(path)?.is_none() {
-            write_durably(path, "format", &CLUSTER_VERSION.to_string())?;
-        }
-        if path.join(RESTORING).exists() {
-            return Err(OdgmError::InterruptedRestore {
-                path: path.to_owned(),
-            });
-        }
-        let node = read_node_id(path)?;
-        if let Some(node) = node {
-            check_databases(path, node)?;
+        let node = check_contents(path)?;
+        if !path.join(FORMAT).exists() {
+            write_durably(path, FORMAT, &CLUSTER_VERSION.to_string())?;
         }
         Ok(Self {
             path: path.to_owned(),
@@ -121,19 +114,13 @@ impl DataDir {
 
     /// The founder that this host is pledged to, if any.
     pub(crate) fn pledge(&self) -> Result<Option<BootstrapVote>, OdgmError> {
-        let path = self.path.join(PLEDGE);
-        let number = |text: Option<&str>| u64::from_str_radix(text.unwrap_or_default(), 16);
-        let Some(text) = read(&path)? else {
-            return Ok(None);
-        };
-        let mut words = text.split_whitespace();
-        match (number(words.next()), number(words.next())) {
-            (Ok(founder), Ok(attempt)) => Ok(Some(BootstrapVote { founder, attempt })),
-            _ => Err(OdgmError::corrupt(
-                path.display().to_string(),
-                "not a founder's id and its attempt",
-            )),
-        }
+        read(&self.path, PLEDGE, "a founder's id and attempt", |text| {
+            let (founder, attempt) = text.split_once(' ')?;
+            Some(BootstrapVote {
+                founder: hexadecimal(founder)?,
+                attempt: hexadecimal(attempt)?,
+            })
+        })
     }
 
     /// Stores or deletes the pledge durably.
@@ -161,16 +148,8 @@ impl DataDir {
     /// Counts a start durably, and returns it. By this number, other hosts recognize an old copy of the
     /// directory: its starts are counted already.
     pub(crate) fn count_start(&self) -> Result<HostStart, OdgmError> {
-        let path = self.path.join(STARTS);
-        let before = read(&path)?.map_or(Ok(0), |text| text.trim().parse::<u64>());
-        let before =
-            before.map_err(|error| OdgmError::corrupt(path.display().to_string(), error))?;
-        let number = before.checked_add(1).ok_or_else(|| {
-            OdgmError::corrupt(
-                path.display().to_string(),
-                "the number of starts has no successor",
-            )
-        })?;
+        let successor = |text: &str| text.parse::<u64>().ok()?.checked_add(1);
+        let number = read(&self.path, STARTS, "a number of starts", successor)?.unwrap_or(1);
         let start = HostStart {
             number,
             id: random_id(),
@@ -189,11 +168,9 @@ impl DataDir {
     ///
     /// Each start writes to the log. Otherwise an old copy that is started again and again would reach an accepted count.
     pub(crate) fn pin_writes(&self, writes: u64) -> Result<u64, OdgmError> {
-        let path = self.path.join(START_WRITES);
-        let stored = read(&path)?.map(|text| text.trim().parse::<u64>());
-        let stored = stored
-            .transpose()
-            .map_err(|error| OdgmError::corrupt(path.display().to_string(), error))?;
+        let stored: Option<u64> = read(&self.path, START_WRITES, "a number", |text| {
+            text.parse().ok()
+        })?;
         if let Some(stored) = stored.filter(|stored| *stored <= writes) {
             return Ok(stored);
         }
@@ -275,23 +252,28 @@ fn warn_if_accessible(path: &Path) -> Result<(), OdgmError> {
     Ok(())
 }
 
-fn check_databases(dir: &Path, node: NodeId) -> Result<(), OdgmError> {
-    let Some(missing) = missing_database(dir) else {
-        return Ok(());
-    };
-    tracing::error!(%node, missing, "a database is missing in the data directory");
-    Err(OdgmError::Incomplete {
-        path: dir.to_owned(),
-        missing,
-    })
-}
-
-/// The name of the first database that is missing.
-pub(super) fn missing_database(dir: &Path) -> Option<&'static str> {
-    // each RocksDB database has a file `CURRENT` from its creation on
-    DATABASES
-        .into_iter()
-        .find(|name| !dir.join(name).join("CURRENT").is_file())
+/// Checks that a host can start with the directory. Returns the node id; `None` before the first start has created the databases.
+pub(super) fn check_contents(dir: &Path) -> Result<Option<NodeId>, OdgmError> {
+    let path = dir.to_owned();
+    let format = read(dir, FORMAT, "a cluster version", |text| text.parse().ok())?;
+    if let Some(found) = format.filter(|found| *found != CLUSTER_VERSION) {
+        return Err(OdgmError::Format {
+            path,
+            found,
+            supported: CLUSTER_VERSION,
+        });
+    }
+    if dir.join(RESTORING).exists() {
+        return Err(OdgmError::InterruptedRestore { path });
+    }
+    let id = |text: &str| hexadecimal(text).filter(|id| *id != 0).map(NodeId);
+    let node = read(dir, NODE_ID, "a node id of 16 hexadecimal digits", id)?;
+    // Each RocksDB database has a file `CURRENT` from its creation on.
+    let is_missing = |name: &&str| !dir.join(name).join("CURRENT").is_file();
+    match DATABASES.into_iter().find(is_missing) {
+        Some(missing) if node.is_some() => Err(OdgmError::Incomplete { path, missing }),
+        _ => Ok(node),
+    }
 }
 
 fn lock(dir: &Path) -> Result<DirLock, OdgmError> {
@@ -314,56 +296,9 @@ fn lock(dir: &Path) -> Result<DirLock, OdgmError> {
     }
 }
 
-/// The cluster version of a directory; `None` if it is new.
-///
-/// # Errors
-/// This build does not support the version.
-pub(super) fn stored_format(dir: &Path) -> Result<Option<u32>, OdgmError> {
-    let path = dir.join("format");
-    let Some(text) = read(&path)? else {
-        return Ok(None);
-    };
-    let found = text
-        .trim()
-        .parse::<u32>()
-        .map_err(|error| OdgmError::corrupt(path.display().to_string(), error))?;
-    if found != CLUSTER_VERSION {
-        return Err(OdgmError::Format {
-            path: dir.to_owned(),
-            found,
-            supported: CLUSTER_VERSION,
-        });
-    }
-    Ok(Some(found))
-}
-
 /// The cluster that the host belongs to, if any.
 pub(super) fn read_cluster(dir: &Path) -> Result<Option<u64>, OdgmError> {
-    let path = dir.join(CLUSTER);
-    let invalid = || {
-        OdgmError::corrupt(
-            path.display().to_string(),
-            "not a cluster id of 16 hexadecimal digits",
-        )
-    };
-    read(&path)?
-        .map(|text| u64::from_str_radix(text.trim(), 16).map_err(|_| invalid()))
-        .transpose()
-}
-
-/// The node id; `None` before the first start has created the databases.
-pub(super) fn read_node_id(dir: &Path) -> Result<Option<NodeId>, OdgmError> {
-    let path = dir.join(NODE_ID);
-    let Some(text) = read(&path)? else {
-        return Ok(None);
-    };
-    match u64::from_str_radix(text.trim(), 16) {
-        Ok(id) if id != 0 => Ok(Some(NodeId(id))),
-        _ => Err(OdgmError::corrupt(
-            path.display().to_string(),
-            "not a node id of 16 hexadecimal digits",
-        )),
-    }
+    read(dir, CLUSTER, "a hexadecimal cluster id", hexadecimal)
 }
 
 /// A random number other than 0, for ids. The standard library seeds its hashers with the operating system's
@@ -372,12 +307,24 @@ pub(crate) fn random_id() -> u64 {
     RandomState::new().hash_one(std::process::id()).max(1)
 }
 
-fn read(path: &Path) -> Result<Option<String>, OdgmError> {
-    match fs::read_to_string(path) {
-        Ok(text) => Ok(Some(text)),
+/// Reads and parses a small file; `None` if it does not exist. `expected` describes its content in errors.
+fn read<T>(
+    dir: &Path,
+    name: &str,
+    expected: &str,
+    parse: impl FnOnce(&str) -> Option<T>,
+) -> Result<Option<T>, OdgmError> {
+    let path = dir.join(name);
+    let invalid = || OdgmError::corrupt(path.display().to_string(), format!("not {expected}"));
+    match fs::read_to_string(&path) {
+        Ok(text) => parse(text.trim()).map(Some).ok_or_else(invalid),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(OdgmError::io("read", path)(error)),
+        Err(error) => Err(OdgmError::io("read", &path)(error)),
     }
+}
+
+fn hexadecimal(text: &str) -> Option<u64> {
+    u64::from_str_radix(text, 16).ok()
 }
 
 /// Removes a file, if it exists.

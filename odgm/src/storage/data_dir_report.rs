@@ -7,10 +7,7 @@ use std::path::{Path, PathBuf};
 
 use oprc_types::id::NodeId;
 
-use super::data_dir::{
-    DATABASES, DIR_MODE, LOCK, RESTORING, UNFINISHED, missing_database, read_cluster, read_node_id,
-    stored_format,
-};
+use super::data_dir::{DATABASES, DIR_MODE, LOCK, UNFINISHED, check_contents, read_cluster};
 use super::disk_space::FreeSpace;
 use crate::error::OdgmError;
 
@@ -130,23 +127,10 @@ fn is_locked(dir: &Path) -> Result<bool, OdgmError> {
 }
 
 fn read_identity(dir: &Path) -> Result<HostIdentity, OdgmError> {
-    stored_format(dir)?;
-    if dir.join(RESTORING).exists() {
-        return Err(OdgmError::InterruptedRestore {
-            path: dir.to_owned(),
-        });
-    }
-    let node = read_node_id(dir)?;
-    match missing_database(dir) {
-        Some(missing) if node.is_some() => Err(OdgmError::Incomplete {
-            path: dir.to_owned(),
-            missing,
-        }),
-        _ => Ok(HostIdentity {
-            node,
-            cluster: read_cluster(dir)?,
-        }),
-    }
+    Ok(HostIdentity {
+        node: check_contents(dir)?,
+        cluster: read_cluster(dir)?,
+    })
 }
 
 #[cfg(test)]

@@ -115,15 +115,11 @@ impl DiskSpace {
         let Some(space) = FreeSpace::read(&self.dir, self.reserve_bytes) else {
             return;
         };
-        let FreeSpace {
-            free_bytes: free,
-            reserve_bytes: reserve,
-        } = space;
         *self.space.lock() = space;
         let mut level = self.level.lock();
-        let next = next_level(*level, free, reserve);
+        let next = next_level(*level, space.free_bytes, space.reserve_bytes);
         if next != *level {
-            log_change(*level, next, free);
+            log_change(*level, next, space.free_bytes);
             *level = next;
         }
     }

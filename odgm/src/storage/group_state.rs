@@ -16,11 +16,12 @@ use rocksdb::WriteBatch;
 use tokio::sync::watch;
 
 use super::database_snapshot::DatabaseSnapshot;
-use super::key_encoding::prefix_end;
+use super::key_encoding::{last_number, prefix_end};
 use super::key_layout::KeySpace;
+use super::read_meter::read_within;
 use super::records::{AppliedRecord, GenerationRecord, LogPartitions, NumberRecord};
-use super::state_db::{StateDb, scan_through, total_order};
-use super::state_key::StateKey;
+use super::scan;
+use super::state_db::StateDb;
 use super::usage_index::{UsageIndex, UsageTable};
 use crate::cluster::load_statistics::CommitRate;
 use crate::error::OdgmError;
@@ -28,7 +29,6 @@ use crate::events::EventNotify;
 use crate::locks::lock_index::LockIndex;
 use crate::messaging::notify::MessageNotify;
 use crate::objects::cache::CachedState;
-use crate::purge::unpurged_classes::UnpurgedClasses;
 
 /// The state of one group, or of one partition with a shared log, on this host.
 pub(crate) struct GroupState {
@@ -49,7 +49,6 @@ pub(crate) struct GroupState {
     pub(crate) holds: LockIndex,
     pub(crate) usage: UsageIndex,
     pub(crate) cached: CachedState,
-    pub(crate) unpurged: Mutex<UnpurgedClasses>,
     /// See `verification_state.rs`.
     pub(crate) quarantine: watch::Sender<Option<u64>>,
 }
@@ -65,11 +64,8 @@ pub(crate) struct StateView {
 impl GroupState {
     /// Opens the current generation of a group; a new group begins with generation 1. Deletes all others.
     pub(crate) fn open(db: &Arc<StateDb>, id: u64) -> Result<Self, OdgmError> {
-        let current: Option<GenerationRecord> = get(
-            db,
-            &KeySpace::generation_pointer(id),
-            "a generation pointer",
-        )?;
+        let current: Option<GenerationRecord> =
+            db.newest().get(&KeySpace::generation_pointer(id))?;
         let generation = current.map_or(FIRST_GENERATION, |current| current.generation);
         let state = Self {
             db: db.clone(),
@@ -84,7 +80,6 @@ impl GroupState {
             holds: LockIndex::default(),
             usage: UsageIndex::new(db.usage.clone()),
             cached: CachedState::new(&db.objects),
-            unpurged: Mutex::default(),
             quarantine: watch::Sender::new(None),
         };
         state.delete_other_generations()?;
@@ -114,22 +109,9 @@ impl GroupState {
     }
 
     fn load_usage(&self) -> Result<(), OdgmError> {
-        const WHAT: &str = "the usage of a class";
-        let prefix = self.space().class_usages_prefix();
-        let mut stored = self.db.records(scan_through(prefix.clone()));
-        stored.seek(&prefix);
-        let mut records = Vec::new();
-        while let Some((key, value)) = stored.item() {
-            let Some((_, StateKey::ClassUsage { class })) = StateKey::parse(key) else {
-                return Err(OdgmError::corrupt(WHAT, "its key"));
-            };
-            records.push((class, decode(value, WHAT)?));
-            stored.next();
-        }
-        stored
-            .status()
-            .map_err(OdgmError::database("read the state"))?;
-        self.usage.reset(records);
+        let stored = self.db.newest().prefix(self.space().class_usages_prefix());
+        let records = stored.map(|key, value| Ok((last_number(key)?, scan::decode(value)?)));
+        self.usage.reset(records.collect::<Result<_, _>>()?);
         Ok(())
     }
 
@@ -156,9 +138,13 @@ impl GroupState {
 
     /// The keys of the current generation.
     pub(crate) fn space(&self) -> KeySpace {
+        self.space_of(self.generation.load(Ordering::Acquire))
+    }
+
+    fn space_of(&self, generation: u64) -> KeySpace {
         KeySpace {
             group: self.id,
-            generation: self.generation.load(Ordering::Acquire),
+            generation,
         }
     }
 
@@ -174,12 +160,13 @@ impl GroupState {
 
     /// The last applied entry and the membership.
     pub(crate) fn applied(&self) -> Result<AppliedRecord, OdgmError> {
-        checked(get(&self.db, &self.space().applied_state(), APPLIED_STATE)?)
+        checked(self.db.newest().get(&self.space().applied_state())?)
     }
 
     /// The partitions that use this group as their log, by the state in `space`. Empty for the catalog.
     pub(crate) fn log_partitions(&self, space: KeySpace) -> Result<LogPartitions, OdgmError> {
-        Ok(get(&self.db, &space.log_partitions(), "the partitions of a log")?.unwrap_or_default())
+        let stored = self.db.newest().get(&space.log_partitions())?;
+        Ok(stored.unwrap_or_default())
     }
 
     /// Same as [`Self::applied`], as of a database snapshot.
@@ -187,15 +174,7 @@ impl GroupState {
         snapshot: &DatabaseSnapshot,
         space: KeySpace,
     ) -> Result<AppliedRecord, OdgmError> {
-        let bytes = snapshot
-            .view()
-            .get_pinned(space.applied_state())
-            .map_err(OdgmError::database("read the state"))?;
-        checked(
-            bytes
-                .map(|bytes| decode(&bytes, APPLIED_STATE))
-                .transpose()?,
-        )
+        checked(snapshot.source().get(&space.applied_state())?)
     }
 
     /// Writes the changes of an entry together with its position in the log, so that no crash can separate
@@ -225,10 +204,7 @@ impl GroupState {
         let mut next = self.next_generation.lock();
         let generation = (newest + 1).max(*next);
         *next = generation + 1;
-        Ok(KeySpace {
-            group: self.id,
-            generation,
-        })
+        Ok(self.space_of(generation))
     }
 
     /// Makes a generation with an installed snapshot the current one. The pointer and the last applied entry
@@ -301,72 +277,54 @@ impl GroupState {
     /// Deletes the generations before the current one. [`Self::activate`] does not do this, because readers may still use
     /// them for a moment.
     pub(crate) fn delete_replaced_generations(&self) -> Result<(), OdgmError> {
-        let first = KeySpace {
-            group: self.id,
-            generation: FIRST_GENERATION,
-        }
-        .prefix();
-        let current = self.space().prefix();
-        let mut options = total_order();
-        options.set_iterate_upper_bound(current.clone());
-        let mut keys = self.db.records(options);
-        keys.seek(&first);
-        if keys.valid() {
-            self.db.delete_range(&first, &current)?;
-        }
-        keys.status().map_err(OdgmError::database("read the state"))
+        let current = self.space().generation;
+        self.delete_generations(|generation| generation < current)?;
+        Ok(())
     }
 
     /// Deletes replaced generations and those of interrupted installations, and returns the highest number
     /// found.
     fn delete_other_generations(&self) -> Result<u64, OdgmError> {
-        let current = self.space();
-        let mut options = total_order();
-        options.set_iterate_upper_bound(KeySpace::group_prefix(self.id + 1));
-        let mut keys = self.db.records(options);
-        let mut newest = current.generation;
-        keys.seek(
-            KeySpace {
-                group: self.id,
-                generation: 1,
+        let current = self.space().generation;
+        Ok(current.max(self.delete_generations(|generation| generation != current)?))
+    }
+
+    /// Returns the highest generation that had records.
+    fn delete_generations(&self, is_unused: impl Fn(u64) -> bool) -> Result<u64, OdgmError> {
+        let group = KeySpace::group_prefix(self.id);
+        let stored = self.db.newest().numbers_after(&group)?;
+        for &generation in &stored {
+            // The pointer to the current generation is stored before the first one.
+            if generation >= FIRST_GENERATION && is_unused(generation) {
+                self.db.delete_prefix(self.space_of(generation).prefix())?;
             }
-            .prefix(),
-        );
-        while let Some((space, _)) = keys.key().and_then(StateKey::parse) {
-            newest = newest.max(space.generation);
-            if space != current {
-                self.db.delete_prefix(space.prefix())?;
-            }
-            keys.seek(
-                KeySpace {
-                    generation: space.generation + 1,
-                    ..space
-                }
-                .prefix(),
-            );
         }
-        keys.status()
-            .map_err(OdgmError::database("read the state"))?;
-        Ok(newest)
+        Ok(stored.last().copied().unwrap_or(0))
+    }
+
+    /// Runs a search. If it turns out long, it is stopped and repeated on a thread that may block.
+    pub(crate) async fn run_search<T: Send + 'static>(
+        self: &Arc<Self>,
+        search: impl Fn(&Self) -> Result<T, OdgmError> + Send + 'static,
+    ) -> Result<T, OdgmError> {
+        if let Some(found) = read_within(SHORT_SEARCH_BYTES_MAX, || search(self.as_ref())) {
+            return found;
+        }
+        let state = self.clone();
+        tokio::task::spawn_blocking(move || search(state.as_ref()))
+            .await
+            .map_err(|error| OdgmError::raft("search the state", self.space().group, error))?
     }
 
     /// Up to `limit` keys that begin with `prefix`, which must contain a class number.
     pub(crate) fn keys(&self, prefix: &[u8], limit: usize) -> Result<Vec<Vec<u8>>, OdgmError> {
-        let mut options = scan_through(prefix.to_vec());
-        options.fill_cache(false);
-        let range = prefix.to_vec()..prefix_end(prefix.to_vec()).unwrap_or_default();
-        let mut stored = self.db.newest().scan_range(options, range, false);
-        let mut keys = Vec::new();
-        while let Some(key) = stored.key().filter(|_| keys.len() < limit) {
-            keys.push(key.to_vec());
-            stored.advance();
-        }
-        stored
-            .status()
-            .map_err(OdgmError::database("read the state"))?;
-        Ok(keys)
+        let stored = self.db.newest().prefix(prefix.to_vec());
+        stored.keys().take(limit).collect()
     }
 }
+
+/// A search that counts more in the read meter leaves the threads of the runtime. This is about a millisecond.
+const SHORT_SEARCH_BYTES_MAX: u64 = 128 * 1024;
 
 /// The generation of a new group.
 pub(crate) const FIRST_GENERATION: u64 = 1;

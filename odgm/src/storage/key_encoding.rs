@@ -3,6 +3,8 @@
 //! Numbers are big-endian. Text inside a key is escaped: the byte `00` becomes `00 ff`, and `00 00` ends the
 //! text. So no text is a prefix of another one, and keys sort like the plain text.
 
+use crate::error::OdgmError;
+
 const ESCAPE: u8 = 0x00;
 const ESCAPED_ZERO: u8 = 0xff;
 const ESCAPED_END: u8 = 0x00;
@@ -50,6 +52,12 @@ pub(super) fn take_number(key: &mut &[u8]) -> Option<u64> {
     let (number, rest) = key.split_first_chunk::<8>()?;
     *key = rest;
     Some(u64::from_be_bytes(*number))
+}
+
+/// The number at the end of a key.
+pub(crate) fn last_number(key: &[u8]) -> Result<u64, OdgmError> {
+    let number = key.last_chunk().copied().map(u64::from_be_bytes);
+    number.ok_or_else(|| OdgmError::corrupt("a state key", "its length"))
 }
 
 /// The first key after all keys that begin with `prefix`. `None` if no key can follow them.

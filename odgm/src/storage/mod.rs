@@ -24,7 +24,6 @@ pub(crate) mod key_layout;
 mod log_db;
 pub(crate) mod log_keys;
 pub(crate) mod log_writer;
-mod long_search;
 mod partition_states;
 mod range_deletion;
 #[cfg(test)]

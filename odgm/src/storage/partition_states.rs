@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
-use super::group_state::{GroupState, StateView, get};
+use super::group_state::{GroupState, StateView};
 use super::key_layout::KeySpace;
 use super::records::{GenerationRecord, NO_LOG};
 use super::state_db::StateDb;
@@ -47,26 +47,24 @@ struct Claim {
     state: Weak<GroupState>,
 }
 
+impl Claim {
+    fn new(log: u64) -> Self {
+        let state = Weak::new();
+        Self { log, state }
+    }
+}
+
 impl PartitionStates {
     /// Reads which log changes each partition. Deletes the data of partitions that have no log here any longer.
     pub(crate) fn open(db: &Arc<StateDb>) -> Result<Self, OdgmError> {
         let mut claims = HashMap::new();
         for partition in db.groups()? {
-            let current: Option<GenerationRecord> = get(
-                db,
-                &KeySpace::generation_pointer(partition),
-                "a generation pointer",
-            )?;
+            let pointer = KeySpace::generation_pointer(partition);
+            let current: Option<GenerationRecord> = db.newest().get(&pointer)?;
             match current.and_then(|current| current.log) {
                 None => {} // a group
                 Some(NO_LOG) => db.delete_prefix(KeySpace::group_prefix(partition).to_vec())?,
-                Some(log) => drop(claims.insert(
-                    partition,
-                    Claim {
-                        log,
-                        state: Weak::new(),
-                    },
-                )),
+                Some(log) => drop(claims.insert(partition, Claim::new(log))),
             }
         }
         Ok(Self {
@@ -84,10 +82,7 @@ impl PartitionStates {
             return false;
         }
         for partition in partitions {
-            claims.entry(*partition).or_insert(Claim {
-                log,
-                state: Weak::new(),
-            });
+            claims.entry(*partition).or_insert(Claim::new(log));
         }
         true
     }
@@ -112,13 +107,8 @@ impl PartitionStates {
 
     /// Records that a log was split. Keeps its state `before` until [`Self::end_splits`].
     pub(crate) fn begin_split(&self, log: u64, new_log: u64, before: StateView) {
-        self.splits.lock().insert(
-            log,
-            LogSplit {
-                new_log,
-                before: Some(before),
-            },
-        );
+        let before = Some(before);
+        self.splits.lock().insert(log, LogSplit { new_log, before });
     }
 
     /// Like [`Self::begin_split`], for a log that starts after the split.

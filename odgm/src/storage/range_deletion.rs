@@ -32,15 +32,11 @@ impl StateDb {
 
     /// The keys that begin with `prefix`. `None` at the limit of the read, or after an error: unreadable data can be deleted too.
     fn list_metered(&self, prefix: &[u8]) -> Option<Vec<Vec<u8>>> {
-        let mut records = self.newest().scan(prefix.to_vec(), prefix.to_vec());
-        let mut keys = Vec::new();
-        while let Some((key, value)) = records.item() {
+        let keys = self.newest().prefix(prefix.to_vec()).map(|key, _| {
             // The key also counts as a deleted one, so that a repeated deletion stays within the limit.
-            read_meter::count(key.len() + value.len() + SKIPPED_KEY_BYTES as usize);
-            read_meter::check().ok()?;
-            keys.push(key.to_vec());
-            records.advance();
-        }
-        records.status().is_ok().then_some(keys)
+            read_meter::count(SKIPPED_KEY_BYTES as usize);
+            Ok(key.to_vec())
+        });
+        keys.collect::<Result<_, _>>().ok()
     }
 }

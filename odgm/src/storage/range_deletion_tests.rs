@@ -5,7 +5,6 @@
 
 use oprc_types::catalog::Index;
 use oprc_types::limits::KIB;
-use rocksdb::perf::{PerfContext, PerfMetric};
 use rocksdb::properties::{AGGREGATED_TABLE_PROPERTIES, NUM_ENTRIES_ACTIVE_MEM_TABLE};
 use rocksdb::{DB, WriteBatch};
 
@@ -34,7 +33,7 @@ fn define(group: &GroupState, class: u64, revision: u64) {
         operation: Some(IndexOperation::Define(DefineIndexes { revision, indexes })),
     };
     write(group, |batch| {
-        group.put_index_change(batch, &change, revision).unwrap();
+        crate::index::put_index_change(group, batch, &change, revision).unwrap();
     });
 }
 
@@ -47,7 +46,9 @@ fn purge(group: &GroupState, class: u64) {
             is_last,
             ..PurgeClass::default()
         };
-        write(group, |batch| group.put_purge(batch, &step).unwrap());
+        write(group, |batch| {
+            crate::purge::put_purge(group, batch, &step).unwrap()
+        });
     }
 }
 
@@ -126,34 +127,4 @@ fn write_buffers_hold_a_limited_number_of_range_tombstones() {
     let most = [&dir.store.state.db, &dir.store.log.db].map(most_buffered);
     // The buffers also have a few records of the new group.
     assert!(most.iter().all(|most| *most < 300), "{most:?}");
-}
-
-#[test]
-fn records_of_purged_classes_are_read_once() {
-    let dir = TestDataDir::new();
-    let group = dir.group(1);
-    for class in 1..=50 {
-        define(&group, class, 1);
-    }
-    for class in 2..=50 {
-        purge(&group, class);
-    }
-    let search = || {
-        let mut counters = PerfContext::default();
-        counters.reset();
-        let classes = group.unpurged_classes().unwrap();
-        (classes, counters.metric(PerfMetric::IterReadBytes))
-    };
-    let (classes, read_bytes) = search();
-    assert_eq!(classes, [1]);
-    assert!(read_bytes > 0);
-    define(&group, 51, 1);
-    purge(&group, 1);
-    assert_eq!(search(), (vec![51], 0));
-
-    // A snapshot brings classes that no entry has named here.
-    let next = group.new_generation().unwrap();
-    write(&group, |batch| batch.put(next.class_revision(52), []));
-    group.activate(next, &AppliedRecord::default()).unwrap();
-    assert!(search().0.contains(&52));
 }

@@ -24,11 +24,14 @@ use prost::Message;
 use rocksdb::{DBPinnableSlice, ErrorKind, ReadOptions, Snapshot};
 
 use super::dense_deletions::SKIPPED_KEYS_MAX;
-use super::key_encoding::prefix_end;
+use super::key_encoding::{last_number, prefix_end};
 use super::key_layout::STATE_PREFIX_BYTES;
 use super::read_meter::{self, SKIPPED_KEY_BYTES, skipped_keys};
 use super::state_db::{StateDb, StateIterator, scan_through};
 use crate::error::OdgmError;
+
+/// Sorts after all keys of the state.
+const LAST_KEY: [u8; STATE_PREFIX_BYTES] = [u8::MAX; STATE_PREFIX_BYTES];
 
 /// A key and its value.
 pub(crate) type RawRecord<'r> = (&'r [u8], &'r [u8]);
@@ -55,8 +58,20 @@ impl<'db> ScanSource<'db> {
 
     /// The records whose keys begin with `prefix`.
     pub(crate) fn prefix(self, prefix: Vec<u8>) -> Records<'db> {
-        let end = prefix_end(prefix.clone()).unwrap_or_default();
+        let end = prefix_end(prefix.clone()).unwrap_or_else(|| LAST_KEY.to_vec());
         self.range(prefix..end)
+    }
+
+    /// The distinct numbers that follow `prefix` in keys, in order. It reads one record for each of them.
+    pub(crate) fn numbers_after(self, prefix: &[u8]) -> Result<Vec<u64>, OdgmError> {
+        let mut records = self.prefix(prefix.to_vec());
+        let mut numbers = Vec::new();
+        while let Some((key, _)) = records.next_record()? {
+            let through_number = key.get(..prefix.len() + 8).unwrap_or_default().to_vec();
+            numbers.push(last_number(&through_number)?);
+            records.seek(prefix_end(through_number).unwrap_or_else(|| LAST_KEY.to_vec()));
+        }
+        Ok(numbers)
     }
 
     /// The records of a range of keys, which may span classes and groups. Its start selects the column family.

@@ -25,7 +25,7 @@ use super::disk_space::DiskSpace;
 use super::failure_latch::Poison;
 use super::horizon::ExpiryFilter;
 use super::key_encoding::prefix_end;
-use super::key_layout::{KeySpace, group_of_state_key, is_expiring};
+use super::key_layout::{KeySpace, is_expiring};
 use super::rocksdb_options::{self, CacheReads, SharedOptions};
 use super::usage_index::UsageTable;
 use crate::error::OdgmError;
@@ -288,31 +288,13 @@ impl StateDb {
 
     /// Whether the database has any record of a group.
     pub(crate) fn contains_group(&self, group: u64) -> Result<bool, OdgmError> {
-        let mut keys = self.records(total_order());
-        keys.seek(KeySpace::group_prefix(group));
-        let found = keys.key().and_then(group_of_state_key) == Some(group);
-        keys.status()
-            .map_err(OdgmError::database("read the state"))?;
-        Ok(found)
+        let mut records = self.newest().prefix(KeySpace::group_prefix(group).to_vec());
+        Ok(records.next_record()?.is_some())
     }
 
     /// All groups that the database has records of, in order.
     pub(crate) fn groups(&self) -> Result<Vec<u64>, OdgmError> {
-        let mut keys = self.records(total_order());
-        let mut groups = Vec::new();
-        keys.seek_to_first();
-        while let Some(key) = keys.key() {
-            let group = group_of_state_key(key)
-                .ok_or_else(|| OdgmError::corrupt("a state key", "its length"))?;
-            groups.push(group);
-            let Some(next) = group.checked_add(1) else {
-                break;
-            };
-            keys.seek(KeySpace::group_prefix(next));
-        }
-        keys.status()
-            .map_err(OdgmError::database("read the state"))?;
-        Ok(groups)
+        self.newest().numbers_after(&[])
     }
 }
 

@@ -12,7 +12,6 @@ use crate::catalog::{CatalogKey, CatalogWrite};
 use crate::commit::StoredOutcome;
 use crate::error::OdgmError;
 use crate::idempotency::read_outcome;
-use crate::index::definitions::CLASS_INDEXES;
 use crate::index::keys::row_key;
 use crate::index::records::ClassIndexes;
 use crate::objects::record::ObjectRecord;
@@ -61,7 +60,6 @@ impl GroupState {
                 }
                 StateWrite::SetClassRevision { class, revision } => {
                     self.cached.begin_write().revisions.remove(&class);
-                    self.unpurged.lock().classes.insert(class);
                     batch.put(
                         space.class_revision(class),
                         NumberRecord { value: revision }.encode_to_vec(),
@@ -159,7 +157,7 @@ impl CommittedState for GroupState {
             class,
             || {
                 let key = self.space().class_indexes(class);
-                let indexes = get::<ClassIndexes>(&self.db, &key, CLASS_INDEXES)?;
+                let indexes = get::<ClassIndexes>(&self.db, &key, "the indexes of a class")?;
                 Ok(Arc::new(indexes.unwrap_or_default()))
             },
         )

@@ -1,0 +1,114 @@
+//! Finds what is left of purged classes in a partition.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::records::{ClassRevisionRecord, PurgeState};
+use crate::error::OdgmError;
+use crate::messaging::apply::{DeadLetterKey, DeadLetterRecord, ReadyKey, TimerTotals};
+use crate::messaging::{Messages, keys};
+use crate::storage::GroupState;
+use crate::storage::key_encoding::{last_number, take_text};
+use crate::storage::scan::decode;
+
+/// A part of a partition's timers.
+pub(super) struct TimerScan {
+    /// The timers of the searched classes, by class.
+    pub(super) found: BTreeMap<u64, Vec<ReadyKey>>,
+    /// Where to continue; `None` at the end.
+    pub(super) next: Option<ReadyKey>,
+}
+
+/// A dead letter without its content.
+pub(super) struct DeadLetterOwner {
+    /// Its key in the state.
+    pub(super) key: Vec<u8>,
+    /// The name of its class.
+    pub(super) name: String,
+    /// The number of its class, if it is bound to one.
+    pub(super) class: Option<u64>,
+    pub(super) letter: DeadLetterKey,
+}
+
+/// The classes with commits or schedules here, whose data no purge has deleted completely.
+pub(super) fn unpurged_classes(state: &GroupState) -> Result<Vec<u64>, OdgmError> {
+    // A class may have no commit in the partition of its schedule.
+    let mut classes = classes_with(state, keys::SCHEDULE)?;
+    let prefix = state.space().class_revisions_prefix();
+    let mut revisions = state.db.newest().prefix(prefix);
+    while let Some((key, value)) = revisions.next_record()? {
+        if decode::<ClassRevisionRecord>(value)?.purge() != PurgeState::Complete {
+            classes.push(last_number(key)?);
+        }
+    }
+    Ok(classes)
+}
+
+/// The classes with message records of a kind whose keys continue with the number of the class.
+pub(super) fn classes_with(state: &GroupState, kind: &[u8]) -> Result<Vec<u64>, OdgmError> {
+    let prefix = state.space().message_record(kind);
+    state.db.newest().numbers_after(&prefix)
+}
+
+/// The ids of up to `limit` objects of a class that are held by turns. The turns and the timers of these objects have up to
+/// `bytes_max` together, unless there is only one.
+pub(super) fn locked_objects(
+    state: &GroupState,
+    class: u64,
+    limit: usize,
+    bytes_max: usize,
+) -> Result<Vec<String>, OdgmError> {
+    let space = state.space();
+    let prefix = space.class_object_locks_prefix(class);
+    let mut objects = Vec::new();
+    let mut bytes = 0;
+    for key in state.keys(&prefix, limit)? {
+        let object = take_text(&mut &key[prefix.len()..])
+            .ok_or_else(|| OdgmError::corrupt("a durable turn", "its key"))?;
+        let totals = space.message_record(&keys::timer_totals(class, &object));
+        let timers: TimerTotals = state.db.newest().get(&totals)?.unwrap_or_default();
+        bytes += state.holds.turn_bytes(class, &object) + timers.bytes as usize;
+        if bytes > bytes_max && !objects.is_empty() {
+            break;
+        }
+        objects.push(object);
+    }
+    Ok(objects)
+}
+
+/// Searches a page of timers, from `from` on, for those that objects of `classes` have set.
+pub(super) fn timers_of_classes(
+    state: &GroupState,
+    classes: &BTreeSet<u64>,
+    from: ReadyKey,
+    items: usize,
+    bytes: usize,
+) -> Result<TimerScan, OdgmError> {
+    let timers = Messages(state).timer_entries(from..ReadyKey::END, items, bytes)?;
+    let mut found = BTreeMap::<u64, Vec<ReadyKey>>::new();
+    for timer in timers.iter().filter(|timer| classes.contains(&timer.class)) {
+        found.entry(timer.class).or_default().push(timer.key);
+    }
+    let next = timers.last().map(|last| last.key.successor());
+    Ok(TimerScan { found, next })
+}
+
+/// A page of the dead letters of all classes after a key, and whether more follow.
+pub(super) fn dead_letter_owners(
+    state: &GroupState,
+    after: &[u8],
+    items: usize,
+    bytes: usize,
+) -> Result<(Vec<DeadLetterOwner>, bool), OdgmError> {
+    let space = state.space();
+    let prefix = space.message_record(keys::DEAD_LETTER);
+    let letters = state.db.newest().prefix(prefix).after(after).uncached();
+    letters.page(items, bytes, |key, value| {
+        let DeadLetterRecord { message, .. } = decode(value)?;
+        Ok(DeadLetterOwner {
+            key: key.to_vec(),
+            class: message.bound_class(),
+            name: message.class,
+            letter: keys::parse_dead_letter(key)?,
+        })
+    })
+}

@@ -17,6 +17,8 @@ pub(crate) mod field_times;
 pub(crate) mod garbage_collector;
 #[cfg(test)]
 mod large_value_tests;
+#[cfg(test)]
+mod operation_count_tests;
 pub(crate) mod reader;
 #[cfg(test)]
 mod reader_tests;

@@ -34,7 +34,11 @@ fn read_is_one_get_and_then_none() {
     let read = || {
         let reader = Reader::object_snapshot(&restarted, 1, &id("a")).unwrap();
         assert_eq!(fields(&reader, "a"), pairs(&[("value", "1000")]));
-        let snapshots = dir.store.state.db.property_int_value("rocksdb.num-snapshots");
+        let snapshots = dir
+            .store
+            .state
+            .db
+            .property_int_value("rocksdb.num-snapshots");
         assert_eq!(snapshots.unwrap(), Some(0));
     };
     assert_eq!(operations(&dir, read), [0, 0, 1]);
@@ -58,7 +62,10 @@ fn increment_is_about_three_puts_and_no_delete() {
         });
         let [puts, deletes, gets] = operations(&dir, || apply_at(&group, index, &commits));
         let objects_and_outcomes = 3 + 4;
-        assert!((1..=PUTS_OF_ENTRY).contains(&(puts - objects_and_outcomes)), "{puts}");
+        assert!(
+            (1..=PUTS_OF_ENTRY).contains(&(puts - objects_and_outcomes)),
+            "{puts}"
+        );
         assert_eq!(deletes, 0);
         // Each commit looks for an earlier outcome of its call, and the test reads the bounds of the event log.
         assert!(gets <= 4 + 2, "{gets}");
@@ -73,7 +80,10 @@ fn small_object_leaves_no_garbage() {
     for (index, change) in (1..).zip([Change::Merge, Change::Replace, Change::Delete]) {
         tag = applied(&group, index, commit("a", tag, change, &[("x", Some("1"))]));
     }
-    for prefix in [group.space().class_prefix(1), group.space().orphans_prefix()] {
+    for prefix in [
+        group.space().class_prefix(1),
+        group.space().orphans_prefix(),
+    ] {
         assert_eq!(group.db().newest().prefix(prefix).keys().count(), 0);
     }
 }

@@ -18,7 +18,7 @@ use crate::messaging::apply::{
     purge_timers, send_parked_timers, settle_purged,
 };
 use crate::purge::records::PurgeClass;
-use crate::state_machine::{BatchApplier, EntryNumbers, PartitionBatch, StateWrite};
+use crate::state_machine::{AppliedBatch, BatchApplier, EntryNumbers, StateWrite};
 use crate::storage::GroupState;
 use crate::storage::records::CommitBatch;
 
@@ -51,34 +51,18 @@ impl PartitionApplier {
         &self.state
     }
 
-    /// Applies the remaining commits of `begun`, and adds all writes to the batch of their entry. Returns the replies.
-    pub(super) fn finish_commits(
+    /// Adds the writes of applied commits to the batch of their entry. Returns the replies.
+    pub(super) fn put_commits(
         &mut self,
         batch: &mut WriteBatch,
-        begun: PartitionBatch<'_, '_, GroupState>,
+        applied: AppliedBatch<'_, '_>,
         at: &LogId,
     ) -> Result<Vec<CommitReply>, OdgmError> {
-        let PartitionBatch {
-            applier,
-            mut messages,
-        } = begun;
-        let (writes, replies) = applier.finish(&mut messages)?;
-        self.put_commits(batch, &writes, &replies, messages, at)?;
-        Ok(replies)
-    }
-
-    fn put_commits(
-        &mut self,
-        batch: &mut WriteBatch,
-        writes: &[StateWrite<'_>],
-        replies: &[CommitReply],
-        messages: MessageTransaction<'_>,
-        at: &LogId,
-    ) -> Result<(), OdgmError> {
+        let (writes, messages, replies) = (&applied.writes, applied.messages, applied.replies);
         self.is_changed = true;
         let state = &self.state;
         let sequences_after = numbers(at).sequences_after;
-        state.db().counters.count_commits(replies);
+        state.db().counters.count_commits(&replies);
         let committed = replies
             .iter()
             .filter(|reply| matches!(reply, CommitReply::Committed(_)));
@@ -93,7 +77,7 @@ impl PartitionApplier {
         {
             self.garbage.notify_one();
         }
-        Ok(())
+        Ok(replies)
     }
 
     pub(super) fn apply_messages(
@@ -168,10 +152,10 @@ pub(super) fn begin_commits<'s, 'a>(
     state: &'s GroupState,
     commits: &'a CommitBatch,
     at: &LogId,
-) -> Result<PartitionBatch<'s, 'a, GroupState>, OdgmError> {
+) -> Result<BatchApplier<'s, 'a, GroupState>, OdgmError> {
     let messages = begin_messages(state, at, commits.now_ms);
-    let applier = BatchApplier::new(state, commits, at.leader_id.term, numbers(at).position)?;
-    Ok(PartitionBatch { applier, messages })
+    let position = numbers(at).position;
+    BatchApplier::new(state, messages, commits, at.leader_id.term, position)
 }
 
 /// Begins the changes that the entry `at` makes to the partition's messages.

@@ -172,7 +172,7 @@ impl SharedLog {
         for (begun, commits) in batches.into_iter().zip(&commits.partitions) {
             match (self.partitions.get_mut(&commits.partition), begun) {
                 (Some(partition), Some(begun)) => {
-                    replies.extend(partition.finish_commits(batch, begun, at)?);
+                    replies.extend(partition.put_commits(batch, begun.finish()?, at)?);
                 }
                 _ => replies.extend(reject_moved(&commits.batch, at)),
             }

@@ -23,6 +23,7 @@ use oprc_types::wire::Tag;
 
 use super::class_usage::object_bytes_after;
 use super::committed_state::CommittedState;
+use super::entry_state::EntryState;
 use super::state_write::StateWrite;
 use crate::commit::{Change, CommitReply, Head, Rejection};
 use crate::error::OdgmError;
@@ -34,29 +35,21 @@ use crate::messaging::apply::{MessageTransaction, ReadyKey};
 use crate::objects::apply::next_head;
 use crate::storage::records::CommitRecord;
 
-/// Applies a commit that has passed the fences. Returns the object's head after it, with which the caller changes
-/// the object itself. `old_values_bytes` is the size of the old
+/// Applies a commit that has passed the fences. Returns the object's version after it. `old_values_bytes` is the size of the old
 /// values that it may still read. `new_number` was never used before in this partition; a new object takes it as its
 /// incarnation.
 pub(super) fn apply_to<'a>(
-    state: &(impl CommittedState + ObjectLocks),
+    state: &mut EntryState<'_, 'a, impl CommittedState + ObjectLocks>,
     messages: &mut MessageTransaction<'_>,
     commit: &'a CommitRecord,
-    target: Target,
     old_values_bytes: &mut usize,
     new_number: u64,
     writes: &mut Vec<StateWrite<'a>>,
-) -> Result<Option<Head>, OdgmError> {
-    let Target {
-        change,
-        head: before,
-        is_new_revision,
-    } = target;
-    if is_new_revision {
-        writes.push(StateWrite::SetClassRevision {
-            class: commit.class,
-            revision: commit.revision,
-        });
+) -> Result<Option<Tag>, OdgmError> {
+    let (class, revision, change) = (commit.class, commit.revision, commit.change());
+    let before = state.head(class, &commit.object)?;
+    if revision > state.class_revision(class)? {
+        writes.push(StateWrite::SetClassRevision { class, revision });
     }
     if change == Change::Delete {
         messaging::cancel_all(messages, commit.class, &commit.object)?;
@@ -67,9 +60,6 @@ pub(super) fn apply_to<'a>(
     let mut left_for_size = *old_values_bytes;
     let bytes = object_bytes_after(state, commit, before, &mut left_for_size)?;
     let after = next_head(change, before, new_number).map(|head| Head { bytes, ..head });
-    if change != Change::Keep {
-        write_index_rows(state, commit, before, after, writes)?;
-    }
     let event = commit_event(
         AppliedCommit {
             commit,
@@ -85,43 +75,32 @@ pub(super) fn apply_to<'a>(
     )?;
     *old_values_bytes = left_for_size.min(*old_values_bytes);
     writes.extend(event.map(StateWrite::AppendEvent));
-    Ok(after)
+    if change != Change::Keep {
+        write_index_rows(state, commit, before, after, writes)?;
+        // Last, because all steps before read the old fields.
+        let object = state.open(class, &commit.object)?;
+        object.change(after, &commit.writes);
+    }
+    Ok(after.map(|head| head.tag))
 }
 
-/// The result of the fences.
-pub(crate) enum Fences {
-    /// The commit takes effect.
-    Passed(Target),
-    /// The commit has no effect, and this is its reply.
-    Stopped(CommitReply),
-}
-
-/// What a commit applies to. The fences have permitted it.
-#[derive(Clone, Copy)]
-pub(crate) struct Target {
-    change: Change,
-    /// The object before the commit.
-    head: Option<Head>,
-    /// The commit is the first one of its class revision.
-    is_new_revision: bool,
-}
-
-/// Checks the fences of a commit.
+/// Checks the fences of a commit. Returns its reply if one of them stops it.
 pub(super) fn check_commit(
     state: &(impl CommittedState + ObjectLocks),
     messages: &MessageTransaction<'_>,
     commit: &CommitRecord,
     term: u64,
-) -> Result<Fences, OdgmError> {
+) -> Result<Option<CommitReply>, OdgmError> {
     let begins_lock = matches!(commit.hold, Some(LockChange::Begin(_)));
     if (commit.outcome.is_some() || begins_lock)
         && let Some(stored) =
             state.stored_outcome(commit.class, &commit.object, &commit.invocation)?
     {
-        return Ok(Fences::Stopped(CommitReply::Duplicate(Box::new(stored))));
+        return Ok(Some(CommitReply::Duplicate(Box::new(stored))));
     }
-    let change = change_of(commit)?;
-    let rejected = |rejection| Ok(Fences::Stopped(CommitReply::Rejected(rejection)));
+    let change = Change::try_from(commit.change)
+        .map_err(|unknown| OdgmError::corrupt("the change of a commit in the log", unknown))?;
+    let rejected = |rejection| Ok(Some(CommitReply::Rejected(rejection)));
     if commit.term != term {
         return rejected(Rejection::Term { current: term });
     }
@@ -144,29 +123,7 @@ pub(super) fn check_commit(
     if (depends_on_object && commit.base != current) || !has_cancelled_timers(messages, commit)? {
         return rejected(Rejection::Base { current });
     }
-    Ok(Fences::Passed(Target {
-        change,
-        head,
-        is_new_revision: commit.revision > revision,
-    }))
-}
-
-fn change_of(commit: &CommitRecord) -> Result<Change, OdgmError> {
-    Change::try_from(commit.change).map_err(|unknown| {
-        OdgmError::corrupt("a commit in the log", format!("unknown change {unknown}"))
-    })
-}
-
-/// What a commit applies to now. Commits that take effect together with it may have changed that since its fences.
-pub(crate) fn target(
-    state: &impl CommittedState,
-    commit: &CommitRecord,
-) -> Result<Target, OdgmError> {
-    Ok(Target {
-        change: change_of(commit)?,
-        head: state.head(commit.class, &commit.object)?,
-        is_new_revision: commit.revision > state.class_revision(commit.class)?,
-    })
+    Ok(None)
 }
 
 /// The message that the turn was run for, if the commit settles it or begins to hold it.

@@ -7,8 +7,9 @@ use oprc_types::limits::MIB;
 use oprc_types::wire::Tag;
 use proptest::prelude::*;
 
-use super::apply::{Fences, apply_to, check_commit};
-use super::batch_applier::apply_batch;
+use super::apply::{apply_to, check_commit};
+use super::apply_batch;
+use super::entry_state::EntryState;
 use super::state_write::StateWrite;
 use super::test_model::Model;
 use crate::commit::{Change, CommitOutcome, CommitReply, Head, Rejection, StoredResult};
@@ -348,13 +349,12 @@ proptest! {
             let mut messages = MessageTransaction::new(&NoMessages, 1, position, 0);
             let mut writes = Vec::new();
             let mut old_values_bytes = usize::MAX;
-            let reply = match check_commit(&before, &messages, commit, 1).unwrap() {
-                Fences::Passed(target) => {
-                    let after = apply_to(&before, &mut messages, commit, target, &mut old_values_bytes, position, &mut writes);
-                    CommitReply::Committed(after.unwrap().map(|head| head.tag))
-                }
-                Fences::Stopped(reply) => reply,
-            };
+            let mut state = EntryState::new(&before);
+            let reply = check_commit(&state, &messages, commit, 1).unwrap().unwrap_or_else(|| {
+                let tag = apply_to(&mut state, &mut messages, commit, &mut old_values_bytes, position, &mut writes);
+                CommitReply::Committed(tag.unwrap())
+            });
+            writes.extend(state.into_object_writes());
             single.store(writes);
             prop_assert_eq!(&reply, &replies[position as usize]);
         }

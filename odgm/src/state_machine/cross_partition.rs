@@ -4,7 +4,6 @@
 //! The batches advance to their parts and wait there, until the fences of all parts are checked. Batches depend on each other
 //! only at these points. So the result is that of applying all commits of the entry in the order of their submission.
 
-use super::apply::Fences;
 use super::batch_applier::BatchApplier;
 use super::committed_state::CommittedState;
 use crate::commit::CommitReply;
@@ -12,14 +11,7 @@ use crate::error::OdgmError;
 use crate::events::OLD_VALUES_BYTES_MAX;
 use crate::idempotency::RetainedOutcomes;
 use crate::locks::apply::ObjectLocks;
-use crate::messaging::apply::MessageTransaction;
 use crate::storage::records::{CommitPart, CrossPartitionCommit};
-
-/// The batch of one partition while its entry is applied.
-pub(crate) struct PartitionBatch<'s, 'a, S> {
-    pub(crate) applier: BatchApplier<'s, 'a, S>,
-    pub(crate) messages: MessageTransaction<'s>,
-}
 
 /// Applies a cross-partition commit, after the commits before its parts. Returns whether it takes effect. Otherwise all its commits
 /// get the reply of the first one that a fence has stopped.
@@ -29,54 +21,30 @@ pub(crate) struct PartitionBatch<'s, 'a, S> {
 /// # Errors
 /// Those of [`BatchApplier`]; a part does not exist, or is out of order.
 pub(crate) fn apply_cross_partition<S: CommittedState + RetainedOutcomes + ObjectLocks>(
-    batches: &mut [Option<PartitionBatch<'_, '_, S>>],
+    batches: &mut [Option<BatchApplier<'_, '_, S>>],
     commit: &CrossPartitionCommit,
     moved: &CommitReply,
 ) -> Result<bool, OdgmError> {
     let mut stopped = None;
     for part in &commit.parts {
-        let Some(PartitionBatch { applier, messages }) = batch_of(batches, *part)? else {
+        let Some(batch) = batch_of(batches, *part)? else {
             stopped.get_or_insert_with(|| moved.clone());
             continue;
         };
-        applier.apply_before(messages, part.commits().start)?;
-        for nth in part.commits() {
-            if stopped.is_some() {
-                break;
-            }
-            if let Fences::Stopped(reply) = applier.check(messages, nth)? {
-                stopped = Some(reply);
-            }
-        }
-    }
-    if let Some(reply) = stopped {
-        for part in &commit.parts {
-            if let Some(batch) = batch_of(batches, *part)? {
-                for nth in part.commits() {
-                    batch.applier.skip(nth, reply.clone())?;
-                }
-            }
-        }
-        return Ok(false);
+        batch.apply_before(part.commits().start)?;
+        stopped = stopped.or(batch.check(part.commits())?);
     }
     // One limit for all commits, so that the entry costs no more than with a single object.
     let mut old_values_bytes = OLD_VALUES_BYTES_MAX;
     for part in &commit.parts {
-        if let Some(PartitionBatch { applier, messages }) = batch_of(batches, *part)? {
-            for nth in part.commits() {
-                let target = applier.target(nth)?;
-                applier.apply(messages, nth, target, &mut old_values_bytes)?;
-            }
+        if let Some(batch) = batch_of(batches, *part)? {
+            batch.decide(part.commits(), stopped.as_ref(), &mut old_values_bytes)?;
         }
     }
-    Ok(true)
+    Ok(stopped.is_none())
 }
 
 fn batch_of<B>(batches: &mut [B], part: CommitPart) -> Result<&mut B, OdgmError> {
-    batches.get_mut(part.batch as usize).ok_or_else(|| {
-        OdgmError::corrupt(
-            "a commit in the log",
-            format!("the entry has no batch {}", part.batch),
-        )
-    })
+    let batch = batches.get_mut(part.batch as usize);
+    batch.ok_or_else(|| OdgmError::corrupt("a commit in the log", "its batch does not exist"))
 }

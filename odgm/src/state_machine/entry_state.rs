@@ -22,7 +22,7 @@ pub(super) struct EntryState<'s, 'a, S> {
     /// The objects that commits were checked against.
     objects: BTreeMap<(u64, &'a str), EntryObject<'a>>,
     class_revisions: BTreeMap<u64, u64>,
-    outcomes: HashMap<(u64, &'a str, &'a str), EntryOutcome<'a>>,
+    outcomes: HashMap<(u64, &'a str, &'a str), (&'a CommitOutcome, Option<Tag>)>,
     holds: EntryLocks<'a>,
 }
 
@@ -36,11 +36,6 @@ struct EntryLocks<'a> {
     totals: Option<LockTotals>,
     /// The totals of the classes whose holds the entry has changed.
     class_totals: HashMap<u64, LockTotals>,
-}
-
-struct EntryOutcome<'a> {
-    outcome: &'a CommitOutcome,
-    tag: Option<Tag>,
 }
 
 impl<'s, 'a, S: CommittedState + ObjectLocks> EntryState<'s, 'a, S> {
@@ -91,7 +86,7 @@ impl<'s, 'a, S: CommittedState + ObjectLocks> EntryState<'s, 'a, S> {
                     tag,
                     ..
                 } => {
-                    let stored = EntryOutcome { outcome, tag: *tag };
+                    let stored = (*outcome, *tag);
                     self.outcomes.insert((*class, *object, *invocation), stored);
                 }
                 StateWrite::SetObjectLock {
@@ -220,9 +215,9 @@ impl<S: CommittedState> CommittedState for EntryState<'_, '_, S> {
         invocation: &str,
     ) -> Result<Option<StoredOutcome>, OdgmError> {
         match self.outcomes.get(&(class, object, invocation)) {
-            Some(stored) => Ok(Some(StoredOutcome {
-                outcome: stored.outcome.clone(),
-                tag: stored.tag,
+            Some(&(outcome, tag)) => Ok(Some(StoredOutcome {
+                outcome: outcome.clone(),
+                tag,
             })),
             None => self.committed.stored_outcome(class, object, invocation),
         }

@@ -28,11 +28,11 @@ pub(crate) mod state_write;
 #[cfg(test)]
 pub(crate) mod test_model;
 
-pub(crate) use self::batch_applier::BatchApplier;
-#[cfg(test)]
-pub(crate) use self::batch_applier::apply_batch;
+pub(crate) use self::batch_applier::{AppliedBatch, BatchApplier};
 pub(crate) use self::class_usage::{ClassUsage, object_bytes_after};
 pub(crate) use self::committed_state::CommittedState;
-pub(crate) use self::cross_partition::{PartitionBatch, apply_cross_partition};
+pub(crate) use self::cross_partition::apply_cross_partition;
 pub(crate) use self::entry_numbers::{EntryNumbers, term_after_recovery};
 pub(crate) use self::state_write::StateWrite;
+#[cfg(test)]
+pub(crate) use self::test_model::apply_batch;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use oprc_types::wire::Tag;
 
-use super::batch_applier::{BatchApplier, apply_batch};
+use super::batch_applier::BatchApplier;
 use super::class_usage::ClassUsage;
 use super::committed_state::CommittedState;
-use super::cross_partition::{PartitionBatch, apply_cross_partition};
+use super::cross_partition::apply_cross_partition;
 use super::state_write::StateWrite;
 use crate::commit::{CommitReply, StoredOutcome};
 use crate::error::OdgmError;
@@ -23,6 +23,20 @@ use crate::objects::apply::EntryObject;
 use crate::objects::record::ObjectRecord;
 use crate::storage::records::{CommitBatch, CommitPart, CommitRecord, CrossPartitionCommit};
 use crate::testing::NoMessages;
+
+/// Applies all commits of a batch. Returns all writes, and one reply for each commit. Changes of messages are added to `messages`.
+pub(crate) fn apply_batch<'s, 'a>(
+    committed: &'s (impl CommittedState + RetainedOutcomes + ObjectLocks),
+    messages: &mut MessageTransaction<'s>,
+    batch: &'a CommitBatch,
+    term: u64,
+    index: u64,
+) -> Result<(Vec<StateWrite<'a>>, Vec<CommitReply>), OdgmError> {
+    let begun = std::mem::replace(messages, MessageTransaction::new(&NoMessages, 1, index, 0));
+    let applied = BatchApplier::new(committed, begun, batch, term, index)?.finish()?;
+    *messages = applied.messages;
+    Ok((applied.writes, applied.replies))
+}
 
 /// A partition's state in maps.
 #[derive(Default, Debug, Clone, PartialEq)]
@@ -323,8 +337,8 @@ impl Model {
         index: u64,
     ) -> (Vec<StateWrite<'a>>, Vec<CommitReply>) {
         let messages = MessageTransaction::new(&NoMessages, 1, index, batch.now_ms);
-        let applier = BatchApplier::new(self, batch, term, index).unwrap();
-        let mut batches = [Some(PartitionBatch { applier, messages })];
+        let applier = BatchApplier::new(self, messages, batch, term, index).unwrap();
+        let mut batches = [Some(applier)];
         let mut part = CommitPart::default();
         for size in sizes {
             part.first += part.count;
@@ -333,8 +347,8 @@ impl Model {
             let unused = CommitReply::Committed(None);
             apply_cross_partition(&mut batches, &group, &unused).unwrap();
         }
-        let mut only = batches[0].take().unwrap();
-        only.applier.finish(&mut only.messages).unwrap()
+        let only = batches[0].take().unwrap().finish().unwrap();
+        (only.writes, only.replies)
     }
 
     /// The fields that a reader sees.

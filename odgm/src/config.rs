@@ -53,8 +53,6 @@ pub struct OdgmConfig {
     pub checkpoint_bytes: u64,
     /// A checkpoint is also due after this number of log entries, of all groups together.
     pub checkpoint_entries: u64,
-    /// Pending Raft entries of one partition. Further commits go into the next entry together.
-    pub entries_in_flight: usize,
 }
 
 impl OdgmConfig {
@@ -77,7 +75,6 @@ impl OdgmConfig {
             disk_reserve_bytes: None,
             checkpoint_bytes: 24 * MIB_U64,
             checkpoint_entries: 20_000,
-            entries_in_flight: 2,
         }
     }
 }

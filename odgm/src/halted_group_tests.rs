@@ -30,7 +30,10 @@ async fn write_entry(dir: &std::path::Path, group: u64, kind: u8, replaces_last:
     writer
         .write(LogOp::Append {
             group,
-            entries: vec![StoredEntry { index, bytes }],
+            entries: vec![StoredEntry {
+                index,
+                bytes: bytes.into(),
+            }],
         })
         .await
         .unwrap();

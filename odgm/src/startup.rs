@@ -142,7 +142,6 @@ impl OpenedDataDir {
             shared_catalog.clone(),
             leadership.clone(),
             tasks.clone(),
-            &config,
         )?);
         let odgm = Odgm {
             peer_requests: PeerRequests {

@@ -75,17 +75,17 @@ fn with_limits(usage: ClassUsage, limits: &ClassLimits, available_bytes: u64) ->
 }
 
 impl Partition {
-    /// Checks commits to this partition. On a full disk, this first removes what the first one can do without.
+    /// Checks a commit to this partition. On a full disk, this first removes what it can do without.
     ///
     /// # Errors
     /// `disk-full` or `overloaded`. The database cannot be read.
-    pub(crate) fn admit(&self, commits: &mut [CommitRecord]) -> Result<(), Problem> {
-        match self.check_disk(commits) {
-            Err(_) if omit_details(&mut commits[0]) => self.check_disk(commits)?,
+    pub(super) fn admit(&self, commit: &mut CommitRecord) -> Result<(), Problem> {
+        match self.check_disk(commit) {
+            Err(_) if omit_details(commit) => self.check_disk(commit)?,
             checked => checked?,
         }
         // The decision of a transaction, and a message that is settled without a turn, have no class.
-        for commit in commits.iter().filter(|commit| commit.class != 0) {
+        if commit.class != 0 {
             let storage = self.storage_of(commit.class);
             for limit in storage.reached() {
                 if self.is_refused(commit, limit, &storage)? {
@@ -123,8 +123,8 @@ impl Partition {
         class_storage(self.state().db(), &self.log.catalog, class)
     }
 
-    fn check_disk(&self, commits: &[CommitRecord]) -> Result<(), Problem> {
-        match commits.iter().filter_map(growth).max() {
+    fn check_disk(&self, commit: &CommitRecord) -> Result<(), Problem> {
+        match growth(commit) {
             None => Ok(()),
             Some(Growth::Deletion) if self.state().db().disk.has_room_for_replication() => Ok(()),
             Some(Growth::Deletion | Growth::Data) => self.check_space(),

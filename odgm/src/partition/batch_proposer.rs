@@ -1,277 +1,268 @@
 //! Combines the commits of one log into Raft entries. Several partitions can share the log.
 //!
-//! Only a few entries are pending at a time. Commits that arrive meanwhile go into the next entry together,
-//! so that entries grow with the load and the cost of each commit falls.
+//! An entry costs each replica an fsync, messages and several switches of threads, which is as much as many commits. So the
+//! proposer makes few entries. For each one, it
+//! 1. waits for a commit;
+//! 2. waits for the end of the pending entry, while further commits collect in the queue without waking it. If the link is slow
+//!    or the last entry was full, entries overlap;
+//! 3. after an entry with many commits, waits briefly for their callers to return. A few callers never wait here;
+//! 4. proposes all that fits into an entry.
 //!
 //! No caller waits forever for a majority. Commits that are not proposed yet fail as soon as the leader has
-//! lost the majority, and [`PendingEntries`] replies to the callers of proposed ones.
+//! lost the majority, and [`answer_callers`] replies to the callers of proposed ones.
 
-use std::collections::VecDeque;
-use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use oprc_types::error::Problem;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::time::timeout;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc, oneshot};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::entry_builder::EntryBuilder;
-use super::pending_entries::{CommitCaller, EntryCallers, PendingEntries, fail_all};
-use super::problems::{no_quorum, not_leader, proposal_failed, stopped_while_pending};
-use crate::commit::ENTRY_COMMITS_MAX;
-use crate::raft::{Command, Group, ProposalError, Reply};
-use crate::storage::failure_latch::Poison;
-use crate::storage::records::{CommitRecord, SharedOperation};
+use super::pending_entry::{Answer, CHECK_INTERVAL, answer_callers};
+use super::problems::{no_quorum, not_leader, proposal_failed};
+use crate::commit::{Commit, ENTRY_COMMITS_MAX};
+use crate::raft::Group;
+use crate::storage::records::SharedOperation;
 
-/// Commits in the queue. Further callers wait until there is space.
-pub(super) const QUEUED_COMMITS_MAX: usize = 4096;
 /// Size of an entry, with the [work](super::commit_work) of its commits. A single commit may be larger.
 const ENTRY_BYTES_MAX: usize = 1024 * 1024;
-/// How long a small entry waits for more commits while another one is pending. On slow links, entries still overlap.
-const GROWTH_WAIT_MAX: Duration = Duration::from_millis(5);
-/// Interval at which the proposer checks the leadership while it waits for a pending entry.
-pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a stopping proposer waits for pending entries. By then, [`PendingEntries`] has replied to all
-/// callers.
+/// Entries that may be pending at a time.
+const PENDING_ENTRIES_MAX: u32 = 2;
+/// When an entry has been pending for this long, the next one no longer waits for it.
+const OVERLAP_AFTER: Duration = Duration::from_millis(8);
+/// An entry with this many callers shows that the log is busy.
+const BUSY_CALLERS: usize = 8;
+/// With this many callers, the cost of an entry is small beside that of their calls.
+const ENOUGH_CALLERS: usize = 32;
+/// How long after the end of an entry a busy log waits for more callers. The runtime rounds this up to its next millisecond.
+const GROWTH_WAIT_MAX: Duration = Duration::from_millis(1);
+/// How long a stopping proposer waits for pending entries. By then, all callers have an answer.
 const STOP_MAX: Duration = Duration::from_secs(8);
 
 /// Commits that take effect together, and their caller. Most callers have only one.
-pub(crate) struct QueuedCommit {
-    pub(crate) partition: u64,
-    /// The commits to `partition`. The caller gets the reply of the first one.
-    pub(crate) commits: Vec<CommitRecord>,
-    /// The numbers of other partitions of the log, each with its commits.
-    pub(crate) others: Vec<(u64, Vec<CommitRecord>)>,
+pub(super) struct Submission {
+    /// Each with its partition; at most [`ENTRY_COMMITS_MAX`]. The caller gets the reply of the first one.
+    pub(super) commits: Vec<(u64, Commit)>,
     /// Counted towards the size of its entry.
-    pub(crate) bytes: usize,
-    /// Its positions in the entry, with those of `others`. At most [`ENTRY_COMMITS_MAX`].
-    pub(crate) positions: usize,
+    pub(super) bytes: usize,
     /// Its part of the bytes that its class may have in flight.
-    pub(crate) permit: Option<OwnedSemaphorePermit>,
-    pub(super) caller: CommitCaller,
+    pub(super) permit: Option<OwnedSemaphorePermit>,
+    pub(super) caller: oneshot::Sender<Answer>,
+}
+
+/// What a proposer waits for, besides the first commit of an entry.
+pub(super) struct Pacing {
+    /// One permit for each entry that may be pending. Never closed.
+    entries: Arc<Semaphore>,
+    /// The length of the queue at which `grown` is notified.
+    wanted: AtomicUsize,
+    grown: Notify,
+}
+
+impl Pacing {
+    pub(super) fn new() -> Self {
+        Self {
+            entries: Arc::new(Semaphore::new(PENDING_ENTRIES_MAX as usize)),
+            wanted: AtomicUsize::new(0),
+            grown: Notify::new(),
+        }
+    }
+
+    /// Waits until no entry is pending. No further entry is proposed while the returned permit exists.
+    pub(super) async fn pause(&self) -> Option<SemaphorePermit<'_>> {
+        self.entries.acquire_many(PENDING_ENTRIES_MAX).await.ok()
+    }
+
+    /// Reports the length of the queue after a submission.
+    pub(super) fn report_queued(&self, queued: usize) {
+        if queued >= self.wanted.load(Ordering::Relaxed) {
+            self.grown.notify_waiters();
+        }
+    }
 }
 
 /// The task that proposes the commits of one log.
-pub(crate) struct Proposer {
-    group: Arc<Group>,
-    poison: Poison,
-    queue: mpsc::Receiver<QueuedCommit>,
-    /// Commits for the next entries.
-    received: VecDeque<QueuedCommit>,
-    /// One permit for each entry that may be pending.
-    entry_permits: Arc<Semaphore>,
-    entries_max: u32,
-    pending: Arc<PendingEntries>,
-    finished: CancellationToken,
+pub(super) struct Proposer {
+    pub(super) group: Arc<Group>,
+    pub(super) queue: mpsc::Receiver<Submission>,
+    pub(super) pacing: Arc<Pacing>,
 }
 
 impl Proposer {
-    /// `entry_permits` has one permit for each entry that may be pending. `finished` is cancelled when the
-    /// proposer has ended.
-    pub(crate) fn new(
-        group: Arc<Group>,
-        poison: Poison,
-        queue: mpsc::Receiver<QueuedCommit>,
-        entry_permits: Arc<Semaphore>,
-        finished: CancellationToken,
-    ) -> Self {
-        Self {
-            group,
-            poison,
-            queue,
-            received: VecDeque::new(),
-            entries_max: entry_permits.available_permits() as u32,
-            entry_permits,
-            pending: Arc::default(),
-            finished,
-        }
-    }
-
-    /// Runs until the partition is dropped or `stop` is cancelled. Then it accepts no further commits,
+    /// Runs until the log is dropped or `stop` is cancelled. Then it accepts no further commits,
     /// proposes those that it has, and waits for their outcome.
-    pub(crate) async fn run(mut self, stop: CancellationToken) {
-        let finished = self.finished.clone().drop_guard();
-        let group = self.group.clone();
-        let pending = self.pending.clone();
-        let propose = async {
-            self.propose_all(&stop).await;
-            // When the group stops, the remaining entries are dropped.
-            let _ = timeout(STOP_MAX, self.entry_permits.acquire_many(self.entries_max)).await;
-        };
-        tokio::select! {
-            () = propose => {}
-            () = pending.watch(&group) => {}
-        }
-        drop(finished);
-    }
-
-    async fn propose_all(&mut self, stop: &CancellationToken) {
-        let mut is_stopping = false;
-        let mut last_commits = 0;
-        loop {
-            if self.received.is_empty() && !self.wait_for_commit(stop, &mut is_stopping).await {
-                return;
-            }
-            // First wait for the permit: all commits that arrive meanwhile go into this entry.
-            let permit = timeout(CHECK_INTERVAL, self.entry_permits.clone().acquire_owned()).await;
-            self.receive_waiting();
-            if self.group.has_lost_quorum() {
-                self.fail_received(&no_quorum());
-                continue;
-            }
-            let Ok(permit) = permit else {
-                if !self.group.is_leader() {
-                    self.fail_received(&not_leader(self.group.leader()));
+    pub(super) async fn run(mut self, stop: CancellationToken) {
+        let mut last_callers = 0;
+        let mut last_proposed = Instant::now();
+        while let Some(first) = self.receive(&stop).await {
+            self.let_entry_grow(last_callers, last_proposed).await;
+            let mut next = Some(first);
+            while let Some(first) = next.take() {
+                match self.entry_permit().await {
+                    Ok(permit) => {
+                        let entry;
+                        (entry, next) = take_entry(first, &mut self.queue);
+                        last_callers = entry.len();
+                        self.propose(entry, permit).await;
+                    }
+                    Err(problem) => self.fail_waiting(first, &problem),
                 }
-                continue;
-            };
-            let Ok(permit) = permit else { return };
-            self.wait_for_larger_entry(last_commits).await;
-            let entry = self.next_entry();
-            last_commits = entry.len();
-            if !entry.is_empty() {
-                self.propose(entry, permit).await;
+            }
+            last_proposed = Instant::now();
+        }
+        // When the group stops, the remaining entries are dropped.
+        let _ = timeout(STOP_MAX, self.pacing.pause()).await;
+    }
+
+    /// Waits for a submission. `None` if there will be none.
+    async fn receive(&mut self, stop: &CancellationToken) -> Option<Submission> {
+        if let Some(received) = stop.run_until_cancelled(self.queue.recv()).await {
+            return received;
+        }
+        self.queue.close();
+        self.queue.recv().await
+    }
+
+    /// Steps 2 and 3. The first submission of the entry is no longer in the queue.
+    async fn let_entry_grow(&self, last_callers: usize, last_proposed: Instant) {
+        let latest = last_proposed + OVERLAP_AFTER;
+        drop(timeout_at(latest, self.pacing.pause()).await);
+        let now = Instant::now();
+        let grown = self.pacing.grown.notified();
+        let queued = self.queue.len();
+        let wanted = wanted_in_queue(last_callers, queued);
+        if queued < wanted && now < latest {
+            self.pacing.wanted.store(wanted, Ordering::Relaxed);
+            let _ = timeout_at(now + GROWTH_WAIT_MAX, grown).await;
+        }
+    }
+
+    /// Waits until a further entry may be pending. Fails if the log cannot commit.
+    async fn entry_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        loop {
+            let permit = self.pacing.entries.clone().acquire_owned();
+            match timeout(CHECK_INTERVAL, permit).await {
+                _ if self.group.has_lost_quorum() => return Err(no_quorum()),
+                Ok(Ok(permit)) => return Ok(permit),
+                _ if !self.group.is_leader() => return Err(not_leader(self.group.leader())),
+                _ => {}
             }
         }
     }
 
-    /// While other entries are pending, waits until the next one has about twice the commits of the last one.
-    ///
-    /// An entry costs as much as several commits. Without this wait, each permit is used by the first few callers that return.
-    async fn wait_for_larger_entry(&mut self, last_commits: usize) {
-        // after an entry with a single commit, nothing waits
-        let wanted = (2 * last_commits).saturating_sub(1).min(ENTRY_COMMITS_MAX);
-        let others = self.entry_permits.acquire_many(self.entries_max - 1);
-        let mut others_ended = pin!(timeout(GROWTH_WAIT_MAX, others));
-        while self.received.len() < wanted {
-            let commit = tokio::select! {
-                biased;
-                commit = self.queue.recv() => commit,
-                _ = &mut others_ended => None,
-            };
-            let Some(commit) = commit else { return };
-            self.received.push_back(commit);
+    /// Replies with an error to the callers of all commits that are not proposed.
+    fn fail_waiting(&mut self, first: Submission, problem: &Problem) {
+        let others = (0..self.queue.len()).map_while(|_| self.queue.try_recv().ok());
+        for Submission { caller, .. } in others.chain([first]) {
+            let _ = caller.send(Answer::Failed(Box::new(problem.clone())));
         }
     }
 
-    /// Waits for a commit. Returns `false` if there will be none.
-    async fn wait_for_commit(&mut self, stop: &CancellationToken, is_stopping: &mut bool) -> bool {
-        let commit = tokio::select! {
-            biased;
-            commit = self.queue.recv() => commit,
-            () = stop.cancelled(), if !*is_stopping => {
-                *is_stopping = true;
-                self.queue.close();
-                self.queue.recv().await
-            }
-        };
-        let has_commit = commit.is_some();
-        self.received.extend(commit);
-        has_commit
-    }
-
-    /// Takes the waiting commits from the queue, up to the size of an entry.
-    fn receive_waiting(&mut self) {
-        while self.received.len() < ENTRY_COMMITS_MAX {
-            let Ok(commit) = self.queue.try_recv() else {
-                return;
-            };
-            self.received.push_back(commit);
+    async fn propose(&self, entry: Vec<Submission>, permit: OwnedSemaphorePermit) {
+        if entry.is_empty() {
+            return;
         }
-    }
-
-    /// Replies with an error to the callers of commits that were not proposed.
-    fn fail_received(&mut self, problem: &Problem) {
-        fail_all(
-            self.received.drain(..).map(|queued| queued.caller.reply),
-            problem,
-        );
-    }
-
-    /// Takes the commits of the next entry. If a caller has disconnected, its commit is dropped.
-    fn next_entry(&mut self) -> Vec<QueuedCommit> {
-        let mut entry = Vec::with_capacity(self.received.len());
-        let mut bytes = 0;
-        let mut positions = 0;
-        while let Some(next) = self.received.front() {
-            bytes += next.bytes;
-            positions += next.positions;
-            let is_full =
-                positions > ENTRY_COMMITS_MAX || (bytes > ENTRY_BYTES_MAX && !entry.is_empty());
-            if is_full {
-                break;
-            }
-            let next = self.received.pop_front();
-            entry.extend(next.filter(|queued| !queued.caller.reply.is_closed()));
-        }
-        entry
-    }
-
-    async fn propose(&self, entry: Vec<QueuedCommit>, permit: OwnedSemaphorePermit) {
         let mut builder = EntryBuilder::new(self.group.now_ms());
         let mut callers = Vec::with_capacity(entry.len());
-        let mut positions = Vec::with_capacity(entry.len());
-        let mut permits = vec![permit];
-        for queued in entry {
-            positions.push(builder.add(queued.partition, queued.commits, queued.others));
-            callers.push(queued.caller);
-            permits.extend(queued.permit);
+        let mut permits = Vec::new();
+        for submission in entry {
+            builder.add(submission.commits);
+            callers.push(submission.caller);
+            permits.extend(submission.permit);
         }
-        let reply_indexes = builder.reply_indexes(&positions);
-        let command = Command::from(SharedOperation::Commits(builder.finish()));
-        let callers = Arc::new(EntryCallers::new(callers));
-        self.pending.add(&callers);
-        let guard = ReplyGuard {
-            callers,
-            reply_indexes,
-            poison: self.poison.clone(),
-            _permits: permits,
+        let (commits, reply_indexes) = builder.finish();
+        let callers = callers.into_iter().zip(reply_indexes).collect();
+        let (sender, outcome) = oneshot::channel();
+        // The task ends with the entry, at the latest when the group is dropped. So it must not keep the group.
+        let group = Arc::downgrade(&self.group);
+        let can_commit = move || {
+            let group = group.upgrade();
+            group.is_some_and(|group| group.is_leader() && !group.has_lost_quorum())
         };
-        // If the proposal fails, the guard is dropped, and replies to the callers.
-        let _ = self
-            .group
-            .propose(command, move |result| guard.reply(result))
-            .await;
+        let answered = answer_callers(outcome, callers, can_commit, CHECK_INTERVAL);
+        tokio::spawn(answered.map(move |()| drop((permit, permits))));
+        let poison = self.group.poison().clone();
+        let done = move |result: Result<_, _>| {
+            let _ = sender.send(result.map_err(|error| proposal_failed(error, &poison)));
+        };
+        let command = SharedOperation::Commits(commits).into();
+        // If the group has stopped, `done` is dropped, which ends the task.
+        let _ = self.group.propose(command, done).await;
     }
 }
 
-/// Replies to the callers of a pending entry. If it is dropped before, the reply is that the outcome is unknown.
-struct ReplyGuard {
-    callers: Arc<EntryCallers>,
-    /// For each caller, the index of its reply among those of the entry.
-    reply_indexes: Vec<usize>,
-    poison: Poison,
-    /// That of the entry, and those of its commits.
-    _permits: Vec<OwnedSemaphorePermit>,
+/// The length of the queue to wait for, when an entry with `last_callers` has ended and `queued` others wait. It counts only on
+/// callers that were just seen, so a fixed number of clients reaches it. The proposer has taken one of them from the queue.
+fn wanted_in_queue(last_callers: usize, queued: usize) -> usize {
+    if last_callers < BUSY_CALLERS {
+        return 0;
+    }
+    (last_callers + queued).min(ENOUGH_CALLERS) - 1
 }
 
-impl ReplyGuard {
-    fn reply(self, result: Result<Reply, ProposalError>) {
-        match result {
-            Ok(Reply::Commits(replies)) => {
-                for (caller, index) in self
-                    .callers
-                    .take_waiting()
-                    .into_iter()
-                    .zip(&self.reply_indexes)
-                {
-                    if let Some(reply) = replies.get(*index) {
-                        // A caller that has disconnected needs no reply.
-                        let _ = caller.send(Ok(reply.clone()));
-                    }
-                }
-            }
-            Ok(Reply::None | Reply::Catalog(_) | Reply::Messages(_)) => {
-                self.callers.fail(&stopped_while_pending(&self.poison));
-            }
-            Err(error) => self.callers.fail(&proposal_failed(error, &self.poison)),
+/// Takes the submissions of the next entry, without those whose callers have disconnected. Also returns the first one that has no
+/// room in it.
+fn take_entry(
+    first: Submission,
+    queue: &mut mpsc::Receiver<Submission>,
+) -> (Vec<Submission>, Option<Submission>) {
+    let mut entry = Vec::with_capacity(queue.len() + 1);
+    let (mut bytes, mut commits) = (0, 0);
+    let waiting = std::iter::once(first).chain(std::iter::from_fn(|| queue.try_recv().ok()));
+    for next in waiting.filter(|next| !next.caller.is_closed()) {
+        bytes += next.bytes;
+        commits += next.commits.len();
+        if !entry.is_empty() && (commits > ENTRY_COMMITS_MAX || bytes > ENTRY_BYTES_MAX) {
+            return (entry, Some(next));
         }
+        entry.push(next);
     }
+    (entry, None)
 }
 
-impl Drop for ReplyGuard {
-    fn drop(&mut self) {
-        self.callers.fail(&stopped_while_pending(&self.poison));
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_busy_log_waits_and_only_for_callers_that_it_has_seen() {
+        assert_eq!(wanted_in_queue(BUSY_CALLERS - 1, 3), 0);
+        assert_eq!(wanted_in_queue(BUSY_CALLERS, 0), BUSY_CALLERS - 1);
+        assert_eq!(wanted_in_queue(1_000, 3), ENOUGH_CALLERS - 1);
+    }
+
+    #[test]
+    fn entry_ends_at_its_limits_and_omits_cancelled_commits() {
+        let (sender, mut queue) = mpsc::channel(8);
+        let submit = |bytes, commits| {
+            let (caller, answer) = oneshot::channel();
+            let commits = vec![(1, Commit::default()); commits];
+            assert!(
+                sender
+                    .try_send(Submission {
+                        commits,
+                        bytes,
+                        permit: None,
+                        caller
+                    })
+                    .is_ok()
+            );
+            answer
+        };
+        let _first = [submit(ENTRY_BYTES_MAX + 1, 1), submit(1, 1)];
+        drop(submit(2, 1));
+        let _last = [submit(3, ENTRY_COMMITS_MAX - 1), submit(4, 1)];
+        let mut next = queue.try_recv().ok();
+        let mut entries: Vec<Vec<usize>> = Vec::new();
+        while let Some(first) = next {
+            let entry;
+            (entry, next) = take_entry(first, &mut queue);
+            entries.push(entry.iter().map(|taken| taken.bytes).collect());
+        }
+        assert_eq!(entries, [vec![ENTRY_BYTES_MAX + 1], vec![1, 3], vec![4]]);
     }
 }

@@ -1,12 +1,15 @@
 //! Arranges the commits of one entry by partition. Commits to the same partition keep their order. Pure.
 
+use crate::commit::Commit;
 use crate::storage::records::{
-    CommitBatch, CommitPart, CommitRecord, CrossPartitionCommit, PartitionCommits, SharedCommits,
+    CommitBatch, CommitPart, CrossPartitionCommit, PartitionCommits, SharedCommits,
 };
 
 /// The commits of the next entry.
 pub(super) struct EntryBuilder {
     commits: SharedCommits,
+    /// Where the first commit of each caller is.
+    firsts: Vec<CommitPart>,
     now_ms: u64,
 }
 
@@ -15,32 +18,31 @@ impl EntryBuilder {
     pub(crate) fn new(now_ms: u64) -> Self {
         Self {
             commits: SharedCommits::default(),
+            firsts: Vec::new(),
             now_ms,
         }
     }
 
-    /// Adds commits that take effect together: `commits` to `partition`, and `others` to other partitions. No part may be empty.
-    /// Returns where `commits` are.
-    pub(super) fn add(
-        &mut self,
-        partition: u64,
-        commits: Vec<CommitRecord>,
-        others: Vec<(u64, Vec<CommitRecord>)>,
-    ) -> CommitPart {
-        let first = self.add_part(partition, commits);
-        if first.count > 1 || !others.is_empty() {
-            let others = others
-                .into_iter()
-                .map(|(partition, commits)| self.add_part(partition, commits));
-            let parts = [first].into_iter().chain(others).collect();
-            self.commits
-                .cross_partition
-                .push(CrossPartitionCommit { parts });
+    /// Adds the commits of one caller, each with its partition. They take effect together.
+    pub(super) fn add(&mut self, commits: Vec<(u64, Commit)>) {
+        let is_single = commits.len() == 1;
+        let mut parts: Vec<CommitPart> = Vec::new();
+        for (partition, commit) in commits {
+            let added = self.push(partition, commit);
+            if is_single {
+                return self.firsts.push(added);
+            }
+            match parts.iter_mut().find(|part| part.batch == added.batch) {
+                Some(part) => part.count += 1,
+                None => parts.push(added),
+            }
         }
-        first
+        self.firsts.push(parts[0]);
+        let together = CrossPartitionCommit { parts };
+        self.commits.cross_partition.push(together);
     }
 
-    fn add_part(&mut self, partition: u64, mut added: Vec<CommitRecord>) -> CommitPart {
+    fn push(&mut self, partition: u64, commit: Commit) -> CommitPart {
         let partitions = &mut self.commits.partitions;
         let known = partitions
             .iter()
@@ -54,30 +56,22 @@ impl EntryBuilder {
             partitions.len() - 1
         });
         let commits = &mut partitions[index].batch.commits;
-        let position = CommitPart {
+        commits.push(commit);
+        CommitPart {
             batch: index as u32,
-            first: commits.len() as u32,
-            count: added.len() as u32,
-        };
-        commits.append(&mut added);
-        position
-    }
-
-    /// The indexes of the first commits of these parts among the replies of the entry, which has one for each commit, batch after batch.
-    pub(super) fn reply_indexes(&self, positions: &[CommitPart]) -> Vec<usize> {
-        let mut firsts = Vec::with_capacity(self.commits.partitions.len());
-        let mut replies = 0;
-        for partition in &self.commits.partitions {
-            firsts.push(replies);
-            replies += partition.batch.commits.len();
+            first: commits.len() as u32 - 1,
+            count: 1,
         }
-        let index =
-            |position: &CommitPart| firsts[position.batch as usize] + position.first as usize;
-        positions.iter().map(index).collect()
     }
 
-    pub(super) fn finish(self) -> SharedCommits {
-        self.commits
+    /// Returns the entry, and the index of each caller's reply. The entry has one reply for each commit, batch after batch.
+    pub(super) fn finish(self) -> (SharedCommits, Vec<usize>) {
+        let reply_index = |at: &CommitPart| {
+            let before = self.commits.partitions[..at.batch as usize].iter();
+            before.map(|one| one.batch.commits.len()).sum::<usize>() + at.first as usize
+        };
+        let indexes = self.firsts.iter().map(reply_index).collect();
+        (self.commits, indexes)
     }
 }
 
@@ -87,26 +81,20 @@ mod tests {
 
     #[test]
     fn commits_keep_their_order_and_callers_find_their_replies() {
-        let named = |object: &str| CommitRecord {
+        let named = |object: &str| Commit {
             object: object.into(),
-            ..CommitRecord::default()
+            ..Commit::default()
         };
         let mut builder = EntryBuilder::new(0);
-        let positions = [
-            builder.add(7, vec![named("a")], Vec::new()),
-            builder.add(
-                3,
-                vec![named("b")],
-                vec![(7, vec![named("b7")]), (5, vec![named("b5")])],
-            ),
-            builder.add(7, vec![named("c"), named("c7")], Vec::new()),
-            builder.add(5, vec![named("d")], vec![(3, vec![named("d3")])]),
-        ];
-        let indexes = builder.reply_indexes(&positions);
+        builder.add(vec![(7, named("a"))]);
+        builder.add(vec![(3, named("b")), (7, named("b7")), (5, named("b5"))]);
+        builder.add(vec![(7, named("c")), (7, named("c7"))]);
+        builder.add(vec![(5, named("d")), (3, named("d3"))]);
+        let (entry, indexes) = builder.finish();
         let SharedCommits {
             partitions,
             cross_partition,
-        } = builder.finish();
+        } = entry;
         let commits = partitions.iter().flat_map(|one| &one.batch.commits);
         let objects: Vec<_> = commits.map(|commit| commit.object.as_str()).collect();
         assert_eq!(objects, ["a", "b7", "c", "c7", "b", "d3", "b5", "d"]);

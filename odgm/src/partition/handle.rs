@@ -270,7 +270,7 @@ impl Partition {
 
     /// Waits until no entry of the log is pending. No further entry is proposed while the returned permit exists.
     pub(crate) async fn pause(&self) -> Option<SemaphorePermit<'_>> {
-        self.log.pause().await
+        self.log.pacing.pause().await
     }
 }
 

@@ -2,74 +2,62 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::batch_proposer::{Proposer, QUEUED_COMMITS_MAX, QueuedCommit};
+use super::batch_proposer::{Pacing, Proposer, Submission};
 use super::bytes_in_flight::BytesInFlight;
 use crate::catalog::SharedCatalog;
 use crate::messaging::pending_messages::MessageBudgets;
 use crate::raft::Group;
 use crate::storage::failure_latch::Poison;
 
+/// Submissions in the queue. Further callers wait until there is space.
+const QUEUED_MAX: usize = 4096;
+
 /// A running log.
 pub(crate) struct LocalLog {
     pub(crate) group: Arc<Group>,
     pub(crate) poison: Poison,
-    pub(crate) commits: mpsc::Sender<QueuedCommit>,
+    pub(super) commits: mpsc::Sender<Submission>,
     pub(super) in_flight: BytesInFlight,
     pub(crate) budgets: MessageBudgets,
-    /// See [`Self::spawn`].
+    /// The proposer, and those of [`Self::spawn`].
     tasks: TaskTracker,
     /// Has the limits of classes.
     pub(crate) catalog: Arc<SharedCatalog>,
-    /// One permit for each entry that may be pending.
-    entry_permits: Arc<Semaphore>,
-    entries_max: u32,
+    pub(super) pacing: Arc<Pacing>,
     /// Stops the proposer and the tasks.
     stop: CancellationToken,
-    /// Cancelled when the proposer has ended.
-    finished: CancellationToken,
 }
 
 impl LocalLog {
-    /// Creates the log of a running group. The caller must run the proposer until `stop`.
+    /// Creates the log of a running group. The caller must run the returned proposer, which ends with the log.
     pub(crate) fn new(
         group: Arc<Group>,
-        entries_in_flight: usize,
         catalog: Arc<SharedCatalog>,
-        stop: CancellationToken,
-    ) -> (Self, Proposer) {
-        let (commits, queue) = mpsc::channel(QUEUED_COMMITS_MAX);
-        let entries_max = entries_in_flight.max(1) as u32;
-        let entry_permits = Arc::new(Semaphore::new(entries_max as usize));
-        let finished = CancellationToken::new();
-        let poison = group.poison().clone();
-        let proposer = Proposer::new(
-            group.clone(),
-            poison.clone(),
+    ) -> (Self, impl Future<Output = ()>) {
+        let (commits, queue) = mpsc::channel(QUEUED_MAX);
+        let log = Self {
+            poison: group.poison().clone(),
+            group,
+            commits,
+            in_flight: BytesInFlight::default(),
+            budgets: MessageBudgets::new(),
+            tasks: TaskTracker::new(),
+            catalog,
+            pacing: Arc::new(Pacing::new()),
+            stop: CancellationToken::new(),
+        };
+        let proposer = Proposer {
+            group: log.group.clone(),
             queue,
-            entry_permits.clone(),
-            finished.clone(),
-        );
-        (
-            Self {
-                group,
-                poison,
-                commits,
-                in_flight: BytesInFlight::default(),
-                budgets: MessageBudgets::new(),
-                tasks: TaskTracker::new(),
-                catalog,
-                entry_permits,
-                entries_max,
-                stop,
-                finished,
-            },
-            proposer,
-        )
+            pacing: log.pacing.clone(),
+        };
+        let proposing = log.tasks.track_future(proposer.run(log.stop.clone()));
+        (log, proposing)
     }
 
     pub(crate) fn group(&self) -> &Arc<Group> {
@@ -85,17 +73,11 @@ impl LocalLog {
             .spawn(self.stop.clone().run_until_cancelled_owned(work))
     }
 
-    /// Waits until no entry is pending. No further entry is proposed while the returned permit exists.
-    pub(super) async fn pause(&self) -> Option<SemaphorePermit<'_>> {
-        self.entry_permits.acquire_many(self.entries_max).await.ok() // The semaphore is never closed.
-    }
-
     /// Accepts no further commits, waits for the outcome of the submitted ones, and stops the group.
     pub(super) async fn shutdown(&self) {
         self.stop.cancel();
         self.tasks.close();
         self.tasks.wait().await;
-        self.finished.cancelled().await;
         self.group.shutdown().await;
         // The state machine ends after the group, and with it this channel. Until then it may write.
         let mut partitions = self.group.watch_partitions();

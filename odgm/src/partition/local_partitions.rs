@@ -15,7 +15,6 @@ use parking_lot::RwLock;
 use tokio::sync::{Mutex, Notify};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::handle::Partition;
@@ -23,7 +22,6 @@ use super::leadership::HostLeaderships;
 use super::local_log::LocalLog;
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
 use crate::cluster::peers::peer_client::PeerClient;
-use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 use crate::raft::{Group, GroupContext, GroupKind, delete_tombstone, destroy_replica, is_stored};
 use crate::storage::GroupState;
@@ -42,7 +40,6 @@ pub(crate) struct LocalPartitions {
     changed: Arc<Notify>,
     leadership: Arc<HostLeaderships>,
     tasks: TaskTracker,
-    entries_in_flight: usize,
     /// See [`Self::set_catalog_current`].
     is_catalog_current: AtomicBool,
     /// Locked while partitions start and stop.
@@ -82,7 +79,6 @@ impl LocalPartitions {
         catalog: Arc<SharedCatalog>,
         leadership: Arc<HostLeaderships>,
         tasks: TaskTracker,
-        config: &OdgmConfig,
     ) -> Result<Self, OdgmError> {
         let store = &context.store;
         let mut stored: BTreeSet<u64> = store.state.groups()?.into_iter().collect();
@@ -104,7 +100,6 @@ impl LocalPartitions {
             changed: Arc::default(),
             leadership,
             tasks,
-            entries_in_flight: config.entries_in_flight,
             is_catalog_current: AtomicBool::new(false),
             stopped: Mutex::new(StoppedGroups {
                 leftovers,
@@ -248,14 +243,8 @@ impl LocalPartitions {
                 changed.notify_one();
             }
         });
-        let stop = CancellationToken::new();
-        let (local, proposer) = LocalLog::new(
-            group,
-            self.entries_in_flight,
-            self.catalog.clone(),
-            stop.clone(),
-        );
-        self.tasks.spawn(proposer.run(stop));
+        let (local, proposer) = LocalLog::new(group, self.catalog.clone());
+        self.tasks.spawn(proposer);
         self.logs.write().insert(log, Arc::new(local));
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Checks the commits to a partition, and passes them to the proposer of its log.
 
+use std::iter::once;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -7,20 +8,20 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::MIB;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
-use super::batch_proposer::{CHECK_INTERVAL, QueuedCommit};
+use super::batch_proposer::Submission;
 use super::bytes_in_flight::SMALL_COMMIT_BYTES_MAX;
-use super::commit_work::{CommitWork, overhead_bytes, total_bytes};
+use super::commit_work::{index_bytes, work_bytes};
 use super::handle::Partition;
-use super::pending_entries::{CommitCaller, CommitResult};
-use super::problems::{no_quorum, stopped_while_pending};
+use super::pending_entry::{Answer, CHECK_INTERVAL};
+use super::problems::{no_quorum, stopped_while_pending, unconfirmed};
 use crate::commit::{Commit, CommitReply, ENTRY_COMMITS_MAX};
 use crate::error::OdgmError;
 use crate::index::rows::ObjectWrite;
 use crate::locks::apply::LockChange;
 use crate::storage::class_throttles::WaitingCommit;
 use crate::storage::failure_latch::Poison;
-use crate::storage::records::CommitRecord;
 
 /// Size of a commit in the log. The limits of a turn keep it far below this. If one of them has a gap, the log still gets no
 /// entry that followers refuse.
@@ -36,55 +37,35 @@ pub struct OtherCommit {
     pub commit: Commit,
 }
 
-/// What a cross-partition commit changes in one of the other partitions.
-struct OtherPart {
-    partition: Arc<Partition>,
-    commits: Vec<CommitRecord>,
-}
-
-/// Fails with `write-limit` if a commit and its other parts have more than [`COMMIT_BYTES_MAX`].
-fn check_bytes(first: &CommitRecord, bytes: usize) -> Result<(), Problem> {
-    if bytes <= COMMIT_BYTES_MAX {
+/// Fails with `write-limit` if no entry has room for commits that take effect together. They would block all later ones of the log.
+fn check_size(object: &str, commits: usize, bytes: usize) -> Result<(), Problem> {
+    let excess = if bytes > COMMIT_BYTES_MAX {
+        format!("has {bytes} bytes; {COMMIT_BYTES_MAX}")
+    } else if commits > ENTRY_COMMITS_MAX {
+        format!("changes {commits} objects; {ENTRY_COMMITS_MAX}")
+    } else {
         return Ok(());
-    }
-    let detail = format!(
-        "the commit of object {:?} has {bytes} bytes; {COMMIT_BYTES_MAX} are allowed",
-        first.object
-    );
-    Err(Problem::new(Code::WriteLimit, detail).with_execution(Execution::NotRun))
-}
-
-/// Returns the positions that a commit and its other parts take in an entry.
-///
-/// # Errors
-/// `write-limit` if no entry has room for them. The commit would block all later ones of its log.
-fn checked_positions(commits: &[CommitRecord], others: &[OtherPart]) -> Result<usize, Problem> {
-    let of_others: usize = others.iter().map(|other| other.commits.len()).sum();
-    let positions = commits.len() + of_others;
-    if positions <= ENTRY_COMMITS_MAX {
-        return Ok(positions);
-    }
-    let detail = format!(
-        "the commit of object {:?} changes {positions} objects; {ENTRY_COMMITS_MAX} are allowed",
-        commits[0].object
-    );
-    Err(Problem::new(Code::WriteLimit, detail).with_execution(Execution::NotRun))
+    };
+    let detail = format!("the commit of object {object:?} {excess} are allowed");
+    Err(Problem::not_run(Code::WriteLimit, detail))
 }
 
 /// A submitted commit. If it is dropped before the commit is proposed, the commit is cancelled.
 pub struct PendingCommit {
-    reply: oneshot::Receiver<CommitResult>,
-    end: oneshot::Receiver<()>,
+    answer: oneshot::Receiver<Answer>,
+    end: Option<CancellationToken>,
     poison: Poison,
 }
 
 /// The point at which the outcome of a submitted commit is final; see [`PendingCommit::into_end`].
-pub struct CommitEnd(oneshot::Receiver<()>);
+pub struct CommitEnd(Option<CancellationToken>);
 
 impl CommitEnd {
     /// Waits until the commit is applied or rejected, or can no longer be applied in its term.
     pub async fn wait(self) {
-        let _ = self.0.await; // The sender is only dropped.
+        if let Some(end) = self.0 {
+            end.cancelled().await;
+        }
     }
 }
 
@@ -103,9 +84,15 @@ impl PendingCommit {
     /// # Errors
     /// Those of [`Partition::commit`].
     pub async fn wait(&mut self) -> Result<CommitReply, Problem> {
-        (&mut self.reply)
-            .await
-            .unwrap_or_else(|_| Err(stopped_while_pending(&self.poison)))
+        match (&mut self.answer).await {
+            Ok(Answer::Applied(reply)) => Ok(reply),
+            Ok(Answer::Failed(problem)) => Err(*problem),
+            Ok(Answer::Unconfirmed(end)) => {
+                self.end = Some(end);
+                Err(unconfirmed())
+            }
+            Err(_) => Err(stopped_while_pending(&self.poison)),
+        }
     }
 
     /// The end of a commit whose reply was that its outcome is unknown. It may still take effect until then.
@@ -129,14 +116,11 @@ impl Partition {
     /// # Errors
     /// `disk-full` or `overloaded` at a limit of the class; `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
     pub async fn commit(&self, commit: Commit) -> Result<CommitReply, Problem> {
-        self.commit_record(commit).await
+        self.submit(commit).await?.reply().await
     }
 
-    pub(crate) async fn commit_record(&self, commit: CommitRecord) -> Result<CommitReply, Problem> {
-        let pending = self
-            .submit_parts(vec![commit], Vec::new(), Space::Needed)
-            .await?;
-        pending.reply().await
+    pub(crate) async fn commit_record(&self, commit: Commit) -> Result<CommitReply, Problem> {
+        self.commit(commit).await
     }
 
     /// Submits a commit without waiting for its reply. Commits are applied in the order in which they are
@@ -158,8 +142,7 @@ impl Partition {
         commit: Commit,
         others: Vec<OtherCommit>,
     ) -> Result<PendingCommit, Problem> {
-        let (commits, others) = self.parts(commit, others);
-        self.submit_parts(commits, others, Space::Granted).await
+        self.enqueue(commit, others, Space::Granted).await
     }
 
     /// Whether commits to this partition and to `other` can take effect together: they share a log.
@@ -177,94 +160,71 @@ impl Partition {
         commit: Commit,
         others: Vec<OtherCommit>,
     ) -> impl Future<Output = Result<PendingCommit, Problem>> {
-        let (commits, others) = self.parts(commit, others);
-        self.submit_parts(commits, others, Space::Needed)
+        self.enqueue(commit, others, Space::Needed)
     }
 
-    /// Arranges commits by partition: those to this one, beginning with `first`, and the other parts. No part is empty.
-    fn parts(&self, first: Commit, rest: Vec<OtherCommit>) -> (Vec<CommitRecord>, Vec<OtherPart>) {
-        let mut own = vec![first];
-        let mut others: Vec<OtherPart> = Vec::new();
-        for OtherCommit { partition, commit } in rest {
-            let number = partition.group();
-            if number == self.group() {
-                own.push(commit);
-            } else if let Some(part) = others
-                .iter_mut()
-                .find(|part| part.partition.group() == number)
-            {
-                part.commits.push(commit);
-            } else {
-                others.push(OtherPart {
-                    partition,
-                    commits: vec![commit],
-                });
-            }
-        }
-        (own, others)
-    }
-
-    /// Checks the parts of a commit, and queues them. The first of `commits` decides whose bytes in flight they are.
-    async fn submit_parts(
+    /// Checks commits that take effect together, and queues them. The first one decides whose bytes in flight they are.
+    fn enqueue(
         &self,
-        mut commits: Vec<CommitRecord>,
-        mut others: Vec<OtherPart>,
+        first: Commit,
+        others: Vec<OtherCommit>,
         space: Space,
-    ) -> Result<PendingCommit, Problem> {
-        self.check_replica()?;
-        if self.log.group.has_lost_quorum() {
-            return Err(no_quorum());
+    ) -> impl Future<Output = Result<PendingCommit, Problem>> {
+        // Outside the future, which would otherwise contain the large commit and be copied with it.
+        let mut commits = Vec::with_capacity(1 + others.len());
+        let mut other_partitions = Vec::with_capacity(others.len());
+        commits.push((self.group(), first));
+        for OtherCommit { partition, commit } in others {
+            commits.push((partition.group(), commit));
+            other_partitions.push(partition);
         }
-        let mut bytes = total_bytes(&commits);
-        let mut work_bytes = self.work().bytes(&commits)? + overhead_bytes(&commits);
-        for other in &others {
-            // The term fence would compare the terms of two logs.
-            if !Arc::ptr_eq(&self.log, &other.partition.log) {
-                let problem = Problem::new(Code::Internal, "the parts of a commit need one log");
-                return Err(problem.with_execution(Execution::NotRun));
+        async move {
+            self.check_replica()?;
+            if self.log.group.has_lost_quorum() {
+                return Err(no_quorum());
             }
-            bytes += total_bytes(&other.commits);
-            work_bytes +=
-                other.partition.work().bytes(&other.commits)? + overhead_bytes(&other.commits);
+            let partitions = || once(self).chain(other_partitions.iter().map(Arc::as_ref));
+            let (mut log_bytes, mut work) = (0, 0);
+            for (partition, (_, commit)) in partitions().zip(&commits) {
+                // The term fence would compare the terms of two logs.
+                if !self.can_commit_with(partition) {
+                    let detail = "the parts of a commit need one log";
+                    return Err(Problem::not_run(Code::Internal, detail));
+                }
+                log_bytes += commit.bytes();
+                work += work_bytes(partition.state(), commit)?;
+            }
+            let (_, first) = &commits[0];
+            check_size(&first.object, commits.len(), log_bytes)?;
+            let _waiting = self.begin_wait(first, log_bytes, space)?;
+            let bytes = log_bytes + work;
+            let permit = self.wait_for_bytes(first.class, bytes).await?;
+            let poison = self.log.poison.clone();
+            let queue = &self.log.commits;
+            let Ok(slot) = queue.reserve().await else {
+                return Err(stopped_while_pending(&poison).with_execution(Execution::NotRun));
+            };
+            // After the waits, so that the commits before this one count.
+            if space == Space::Needed {
+                for (partition, (_, commit)) in partitions().zip(&mut commits) {
+                    partition.admit(commit)?;
+                }
+            }
+            let (caller, answer) = oneshot::channel();
+            slot.send(Submission {
+                commits,
+                bytes,
+                permit,
+                caller,
+            });
+            let queued = queue.max_capacity() - queue.capacity();
+            self.log.pacing.report_queued(queued);
+            Ok(PendingCommit {
+                answer,
+                end: None,
+                poison,
+            })
         }
-        check_bytes(&commits[0], bytes)?;
-        let positions = checked_positions(&commits, &others)?;
-        let _waiting = self.begin_wait(&commits[0], bytes, space)?;
-        let permit = self
-            .wait_for_bytes(commits[0].class, bytes + work_bytes)
-            .await?;
-        // Not `send`, whose future would store the large commit several times.
-        let Ok(slot) = self.log.commits.reserve().await else {
-            return Err(stopped_while_pending(&self.log.poison).with_execution(Execution::NotRun));
-        };
-        // After the waits, so that the commits before this one count.
-        self.check_part(&mut commits, space)?;
-        for other in &mut others {
-            other.partition.check_part(&mut other.commits, space)?;
-        }
-        let (reply_sender, reply) = oneshot::channel();
-        let (end_sender, end) = oneshot::channel();
-        let caller = CommitCaller {
-            reply: reply_sender,
-            end: end_sender,
-        };
-        let others = others
-            .into_iter()
-            .map(|other| (other.partition.group(), other.commits));
-        slot.send(QueuedCommit {
-            partition: self.group(),
-            commits,
-            others: others.collect(),
-            bytes: bytes + work_bytes,
-            positions,
-            permit,
-            caller,
-        });
-        Ok(PendingCommit {
-            reply,
-            end,
-            poison: self.log.poison.clone(),
-        })
     }
 
     /// Counts the memory of a large commit while it waits.
@@ -273,7 +233,7 @@ impl Partition {
     /// `overloaded` if too many bytes of its class wait. A durable turn is then replayed.
     fn begin_wait(
         &self,
-        first: &CommitRecord,
+        first: &Commit,
         bytes: usize,
         space: Space,
     ) -> Result<Option<WaitingCommit<'_>>, Problem> {
@@ -284,21 +244,9 @@ impl Partition {
         }
         let waiting = self.state().db().throttles.begin_wait(first.class, bytes);
         waiting.map(Some).ok_or_else(|| {
-            Problem::new(
-                Code::Overloaded,
-                "too many large commits of the class wait for the log",
-            )
-            .with_execution(Execution::NotRun)
-            .retry_after_ms(RETRY_AFTER_MS)
+            let detail = "too many large commits of the class wait for the log";
+            Problem::not_run(Code::Overloaded, detail).retry_after_ms(RETRY_AFTER_MS)
         })
-    }
-
-    /// Checks the space for commits to this partition.
-    fn check_part(&self, commits: &mut [CommitRecord], space: Space) -> Result<(), Problem> {
-        match space {
-            Space::Needed => self.admit(commits),
-            Space::Granted => Ok(()),
-        }
     }
 
     /// Waits until a class may have these further bytes in flight. Their entry must keep the result until it has an outcome.
@@ -327,18 +275,12 @@ impl Partition {
         .await
     }
 
-    fn work(&self) -> CommitWork<'_> {
-        CommitWork {
-            state: self.state(),
-        }
-    }
-
     /// Returns the bytes that each replica reads and parses for the indexes of an object when it applies a write.
     ///
     /// # Errors
     /// The database cannot be read.
     pub fn index_bytes(&self, write: ObjectWrite<'_>) -> Result<usize, OdgmError> {
-        self.work().index_bytes(write)
+        index_bytes(self.state(), write)
     }
 }
 
@@ -348,8 +290,7 @@ mod tests {
 
     #[test]
     fn oversized_commit_is_rejected() {
-        let check =
-            |bytes| check_bytes(&CommitRecord::default(), bytes).map_err(|problem| problem.kind());
+        let check = |bytes| check_size("o", 1, bytes).map_err(|problem| problem.kind());
         assert_eq!(check(COMMIT_BYTES_MAX), Ok(()));
         assert_eq!(check(COMMIT_BYTES_MAX + 1), Err(Code::WriteLimit));
     }

@@ -62,7 +62,7 @@ impl Group {
             let detail = format!("log {log} does not have entry {before} of term {term}");
             return Err(Problem::new(Code::Conflict, detail));
         }
-        let encode = |entry| log_codec::encode_entry(entry).bytes.into();
+        let encode = |entry| log_codec::encode_entry(entry).bytes;
         let runs = vec![EntryRun {
             log,
             first,

@@ -2,8 +2,6 @@
 
 #![allow(clippy::unwrap_used)]
 
-use std::sync::Arc;
-
 use openraft::EntryPayload;
 use oprc_types::wire::Tag;
 
@@ -15,7 +13,7 @@ use crate::commit::{Change, CommitOutcome, CommitReply, Rejection};
 use crate::error::OdgmError;
 use crate::storage::records::{
     CommitBatch, CommitPart, CommitRecord, CrossPartitionCommit, LogIdRecord, PartitionCommits,
-    SharedCommits, SharedEntry, SharedOperation,
+    SharedCommits, SharedOperation,
 };
 use crate::testing::{TestDataDir, commit};
 
@@ -71,10 +69,10 @@ fn apply(
     index: u64,
     commits: SharedCommits,
 ) -> Result<Vec<CommitReply>, OdgmError> {
-    let operation = Some(SharedOperation::Commits(commits));
+    let operation = SharedOperation::Commits(commits);
     let entry = RaftEntry {
         log_id: log_id(LogIdRecord { term: 1, index }),
-        payload: EntryPayload::Normal(Command::Shared(Arc::new(SharedEntry { operation }))),
+        payload: EntryPayload::Normal(Command::from(operation)),
     };
     match log.apply_or_halt(&entry)? {
         Reply::Commits(replies) => Ok(replies),

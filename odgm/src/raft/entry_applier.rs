@@ -137,7 +137,7 @@ impl EntryApplier {
                 Reply::None
             }
             EntryPayload::Normal(Command::Shared(shared)) => {
-                self.apply_shared(&mut batch, shared, &entry.log_id)?
+                self.apply_shared(&mut batch, &*shared.decoded()?, &entry.log_id)?
             }
             EntryPayload::Normal(Command::Catalog(change)) => {
                 return self.apply_catalog(batch, change, entry.log_id);

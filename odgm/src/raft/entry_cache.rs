@@ -1,7 +1,7 @@
-//! The newest entries of a group's log, decoded, in memory.
+//! The newest entries of a group's log, in memory.
 //!
 //! Entries must be readable before they are durable. Entries that were just appended are about to be
-//! replicated and applied, which then needs no decoding.
+//! replicated and applied, which then needs no read of the disk.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -36,21 +36,12 @@ impl CachedEntry {
 impl EntryCache {
     /// Adds the next entry of the log.
     pub(crate) fn push(&mut self, entry: RaftEntry, bytes: usize) {
-        if self
-            .entries
-            .back()
-            .is_some_and(|last| last.index() + 1 != entry.log_id.index)
-        {
-            // A gap is only possible if a snapshot has replaced the whole log, so older entries are no longer
-            // needed.
-            debug_assert!(
-                self.entries
-                    .back()
-                    .is_some_and(|last| last.index() < entry.log_id.index),
-                "conflicting entries must be truncated before new ones are appended"
-            );
-            self.entries.clear();
-            self.bytes = 0;
+        let index = entry.log_id.index;
+        let last = self.entries.back().map(CachedEntry::index);
+        debug_assert!(last < Some(index), "conflicts are truncated first");
+        if last.is_some_and(|last| last + 1 != index) {
+            // A gap is only possible if a snapshot has replaced the whole log, so older entries are no longer needed.
+            self.purge(u64::MAX);
         }
         self.bytes += bytes;
         self.entries.push_back(CachedEntry { entry, bytes });
@@ -72,24 +63,16 @@ impl EntryCache {
 
     /// Drops the entries after `last`.
     pub(super) fn truncate_after(&mut self, last: Option<u64>) {
-        while let Some(newest) = self.entries.back() {
-            if Some(newest.index()) <= last {
-                break;
-            }
+        while let Some(newest) = self.entries.pop_back_if(|new| Some(new.index()) > last) {
             self.bytes -= newest.bytes;
-            self.entries.pop_back();
         }
         self.durable = self.durable.min(last);
     }
 
     /// Drops the entries up to `last`.
     pub(super) fn purge(&mut self, last: u64) {
-        while let Some(oldest) = self.entries.front() {
-            if oldest.index() > last {
-                break;
-            }
+        while let Some(oldest) = self.entries.pop_front_if(|old| old.index() <= last) {
             self.bytes -= oldest.bytes;
-            self.entries.pop_front();
         }
     }
 
@@ -98,31 +81,15 @@ impl EntryCache {
         self.entries.front().map(CachedEntry::index)
     }
 
-    /// The encoded size of a cached entry.
-    pub(super) fn bytes_of(&self, index: u64) -> Option<usize> {
-        let position = index.checked_sub(self.first()?)?;
-        self.entries
-            .get(position as usize)
-            .map(|cached| cached.bytes)
-    }
-
     /// The cached entries in `range`. Stops before the total exceeds `bytes_max`, but returns at least one
     /// entry if there is one.
     pub(crate) fn read(&self, range: Range<u64>, bytes_max: usize) -> Vec<RaftEntry> {
-        let Some(first) = self.first() else {
-            return Vec::new();
-        };
-        let skip = range.start.saturating_sub(first) as usize;
-        let cached = self
-            .entries
-            .iter()
-            .skip(skip)
-            .take_while(|cached| cached.index() < range.end);
+        let skip = range.start.saturating_sub(self.first().unwrap_or(0)) as usize;
         let mut total = 0;
         let mut found = Vec::new();
-        for CachedEntry { entry, bytes } in cached {
+        for CachedEntry { entry, bytes } in self.entries.iter().skip(skip) {
             total += bytes;
-            if total > bytes_max && !found.is_empty() {
+            if entry.log_id.index >= range.end || (total > bytes_max && !found.is_empty()) {
                 break;
             }
             found.push(entry.clone());

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use oprc_types::limits::MIB;
 use parking_lot::Mutex;
 
-use super::rpc_messages::{Append, AppendParts, Body, DISK_FULL, EntryPart, Received};
+use super::rpc_messages::{Append, AppendParts, Body, DISK_FULL, EntryPart};
 
 const PART_BYTES: usize = MIB;
 /// Entries up to this size are sent in one message. This includes all entries with several commits.
@@ -36,17 +36,17 @@ pub(super) async fn send<Reply: Future<Output = Result<Body, String>>>(
     while range.start < entry.len() {
         let part = EntryPart {
             term: append.vote.term,
-            index: append.first,
+            index: append.first(),
             offset: range.start as u64,
             data: entry.slice(range.clone()),
             needs_room: append.needs_room(),
         };
         let received = match exchange(part).await? {
-            Body::Received(received) => usize::try_from(received.bytes).unwrap_or(usize::MAX),
+            Body::Received(received) => usize::try_from(received).unwrap_or(usize::MAX),
             other => return Err(format!("unexpected reply {other:?}")),
         };
         if !(range.end..=entry.len()).contains(&received) {
-            let Append { first, .. } = append;
+            let first = append.first();
             return Err(format!(
                 "it has {received} bytes of entry {first} after part {range:?}"
             ));
@@ -91,16 +91,11 @@ impl Default for PartBuffer {
 }
 
 impl PartBuffer {
-    /// Adds a part if it follows the earlier ones. Drops the parts of another entry.
+    /// Adds a part if it follows the earlier ones. Drops the parts of another entry. Returns the size of all parts.
     ///
     /// # Errors
     /// The reason as text: the entry is too large, or it needs room on the disk and `has_room` is false.
-    pub(crate) fn add(
-        &self,
-        leader: u64,
-        part: &EntryPart,
-        has_room: bool,
-    ) -> Result<Received, String> {
+    pub(crate) fn add(&self, leader: u64, part: &EntryPart, has_room: bool) -> Result<u64, String> {
         if part.needs_room && !has_room {
             self.clear();
             return Err(DISK_FULL.to_owned());
@@ -122,9 +117,7 @@ impl PartBuffer {
             }
             bytes.extend_from_slice(&part.data);
         }
-        let received = Received {
-            bytes: bytes.len() as u64,
-        };
+        let received = bytes.len() as u64;
         *entry = Some(PartialEntry { id, bytes });
         Ok(received)
     }
@@ -138,7 +131,7 @@ impl PartBuffer {
         let id = EntryId {
             leader,
             term: append.vote.term,
-            index: append.first,
+            index: append.first(),
         };
         let entry = self.entry.lock().take();
         let entry = entry
@@ -162,6 +155,7 @@ mod tests {
     use std::future::ready;
 
     use super::*;
+    use crate::storage::records::LogIdRecord;
 
     const LEADER: u64 = 1;
     const LARGE_BYTES: usize = WHOLE_ENTRY_BYTES_MAX + 1;
@@ -170,7 +164,6 @@ mod tests {
         let mut entry = b"abc".repeat(bytes.div_ceil(3));
         entry.truncate(bytes);
         Append {
-            first: 5,
             entries: vec![entry.into()],
             ..Append::default()
         }
@@ -212,7 +205,7 @@ mod tests {
     async fn incomplete_or_other_entry_is_not_appended() {
         let changes: [fn(&mut AppendParts); 3] = [
             |parts| parts.bytes += 1,
-            |parts| parts.append.first += 1,
+            |parts| parts.append.prev = Some(LogIdRecord::default()),
             |parts| parts.append.vote.term += 1,
         ];
         let buffer = PartBuffer::default();
@@ -239,7 +232,7 @@ mod tests {
     #[tokio::test]
     async fn transfer_ends_if_the_follower_reports_an_impossible_size() {
         for bytes in [0, LARGE_BYTES as u64 + 1] {
-            let exchange = |_| ready(Ok(Body::Received(Received { bytes })));
+            let exchange = |_| ready(Ok(Body::Received(bytes)));
             assert!(send(append(LARGE_BYTES), exchange).await.is_err());
         }
     }

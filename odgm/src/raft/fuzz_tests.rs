@@ -23,7 +23,7 @@ use crate::storage::records::{AppliedRecord, LogIdRecord, VoteRecord};
 fn stored_entry() -> impl Strategy<Value = Bytes> {
     let stored: Vec<Bytes> = entries()
         .iter()
-        .map(|entry| encode_entry(entry).bytes.into())
+        .map(|entry| encode_entry(entry).bytes)
         .collect();
     prop::sample::select(stored)
 }
@@ -49,12 +49,11 @@ fn log_position() -> impl Strategy<Value = Option<LogIdRecord>> {
 
 fn append() -> impl Strategy<Value = Append> {
     let entries = prop::collection::vec(stored_entry(), 0..4);
-    let fields = (vote(), log_position(), log_position(), number(), entries);
-    fields.prop_map(|(vote, prev, committed, first, entries)| Append {
+    let fields = (vote(), log_position(), log_position(), entries);
+    fields.prop_map(|(vote, prev, committed, entries)| Append {
         vote,
         prev,
         committed,
-        first,
         entries,
         seen: None,
         unconfirmed_ms: None,
@@ -101,7 +100,7 @@ proptest! {
     ) {
         let applied = AppliedRecord { last_applied: last, ..AppliedRecord::default() };
         for body in [
-            Body::Part(EntryPart { term: vote.term, index: append.first, offset: 0, data: "part".into(), needs_room: true }),
+            Body::Part(EntryPart { term: vote.term, index: append.first(), offset: 0, data: "part".into(), needs_room: true }),
             Body::AppendParts(AppendParts { append: append.clone(), bytes: 4 }),
             Body::Append(append),
             Body::Vote(Ballot { vote, last, transfer_from: Some(vote) }),
@@ -111,7 +110,7 @@ proptest! {
             Body::Voted(Voted { vote, granted: true, last }),
         ] {
             let message = GroupMessage { group: 1, body: Some(body), ..GroupMessage::default() };
-            let parsed = GroupMessage::parse(damage(message.encode_to_vec(), position, byte));
+            let parsed = GroupMessage::decode(damage(message.encode_to_vec(), position, byte));
             if let Ok(GroupMessage { body: Some(body), .. }) = parsed {
                 let _ = convert(body);
             }
@@ -121,7 +120,7 @@ proptest! {
     #[test]
     fn damaged_entry_is_rejected_or_has_one_form(stored in stored_entry(), position: Index, byte: u8) {
         if let Ok(entry) = decode_entry(3, &damage(stored.to_vec(), position, byte)) {
-            let stored = encode_entry(&entry).bytes.into();
+            let stored = encode_entry(&entry).bytes;
             prop_assert_eq!(decode_entry(3, &stored).unwrap(), entry);
         }
     }

@@ -97,15 +97,14 @@ impl Group {
         let state = Arc::new(GroupState::open(&context.store.state, id)?);
         let db = &context.store.log;
         let is_new = split_log_start::prepare(context.node, db, &context.writer, &state).await?;
-        let log = LogStore::open(db, &context.writer, &poison, id)?;
+        let log = Arc::new(GroupLog::open(db, &context.writer, &poison, id)?);
         log.check(&state.applied()?)?;
         let applier = EntryApplier::open(&state, kind, &poison, &context.garbage)?;
         let applied_term = applier.applied_term();
         let partitions = applier.watch_partitions();
         let verifier = applier.verifier().clone();
-        let is_pristine = log.is_pristine();
-        let last_destroyed = log.last_destroyed();
-        let group_log = log.log().clone();
+        let has_vote = log.memory.lock().vote.is_some();
+        let is_pristine = !has_vote && log.memory.lock().last.is_none();
         let failed = |operation| move |error: &dyn Display| OdgmError::raft(operation, id, error);
         // the network needs the running group's metrics, and the group needs the network to start
         let quorum_contact = Arc::<OnceLock<QuorumContact>>::default();
@@ -118,7 +117,7 @@ impl Group {
             peers: peers.clone(),
             dropped: tasks.clone(),
         };
-        let started = Raft::new(node, config(id)?, network, log, applier).await;
+        let started = Raft::new(node, config(id)?, network, LogStore(log.clone()), applier).await;
         let raft = started.map_err(|error| {
             let cause = poison.check().err();
             cause.unwrap_or_else(|| failed("start the log")(&error))
@@ -147,7 +146,7 @@ impl Group {
             elections: elections.clone(),
             hibernation: hibernation.clone(),
             state: state.clone(),
-            last_destroyed,
+            last_destroyed: log.last_destroyed,
         };
         context.rpc.register(id, Arc::new(handler));
         if is_sole_voter {
@@ -169,7 +168,7 @@ impl Group {
             data: raft.data_metrics(),
             raft,
             state,
-            log: group_log,
+            log,
             poison,
             rpc: context.rpc.clone(),
             applied_term,

@@ -1,5 +1,6 @@
 //! One group's log: what is in memory, and where the rest is.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -38,6 +39,14 @@ pub(super) struct LogMemory {
     pub(crate) last: Option<LogId>,
     pub(super) cache: EntryCache,
     pub(super) sizes: LogSizes,
+}
+
+impl LogMemory {
+    /// The indexes after the last purged entry, up to the end of the log.
+    pub(super) fn indexes(&self) -> Range<u64> {
+        let after = |id: Option<LogId>| id.map_or(0, |id| id.index + 1);
+        after(self.purged)..after(self.last)
+    }
 }
 
 impl GroupLog {
@@ -85,45 +94,28 @@ impl GroupLog {
         let purged = memory.purged;
         drop(memory);
         let applied = state.last_applied.map(log_codec::log_id);
-        let mismatch = |what: &str, detail: String| {
-            Err(OdgmError::corrupt(
-                format!("the {what} of raft group {}", self.group),
-                detail,
-            ))
-        };
-        let name = |id: Option<LogId>| {
-            id.map_or_else(|| "no entry".to_owned(), |id| format!("entry {id}"))
-        };
-        // After a crash between the installation of a snapshot and the purge, the log may end before the
-        // snapshot.
-        if last < applied && !state.from_snapshot {
-            let applied = name(applied);
-            let last = name(last);
-            return mismatch(
-                "log",
-                format!("{applied} is applied, but the log ends with {last}: {LOST}; {RECOVERY}"),
-            );
-        }
-        if applied < purged {
-            let applied = name(applied);
-            let purged = name(purged);
-            return mismatch(
-                "state",
-                format!(
-                    "{applied} is applied, but the log is purged up to {purged}: {LOST}; {RECOVERY}"
-                ),
-            );
-        }
+        let name = |id: Option<LogId>| id.map_or("no entry".to_owned(), |id| format!("entry {id}"));
+        let but = |what, id| format!("{} is applied, but {what} {}", name(applied), name(id));
         let next = applied.max(purged).map_or(0, |id| id.index + 1);
-        match self.db.first_index(self.group)? {
-            Some(first) if first > next => mismatch(
-                "log",
-                format!(
-                    "the log begins with entry {first}, but entry {next} is to be applied next: {LOST}; {RECOVERY}"
-                ),
-            ),
-            _ => Ok(()),
-        }
+        // After a crash between the installation of a snapshot and the purge, the log may end before the snapshot.
+        let (part, detail) = if last < applied && !state.from_snapshot {
+            ("log", but("the log ends with", last))
+        } else if applied < purged {
+            ("state", but("the log is purged up to", purged))
+        } else if let Some(first) = self.db.first_index(self.group)?
+            && first > next
+        {
+            let detail = format!(
+                "the log begins with entry {first}, but entry {next} is to be applied next"
+            );
+            ("log", detail)
+        } else {
+            return Ok(());
+        };
+        Err(OdgmError::corrupt(
+            format!("the {part} of raft group {}", self.group),
+            format!("{detail}: {LOST}; {RECOVERY}"),
+        ))
     }
 }
 

@@ -15,7 +15,7 @@ use crate::testing::TestDataDir;
 async fn log(dir: &TestDataDir, entries: std::ops::Range<u64>, purged: Option<u64>) -> GroupLog {
     let encode = |index| StoredEntry {
         index,
-        bytes: vec![CLUSTER_VERSION as u8, 0, 0, 0, 0, 0, 0, 0, 0, 1],
+        bytes: vec![CLUSTER_VERSION as u8, 0, 0, 0, 0, 0, 0, 0, 0, 1].into(),
     };
     let encoded = entries.map(encode).collect();
     dir.writer
@@ -123,8 +123,7 @@ async fn log_or_state_with_missing_entries_is_rejected() {
 }
 
 #[tokio::test]
-async fn oversized_cached_entry_is_read_alone() {
-    const STORED_BYTES: usize = 10;
+async fn entries_are_read_from_the_disk_and_then_from_the_cache() {
     const CACHED_BYTES: usize = 100;
     let dir = TestDataDir::new();
     let log = log(&dir, 0..1, None).await;
@@ -133,7 +132,6 @@ async fn oversized_cached_entry_is_read_alone() {
     log.memory.lock().last = Some(cached.log_id);
     log.memory.lock().cache.push(cached, CACHED_BYTES);
     let count = |start, bytes_max| log.read(start, 2, bytes_max).unwrap().len();
-    assert_eq!(count(0, STORED_BYTES + CACHED_BYTES), 2);
-    assert_eq!(count(0, STORED_BYTES + CACHED_BYTES - 1), 1);
+    assert_eq!(count(0, usize::MAX), 1);
     assert_eq!(count(1, 1), 1);
 }

@@ -240,7 +240,7 @@ impl Hibernation {
         let all_agree = join_all(replies)
             .await
             .iter()
-            .all(|reply| matches!(reply, Ok(Body::Slept(_))));
+            .all(|reply| matches!(reply, Ok(Body::Done(()))));
         if !all_agree || self.is_used() {
             return;
         }

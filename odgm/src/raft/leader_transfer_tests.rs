@@ -4,7 +4,6 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use oprc_mesh::PeerNetwork;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::Consistency;
-use tokio_util::sync::CancellationToken;
 
 use super::super::config::lease;
 use super::super::log_codec::vote_record;
@@ -18,35 +17,19 @@ use crate::partition::local_log::LocalLog;
 /// Starts a partition, with its proposer, on a host's group.
 fn partition(host: &Host) -> Arc<Partition> {
     let catalog = Arc::new(SharedCatalog::new());
-    let (log, proposer) = LocalLog::new(host.group.clone(), 2, catalog, CancellationToken::new());
+    let (log, proposer) = LocalLog::new(host.group.clone(), catalog);
     let partition = Partition::new(PARTITION, host.state.clone(), Arc::new(log));
     partition.start_serving();
     tokio::spawn(partition.follow(Arc::new(HostLeaderships::new(NodeId(host.node)))));
-    tokio::spawn(proposer.run(CancellationToken::new()));
+    tokio::spawn(proposer);
     Arc::new(partition)
 }
 
 /// Commits a new object through a partition.
 async fn commit_to(partition: &Partition, object: &str) -> Result<CommitReply, Problem> {
     let record = commit(object, Tag::default(), Change::Merge, &[("x", Some("1"))]);
-    partition
-        .commit(
-            crate::commit::Commit {
-                term: partition.leader_term()?,
-                class: record.class,
-                revision: record.revision,
-                object: object.into(),
-                base: Tag::default(),
-                change: Change::Merge as i32,
-                writes: record.writes,
-                invocation: String::new(),
-                outcome: None,
-                emitted: Vec::new(),
-                hold: None,
-            }
-            .with_messages(crate::messaging::apply::MessageEffects::default()),
-        )
-        .await
+    let term = partition.leader_term()?;
+    partition.commit(crate::Commit { term, ..record }).await
 }
 
 /// Starts a partition and waits until it knows that it leads.

@@ -12,16 +12,19 @@ use openraft::vote::RaftLeaderId as _;
 use oprc_types::catalog::CLUSTER_VERSION;
 use prost::Message;
 
-use super::types::{Command, LogId, Membership, RaftEntry, RaftVote, StoredMembership};
+use super::types::{
+    Command, HEADER_BYTES, LogId, Membership, RaftEntry, RaftVote, SharedCommand, StoredMembership,
+};
 use crate::error::OdgmError;
 use crate::storage::StoredEntry;
 use crate::storage::records::{
-    AppliedRecord, CatalogChange, LogIdRecord, MembershipRecord, SharedEntry, VerifyReplicas,
-    VoteRecord, VoterSet,
+    AppliedRecord, CatalogChange, LogIdRecord, MembershipRecord, VerifyReplicas, VoteRecord,
+    VoterSet,
 };
 
 const ENTRY_FORMAT: u8 = CLUSTER_VERSION as u8;
-const HEADER_BYTES: usize = 10;
+/// Room for an entry with a few commits.
+const INITIAL_CAPACITY: usize = 1024;
 
 const KIND_BLANK: u8 = 0;
 const KIND_MEMBERSHIP: u8 = 1;
@@ -104,54 +107,58 @@ pub(super) fn applied_record(last: Option<&LogId>, membership: &StoredMembership
     }
 }
 
+/// The stored form of an entry. For a [`SharedCommand`], all calls return the same buffer.
 pub(super) fn encode_entry(entry: &RaftEntry) -> StoredEntry {
-    let body_bytes = match &entry.payload {
-        EntryPayload::Normal(Command::Shared(shared)) => shared.encoded_len(),
-        _ => 64,
+    let LogIdRecord { term, index } = log_id_record(&entry.log_id);
+    let bytes = match &entry.payload {
+        EntryPayload::Blank => encode(KIND_BLANK, term, &()),
+        EntryPayload::Membership(new) => encode(KIND_MEMBERSHIP, term, &membership_record(new)),
+        EntryPayload::Normal(Command::Noop) => encode(KIND_NOOP, term, &()),
+        EntryPayload::Normal(Command::Catalog(change)) => encode(KIND_CATALOG, term, &**change),
+        EntryPayload::Normal(Command::Verify(step)) => encode(KIND_VERIFY, term, &**step),
+        EntryPayload::Normal(Command::Shared(shared)) => Bytes::clone(match &**shared {
+            SharedCommand::Stored(bytes) => bytes,
+            SharedCommand::Proposed(body, bytes) => {
+                bytes.get_or_init(|| encode(KIND_SHARED, term, body))
+            }
+        }),
     };
-    let mut bytes = Vec::with_capacity(HEADER_BYTES + body_bytes);
-    bytes.push(ENTRY_FORMAT);
-    bytes.push(match &entry.payload {
-        EntryPayload::Blank => KIND_BLANK,
-        EntryPayload::Membership(_) => KIND_MEMBERSHIP,
-        EntryPayload::Normal(Command::Noop) => KIND_NOOP,
-        EntryPayload::Normal(Command::Catalog(_)) => KIND_CATALOG,
-        EntryPayload::Normal(Command::Verify(_)) => KIND_VERIFY,
-        EntryPayload::Normal(Command::Shared(_)) => KIND_SHARED,
-    });
-    bytes.extend_from_slice(&entry.log_id.leader_id.term.to_be_bytes());
-    match &entry.payload {
-        EntryPayload::Blank | EntryPayload::Normal(Command::Noop) => {}
-        EntryPayload::Membership(members) => {
-            bytes.extend(membership_record(members).encode_to_vec());
-        }
-        EntryPayload::Normal(Command::Catalog(change)) => change.encode_raw(&mut bytes),
-        EntryPayload::Normal(Command::Verify(step)) => step.encode_raw(&mut bytes),
-        EntryPayload::Normal(Command::Shared(shared)) => shared.encode_raw(&mut bytes),
-    }
-    StoredEntry {
-        index: entry.log_id.index,
-        bytes,
-    }
+    // A command is proposed again only if it was not appended, so it never gets a second term.
+    debug_assert_eq!(bytes[2..HEADER_BYTES], term.to_be_bytes());
+    StoredEntry { index, bytes }
 }
 
-/// Decodes an entry. Field values share the buffer `bytes`.
+fn encode(kind: u8, term: u64, body: &impl Message) -> Bytes {
+    // To grow the buffer is cheaper than to measure the body.
+    let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
+    bytes.extend([ENTRY_FORMAT, kind]);
+    bytes.extend(term.to_be_bytes());
+    body.encode_raw(&mut bytes);
+    bytes.into_boxed_slice().into()
+}
+
+/// The cluster version, the kind and the log id of a stored entry.
+fn header(index: u64, bytes: &[u8]) -> Result<(u8, u8, LogId), OdgmError> {
+    let truncated = || OdgmError::corrupt(format!("log entry {index}"), "it is truncated");
+    let [format, kind, term @ ..] = *bytes.first_chunk::<HEADER_BYTES>().ok_or_else(truncated)?;
+    let term = u64::from_be_bytes(term);
+    Ok((format, kind, log_id(LogIdRecord { term, index })))
+}
+
+/// Decodes an entry, except for the body of a [`SharedCommand`], which keeps `bytes`.
 ///
 /// # Errors
 /// [`OdgmError::Corrupt`] if this build does not know the cluster version, the kind or the command. Such an
 /// entry must not be skipped, because other replicas apply it.
 pub(super) fn decode_entry(index: u64, bytes: &Bytes) -> Result<RaftEntry, OdgmError> {
     let corrupt = |detail: String| OdgmError::corrupt(format!("log entry {index}"), detail);
-    let (&[format, kind, ref term @ ..], _) = bytes
-        .split_first_chunk::<HEADER_BYTES>()
-        .ok_or_else(|| corrupt("it is truncated".into()))?;
+    let (format, kind, log_id) = header(index, bytes)?;
     if format != ENTRY_FORMAT {
         return Err(corrupt(format!(
             "it has cluster version {format}, but this program supports only version {CLUSTER_VERSION}"
         )));
     }
-    let term = u64::from_be_bytes(*term);
-    let body = bytes.slice(HEADER_BYTES..);
+    let body = &bytes[HEADER_BYTES..];
     let invalid = |error: prost::DecodeError| corrupt(error.to_string());
     let payload = match kind {
         KIND_BLANK => EntryPayload::Blank,
@@ -161,7 +168,7 @@ pub(super) fn decode_entry(index: u64, bytes: &Bytes) -> Result<RaftEntry, OdgmE
         )),
         KIND_CATALOG => {
             // Copies: the catalog keeps secrets and digests, and each would keep the whole message of its entry.
-            let change = CatalogChange::decode(&body[..]).map_err(invalid)?;
+            let change = CatalogChange::decode(body).map_err(invalid)?;
             if !change.is_known() {
                 return Err(corrupt(
                     "its catalog command is unknown to this build".into(),
@@ -174,29 +181,15 @@ pub(super) fn decode_entry(index: u64, bytes: &Bytes) -> Result<RaftEntry, OdgmE
             EntryPayload::Normal(Command::Verify(Arc::new(step)))
         }
         KIND_SHARED => {
-            let shared = SharedEntry::decode(body).map_err(invalid)?;
-            if !shared.is_known() {
-                return Err(corrupt("its operation is unknown to this build".into()));
-            }
+            let shared = SharedCommand::Stored(bytes.clone());
             EntryPayload::Normal(Command::Shared(Arc::new(shared)))
         }
         unknown => return Err(corrupt(format!("kind {unknown} is unknown to this build"))),
     };
-    Ok(RaftEntry {
-        log_id: log_id(LogIdRecord { term, index }),
-        payload,
-    })
+    Ok(RaftEntry { log_id, payload })
 }
 
 /// The log id of a stored entry. Does not decode the body.
 pub(super) fn entry_log_id(entry: &StoredEntry) -> Result<LogId, OdgmError> {
-    let truncated = || OdgmError::corrupt(format!("log entry {}", entry.index), "it is truncated");
-    let (&[_, _, ref term @ ..], _) = entry
-        .bytes
-        .split_first_chunk::<HEADER_BYTES>()
-        .ok_or_else(truncated)?;
-    Ok(log_id(LogIdRecord {
-        term: u64::from_be_bytes(*term),
-        index: entry.index,
-    }))
+    header(entry.index, &entry.bytes).map(|(_, _, id)| id)
 }

@@ -16,8 +16,8 @@ use crate::commit::Change;
 use crate::index::records::{BuildIndex, IndexChange, IndexOperation};
 use crate::storage::records::{
     CatalogChange, CatalogCommand, CommitBatch, CommitPart, CrossPartitionCommit, LogIdRecord,
-    PartitionCommits, PartitionIndexes, SharedCommits, SharedEntry, SharedOperation, SplitLog,
-    VerifyReplicas, VoteRecord,
+    PartitionCommits, PartitionIndexes, SharedCommits, SharedOperation, SplitLog, VerifyReplicas,
+    VoteRecord,
 };
 use crate::testing::{commit, commits_to};
 
@@ -40,9 +40,7 @@ fn cross_partition_commit() -> Command {
         partitions: [4, 6].map(commits).into(),
         cross_partition: vec![CrossPartitionCommit { parts }],
     };
-    Command::Shared(Arc::new(SharedEntry {
-        operation: Some(SharedOperation::Commits(commits)),
-    }))
+    Command::from(SharedOperation::Commits(commits))
 }
 
 /// One entry of each kind that this build writes.
@@ -109,9 +107,7 @@ pub(crate) fn entries() -> Vec<RaftEntry> {
             trusted: Some(1),
         }))),
         EntryPayload::Normal(Command::Catalog(Arc::new(audited))),
-        EntryPayload::Normal(Command::Shared(Arc::new(SharedEntry {
-            operation: Some(split),
-        }))),
+        EntryPayload::Normal(Command::from(split)),
         EntryPayload::Normal(
             SharedOperation::Indexes(PartitionIndexes {
                 partition: 4,
@@ -136,10 +132,7 @@ fn entries_round_trip() {
     for entry in entries() {
         let stored = encode_entry(&entry);
         assert_eq!(entry_log_id(&stored).unwrap(), entry.log_id);
-        assert_eq!(
-            decode_entry(stored.index, &stored.bytes.into()).unwrap(),
-            entry
-        );
+        assert_eq!(decode_entry(stored.index, &stored.bytes).unwrap(), entry);
     }
 }
 
@@ -159,7 +152,7 @@ fn other_version_unknown_kind_and_damage_are_rejected() {
     for entry in entries() {
         let bytes = encode_entry(&entry).bytes;
         let with = |at: usize, byte: u8| {
-            let mut changed = bytes.clone();
+            let mut changed = bytes.to_vec();
             changed[at] = byte;
             decode_entry(3, &changed.into()).unwrap_err().to_string()
         };
@@ -173,13 +166,29 @@ fn other_version_unknown_kind_and_damage_are_rejected() {
         assert!(with(1, 200).contains("kind 200"), "{}", with(1, 200));
         assert!(decode_entry(3, &bytes[..9].to_vec().into()).is_err());
     }
-    let commits = encode_entry(&entries()[2]).bytes;
-    assert!(decode_entry(3, &commits[..commits.len() - 1].to_vec().into()).is_err());
+}
+
+#[test]
+fn commits_are_encoded_once_and_decoded_only_on_demand() {
+    let proposed = &entries()[2];
+    let stored = encode_entry(proposed).bytes;
+    let received = decode_entry(5, &stored).unwrap();
+    for entry in [&proposed.clone(), &received] {
+        assert_eq!(encode_entry(entry).bytes.as_ptr(), stored.as_ptr());
+    }
+    // without an operation, and truncated
+    for end in [10, stored.len() - 1] {
+        let damaged = decode_entry(5, &stored.slice(..end)).unwrap();
+        let EntryPayload::Normal(Command::Shared(shared)) = damaged.payload else {
+            panic!("{damaged:?}");
+        };
+        assert!(shared.decoded().is_err());
+    }
 }
 
 #[test]
 fn unknown_catalog_command_is_rejected() {
-    let mut bytes = encode_entry(&entries()[3]).bytes;
+    let mut bytes = encode_entry(&entries()[3]).bytes.to_vec();
     // an empty message in field 1000, which has a tag of two bytes
     bytes.truncate(10);
     bytes.extend([0xC2, 0x3E, 0]);
@@ -210,7 +219,7 @@ fn decoded_secret_does_not_keep_the_buffer_of_its_entry() {
     };
     let mut entry = entries().remove(0);
     entry.payload = EntryPayload::Normal(Command::Catalog(Arc::new(change)));
-    let buffer = bytes::Bytes::from(encode_entry(&entry).bytes);
+    let buffer = encode_entry(&entry).bytes;
     let _decoded = decode_entry(1, &buffer).unwrap();
     assert!(buffer.is_unique());
 }

@@ -12,47 +12,11 @@ use super::group_log::GroupLog;
 use super::log_codec;
 use super::log_reader::LogReader;
 use super::types::{LogId, RaftEntry, RaftVote, TypeConfig};
-use crate::error::OdgmError;
-use crate::storage::LogDb;
-use crate::storage::failure_latch::Poison;
-use crate::storage::log_writer::{LogOp, LogWriter};
-use crate::storage::records::{AppliedRecord, LogIdRecord, PurgedRecord};
+use crate::storage::log_writer::LogOp;
+use crate::storage::records::PurgedRecord;
 
 /// One group's log, as openraft uses it.
-pub(super) struct LogStore(Arc<GroupLog>);
-
-impl LogStore {
-    /// Opens the log of a group.
-    pub(crate) fn open(
-        db: &Arc<LogDb>,
-        writer: &LogWriter,
-        poison: &Poison,
-        group: u64,
-    ) -> Result<Self, OdgmError> {
-        Ok(Self(Arc::new(GroupLog::open(db, writer, poison, group)?)))
-    }
-
-    /// The log, for others than openraft.
-    pub(crate) fn log(&self) -> &Arc<GroupLog> {
-        &self.0
-    }
-
-    /// See [`GroupLog::check`].
-    pub(super) fn check(&self, state: &AppliedRecord) -> Result<(), OdgmError> {
-        self.0.check(state)
-    }
-
-    /// The last entry of an earlier replica that this host has destroyed.
-    pub(super) fn last_destroyed(&self) -> Option<LogIdRecord> {
-        self.0.last_destroyed
-    }
-
-    /// Whether the group has neither a vote nor entries here.
-    pub(super) fn is_pristine(&self) -> bool {
-        let memory = self.0.memory.lock();
-        memory.vote.is_none() && memory.last.is_none()
-    }
-}
+pub(super) struct LogStore(pub(super) Arc<GroupLog>);
 
 impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = LogReader;
@@ -66,10 +30,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn get_log_reader(&mut self) -> LogReader {
-        LogReader::new(self.0.clone())
+        LogReader(self.0.clone())
     }
 
-    async fn save_vote(&mut self, vote: &RaftVote) -> Result<(), io::Error> {
+    async fn save_vote(&mut self, vote: &RaftVote) -> io::Result<()> {
         let record = log_codec::vote_record(vote).encode_to_vec();
         self.0
             .writer
@@ -85,11 +49,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     // `save_committed` keeps its default, which stores nothing. It would delay every commit, and the last
     // applied entry is stored with the state anyway.
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: IOFlushed<TypeConfig>,
-    ) -> Result<(), io::Error>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = RaftEntry> + Send,
         I::IntoIter: Send,
@@ -97,23 +57,20 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let log = self.0.clone();
         let mut encoded = Vec::new();
         let mut last = None;
-        {
+        for entry in entries {
+            let stored = log_codec::encode_entry(&entry);
+            last = Some(entry.log_id);
             let mut memory = log.memory.lock();
-            for entry in entries {
-                let stored = log_codec::encode_entry(&entry);
-                last = Some(entry.log_id);
-                memory.sizes.push(stored.index, stored.bytes.len());
-                memory.cache.push(entry, stored.bytes.len());
-                encoded.push(stored);
-            }
-            memory.last = last.or(memory.last);
+            memory.last = last;
+            memory.sizes.push(stored.index, stored.bytes.len());
+            memory.cache.push(entry, stored.bytes.len());
+            encoded.push(stored);
         }
         let op = LogOp::Append {
             group: log.group,
             entries: encoded,
         };
-        let writer = log.writer.clone();
-        writer.submit(
+        self.0.writer.submit(
             op,
             Box::new(move |result| {
                 if let (Ok(()), Some(last)) = (&result, last) {
@@ -125,7 +82,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let first = last.map_or(0, |last| last.index + 1);
         let Some(end) = self.0.memory.lock().last.filter(|end| end.index >= first) else {
             return Ok(());
@@ -147,7 +104,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
+    async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let first;
         let last;
         {

@@ -23,15 +23,15 @@ use oprc_types::limits::MIB;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::append_flow_control::{HostWindow, InFlightBytes};
+use super::append_flow_control::HostWindow;
 use super::peer_states::PeerStates;
 use super::quorum_contact::QuorumContact;
 use super::rpc::RaftRpc;
-use super::rpc_client::{Destination, PendingRequest};
-use super::rpc_messages::{Append, Body, EntryPart};
+use super::rpc_client::Destination;
+use super::rpc_messages::{Append, Body};
 use super::snapshot::{Snapshot, SnapshotData};
 use super::types::{LogId, RaftVote, TypeConfig};
-use super::{entry_parts, rpc_conversion, snapshot_sender};
+use super::{entry_parts, log_codec, rpc_conversion, snapshot_sender};
 
 /// Append requests in flight to one replica.
 const REQUESTS_IN_FLIGHT_MAX: usize = 32;
@@ -40,12 +40,14 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// A request gets one second more for this many bytes, because the follower must store them.
 const STORED_BYTES_PER_S: usize = 8 * MIB;
 /// How long a request that only announces the commit index waits for one with entries, which replaces it. Under load, this
-/// saves half of the messages.
-const ANNOUNCEMENT_DELAY: Duration = Duration::from_millis(2);
+/// saves half of the messages. It is longer than the time for which the proposer lets an entry grow.
+const ANNOUNCEMENT_DELAY: Duration = Duration::from_millis(5);
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
+type AppendReply = Rpc<AppendResult<TypeConfig>>;
 
 /// Creates the connections of one group.
+#[derive(Clone)]
 pub(super) struct Network {
     pub(super) rpc: Arc<RaftRpc>,
     pub(crate) group: u64,
@@ -58,12 +60,9 @@ pub(super) struct Network {
 
 /// A connection to one replica, for messages of one priority.
 pub(super) struct Peer {
-    rpc: Arc<RaftRpc>,
+    network: Network,
     to: Destination,
     window: HostWindow,
-    quorum_contact: Arc<OnceLock<QuorumContact>>,
-    peers: PeerStates,
-    dropped: CancellationToken,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -85,40 +84,45 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 impl Network {
     fn peer(&self, target: u64, priority: Priority) -> Peer {
         Peer {
-            rpc: self.rpc.clone(),
+            network: self.clone(),
             to: Destination {
                 node: target,
                 group: self.group,
                 priority,
             },
             window: self.rpc.flow_control().window(target),
-            quorum_contact: self.quorum_contact.clone(),
-            peers: self.peers.clone(),
-            dropped: self.dropped.clone(),
         }
     }
 }
 
 impl Peer {
-    fn request(&self, body: Body) -> PendingRequest {
-        self.rpc.client().request(self.to, body)
-    }
-
-    fn urgent_request(&self, body: Body) -> PendingRequest {
-        self.rpc.client().request(
-            Destination {
-                priority: Priority::Urgent,
-                ..self.to
-            },
-            body,
-        )
+    /// Sends a request at once. The returned future waits for the reply. `timeout` counts from its first poll, because before
+    /// that the request may wait behind earlier ones on a slow link.
+    fn call(&self, body: Body, timeout: Duration) -> impl Future<Output = Result<Body, String>> {
+        let mut to = self.to;
+        let bytes = match &body {
+            Body::Append(append) => append.entries.iter().map(Bytes::len).sum(),
+            Body::Part(part) => part.data.len(),
+            Body::AppendParts(parts) => parts.bytes as usize,
+            _ => {
+                to.priority = Priority::Urgent; // Elections must not wait for entries.
+                0
+            }
+        };
+        let in_flight = self.window.add(bytes);
+        let mut request = self.network.rpc.client().request(to, body);
+        async move {
+            let _in_flight = in_flight;
+            let storing = Duration::from_secs((bytes / STORED_BYTES_PER_S) as u64);
+            request.reply(Instant::now() + timeout + storing).await
+        }
     }
 
     /// Makes an append request, with what the follower needs to determine its staleness. These values must not be younger than
     /// the request's commit index, however long its transfer takes.
     fn append(&self, request: &AppendEntriesRequest<TypeConfig>) -> Append {
-        let heartbeats = self.rpc.client().heartbeats();
-        let voters = self.quorum_contact.get();
+        let heartbeats = self.network.rpc.client().heartbeats();
+        let voters = self.network.quorum_contact.get();
         Append {
             seen: heartbeats.to_return(self.to.node),
             unconfirmed_ms: voters.and_then(QuorumContact::unconfirmed_ms),
@@ -127,52 +131,44 @@ impl Peer {
         }
     }
 
-    /// Sends a request that carries this many bytes of entries.
-    fn send_entries(&self, body: Body, bytes: usize) -> (PendingRequest, InFlightBytes) {
-        let in_flight = self.window.add(bytes);
-        (self.request(body), in_flight)
-    }
-
-    async fn exchange_part(&self, part: EntryPart) -> Result<Body, String> {
-        let bytes = part.data.len();
-        let (mut pending, _bytes) = self.send_entries(Body::Part(part), bytes);
-        pending.reply(Instant::now() + APPEND_TIMEOUT).await
-    }
-
-    /// Interprets the reply to the append request with these `bounds`.
-    fn append_result(&self, reply: &Body, bounds: RequestBounds) -> Rpc<AppendResult<TypeConfig>> {
-        let Body::Appended(appended) = reply else {
-            return Err(self.unexpected(reply));
+    /// Sends an append request that ends with `last`, like [`Self::call`]. A large one is sent only when the future is polled.
+    fn send(
+        &self,
+        append: Append,
+        last: Option<LogId>,
+        timeout: Duration,
+    ) -> BoxFuture<'_, AppendReply> {
+        let prev = append.prev.map(log_codec::log_id);
+        let interpret = move |reply| {
+            let Ok(Body::Appended(appended)) = &reply else {
+                return Err(self.failed(reply));
+            };
+            self.network.peers.record(self.to.node, appended);
+            rpc_conversion::append_result(appended, prev, last).ok_or_else(|| self.failed(reply))
         };
-        self.peers.record(self.to.node, appended);
-        rpc_conversion::append_result(appended, bounds.prev, bounds.last)
-            .ok_or_else(|| self.unexpected(reply))
+        if !entry_parts::is_large(&append) {
+            let reply = self.call(Body::Append(append), timeout);
+            return reply.map(interpret).boxed();
+        }
+        let parts = entry_parts::send(append, move |part| self.call(Body::Part(part), timeout));
+        let reply = async move { self.call(parts.await?, timeout).await };
+        reply.map(interpret).boxed()
     }
 
     fn unreachable(&self, reason: impl Display) -> Unreachable<TypeConfig> {
         Unreachable::from_string(format!("host {:016x}: {reason}", self.to.node))
     }
 
-    fn unexpected(&self, reply: &Body) -> RPCError<TypeConfig> {
-        self.unreachable(format_args!("unexpected reply {reply:?}"))
-            .into()
+    /// The error for a reply that is missing, or does not fit its request.
+    fn failed(&self, reply: Result<Body, String>) -> RPCError<TypeConfig> {
+        let (Ok(reason) | Err(reason)) = reply.map(|body| format!("unexpected reply {body:?}"));
+        self.unreachable(reason).into()
     }
 
-    async fn reply(&self, mut request: PendingRequest, timeout: Duration) -> Rpc<Body> {
-        request
-            .reply(Instant::now() + timeout)
-            .await
-            .map_err(|reason| self.unreachable(reason).into())
-    }
-
-    async fn request_vote(
-        &self,
-        request: Body,
-        timeout: Duration,
-    ) -> Rpc<VoteResponse<TypeConfig>> {
-        match self.reply(self.urgent_request(request), timeout).await? {
-            Body::Voted(voted) => Ok(rpc_conversion::vote_response(&voted)),
-            other => Err(self.unexpected(&other)),
+    async fn request_vote(&self, body: Body, option: RPCOption) -> Rpc<VoteResponse<TypeConfig>> {
+        match self.call(body, option.hard_ttl()).await {
+            Ok(Body::Voted(voted)) => Ok(rpc_conversion::vote_response(&voted)),
+            other => Err(self.failed(other)),
         }
     }
 }
@@ -180,142 +176,73 @@ impl Peer {
 /// A stream of append requests. Requests are sent in order, and their replies are returned in order.
 struct Pipeline<'p, S> {
     peer: &'p Peer,
-    requests: S,
+    requests: stream::Fuse<S>,
     begun: Instant,
-    has_ended: bool,
     timeout: Duration,
-    in_flight: VecDeque<InFlightRequest>,
-    /// A request to be sent in parts, after the replies to all earlier ones.
-    large: Option<(Append, RequestBounds)>,
+    /// The replies, each with the index of the last entry if the request has entries. Only the oldest one is polled.
+    in_flight: VecDeque<(BoxFuture<'p, AppendReply>, Option<u64>)>,
+    /// The newest request is sent in parts. A further one must wait for its reply, because it would overtake it.
+    is_last_large: bool,
     /// A request without entries, and the time at which it is sent unless another one has replaced it.
-    announcement: Option<(Append, RequestBounds, Instant)>,
-}
-
-/// What the pipeline keeps of an append request. `prev` and `last` are what openraft needs to interpret the reply.
-#[derive(Clone, Copy)]
-struct RequestBounds {
-    prev: Option<LogId>,
-    last: Option<LogId>,
-    /// The size of its entries.
-    bytes: usize,
-}
-
-impl RequestBounds {
-    fn of(request: &AppendEntriesRequest<TypeConfig>, append: &Append) -> Self {
-        Self {
-            prev: request.prev_log_id,
-            last: request.last_log_id(),
-            bytes: append.entries.iter().map(Bytes::len).sum(),
-        }
-    }
-}
-
-/// An append request without a reply.
-struct InFlightRequest {
-    request: PendingRequest,
-    _bytes: InFlightBytes,
-    /// Set when it is the oldest request. Before, it may wait behind the others on a slow link.
-    deadline: Option<Instant>,
-    bounds: RequestBounds,
-}
-
-impl InFlightRequest {
-    /// Waits for the reply. The time counts from the first call.
-    async fn reply(&mut self, timeout: Duration) -> Result<Body, String> {
-        let storing = Duration::from_secs((self.bounds.bytes / STORED_BYTES_PER_S) as u64);
-        let deadline = *self
-            .deadline
-            .get_or_insert_with(|| Instant::now() + timeout + storing);
-        self.request.reply(deadline).await
-    }
+    announcement: Option<(Append, Instant)>,
 }
 
 impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Pipeline<'_, S> {
     fn add(&mut self, request: &AppendEntriesRequest<TypeConfig>) {
         let append = self.peer.append(request);
-        let bounds = RequestBounds::of(request, &append);
         let replaced = self.announcement.take();
+        self.is_last_large = entry_parts::is_large(&append);
         if request.entries.is_empty() && self.peer.to.priority == Priority::Data {
-            let due = replaced.map_or(Instant::now() + ANNOUNCEMENT_DELAY, |(_, _, due)| due);
-            self.announcement = Some((append, bounds, due));
-        } else if entry_parts::is_large(&append) {
-            self.large = Some((append, bounds));
+            let due = replaced.map_or(Instant::now() + ANNOUNCEMENT_DELAY, |(_, due)| due);
+            self.announcement = Some((append, due));
         } else {
-            self.send(Body::Append(append), bounds);
+            let reply = self.peer.send(append, request.last_log_id(), self.timeout);
+            let last = request.entries.last().map(|last| last.log_id.index);
+            self.in_flight.push_back((reply, last));
         }
     }
 
     /// Sends the request without entries that waits, if there is one.
     fn announce(&mut self) {
-        if let Some((append, bounds, _)) = self.announcement.take() {
-            self.send(Body::Append(append), bounds);
+        if let Some((append, _)) = self.announcement.take() {
+            let last = append.prev.map(log_codec::log_id);
+            let reply = self.peer.send(append, last, self.timeout);
+            self.in_flight.push_back((reply, None));
         }
-    }
-
-    fn send(&mut self, body: Body, bounds: RequestBounds) {
-        let (request, bytes) = self.peer.send_entries(body, bounds.bytes);
-        self.in_flight.push_back(InFlightRequest {
-            request,
-            _bytes: bytes,
-            deadline: None,
-            bounds,
-        });
     }
 
     /// Returns the reply to the oldest request. While it waits, it sends further requests. `None` at the end
     /// of the stream.
-    async fn next(&mut self) -> Option<Rpc<AppendResult<TypeConfig>>> {
-        loop {
-            if self.in_flight.is_empty() {
-                if let Some((append, bounds)) = self.large.take() {
-                    let peer = self.peer;
-                    match entry_parts::send(append, |part| peer.exchange_part(part)).await {
-                        Ok(body) => self.send(body, bounds),
-                        Err(reason) => return Some(Err(peer.unreachable(reason).into())),
-                    }
-                } else if self.has_ended {
-                    return None;
-                }
-            }
-            let has_room = self.in_flight.is_empty()
-                || (self.in_flight.len() < REQUESTS_IN_FLIGHT_MAX && !self.peer.window.is_full());
-            let may_send = has_room && !self.has_ended && self.large.is_none();
-            let due = self.announcement.as_ref().map(|(_, _, due)| *due);
+    async fn next(&mut self) -> Option<AppendReply> {
+        let peer = self.peer;
+        while !(self.in_flight.is_empty() && self.requests.is_done()) {
+            let is_full = self.is_last_large
+                || self.in_flight.len() >= REQUESTS_IN_FLIGHT_MAX
+                || peer.window.is_full();
+            let may_send = !self.requests.is_done() && (self.in_flight.is_empty() || !is_full);
+            let due = self.announcement.as_ref().map(|(_, due)| *due);
             let announce_at = OptionFuture::from(due.map(tokio::time::sleep_until));
-            let oldest = self.in_flight.front_mut();
-            let reply = OptionFuture::from(oldest.map(|oldest| oldest.reply(self.timeout)));
+            let oldest = OptionFuture::from(self.in_flight.front_mut().map(|(reply, _)| reply));
             tokio::select! {
                 biased;
-                Some(reply) = reply => {
-                    let oldest = self.in_flight.pop_front()?;
-                    return Some(self.result(&oldest, reply));
+                () = peer.network.dropped.cancelled() => {
+                    return Some(Err(peer.unreachable("the group has stopped").into()));
                 }
-                request = self.requests.next(), if may_send => {
-                    if let Some(request) = request {
-                        self.add(&request);
-                    } else {
-                        self.has_ended = true;
-                        self.announce();
+                Some(reply) = oldest => {
+                    let (_, last) = self.in_flight.pop_front()?;
+                    if last.is_some_and(|last| peer.network.peers.is_interrupted(self.begun, last)) {
+                        return Some(Err(peer.unreachable("its replica is too far behind").into()));
                     }
+                    return Some(reply);
                 }
+                request = self.requests.next(), if may_send => match request {
+                    Some(request) => self.add(&request),
+                    None => self.announce(),
+                },
                 Some(()) = announce_at => self.announce(),
             }
         }
-    }
-
-    fn result(
-        &self,
-        request: &InFlightRequest,
-        reply: Result<Body, String>,
-    ) -> Rpc<AppendResult<TypeConfig>> {
-        let peer = self.peer;
-        let reply = reply.map_err(|reason| peer.unreachable(reason))?;
-        let result = peer.append_result(&reply, request.bounds)?;
-        let last = request.bounds.last.filter(|_| request.bounds.bytes > 0);
-        if last.is_some_and(|last| peer.peers.is_interrupted(self.begun, last.index)) {
-            return Err(peer.unreachable("its replica is too far behind").into());
-        }
-        Ok(result)
+        None
     }
 }
 
@@ -328,10 +255,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Rpc<AppendResult<TypeConfig>> {
         let append = self.append(&request);
-        let bounds = RequestBounds::of(&request, &append);
-        let (pending, _bytes) = self.send_entries(Body::Append(append), bounds.bytes);
-        let reply = self.reply(pending, option.hard_ttl()).await?;
-        self.append_result(&reply, bounds)
+        self.send(append, request.last_log_id(), option.hard_ttl())
+            .await
     }
 
     fn stream_append<S>(
@@ -350,21 +275,16 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         };
         let pipeline = Pipeline {
             peer: self,
-            requests: input,
+            requests: input.fuse(),
             begun: Instant::now(),
-            has_ended: false,
             timeout,
             in_flight: VecDeque::new(),
-            large: None,
+            is_last_large: false,
             announcement: None,
         };
         let results = stream::unfold(Some(pipeline), |pipeline| async move {
             let mut pipeline = pipeline?;
-            let peer = pipeline.peer;
-            let result = match peer.dropped.run_until_cancelled(pipeline.next()).await {
-                Some(next) => next?,
-                None => Err(peer.unreachable("the group has stopped").into()),
-            };
+            let result = pipeline.next().await?;
             // after a failure, the replica rejects the requests behind it, because they do not follow on its
             // log
             let continues = matches!(result, Ok(Ok(_)));
@@ -378,11 +298,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
-        self.request_vote(
-            Body::Vote(rpc_conversion::ballot(&request)),
-            option.hard_ttl(),
-        )
-        .await
+        let ballot = rpc_conversion::ballot(&request);
+        self.request_vote(Body::Vote(ballot), option).await
     }
 
     async fn pre_vote(
@@ -390,11 +307,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
-        self.request_vote(
-            Body::PreVote(rpc_conversion::ballot(&request)),
-            option.hard_ttl(),
-        )
-        .await
+        let ballot = rpc_conversion::ballot(&request);
+        self.request_vote(Body::PreVote(ballot), option).await
     }
 
     async fn full_snapshot(
@@ -404,7 +318,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let senders = self.rpc.snapshot_senders();
+        let senders = self.network.rpc.snapshot_senders();
         let to = Destination {
             priority: Priority::Bulk,
             ..self.to
@@ -414,8 +328,14 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 .unreachable("another snapshot is being sent to it")
                 .into());
         };
-        let sending =
-            snapshot_sender::send(self.rpc.client(), senders, to, vote, snapshot, receiver);
+        let sending = snapshot_sender::send(
+            self.network.rpc.client(),
+            senders,
+            to,
+            vote,
+            snapshot,
+            receiver,
+        );
         tokio::select! {
             closed = cancel => Err(closed.into()),
             sent = sending => match sent {
@@ -430,10 +350,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Rpc<TransferLeaderResponse<TypeConfig>> {
-        let pending = self.urgent_request(Body::Transfer(rpc_conversion::transfer(&request)));
-        match self.reply(pending, option.hard_ttl()).await? {
-            Body::Transferred(answer) => Ok(rpc_conversion::transfer_response(&request, &answer)),
-            other => Err(self.unexpected(&other)),
+        let body = Body::Transfer(rpc_conversion::transfer(&request));
+        // openraft would only log why a replica has ignored a transfer. The replica does that itself.
+        match self.call(body, option.hard_ttl()).await {
+            Ok(Body::Done(())) => Ok(Ok(())),
+            other => Err(self.failed(other)),
         }
     }
 }

@@ -8,6 +8,7 @@ use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 
 use super::entry_applier::{EntryApplier, GroupKind};
+use super::group_log::GroupLog;
 use super::log_store::LogStore;
 use super::types::TypeConfig;
 use crate::testing::TestDataDir;
@@ -19,7 +20,8 @@ impl StoreBuilder<TypeConfig, LogStore, EntryApplier, TestDataDir> for Builder {
         &self,
     ) -> Result<(TestDataDir, LogStore, EntryApplier), StorageError<TypeConfig>> {
         let dir = TestDataDir::new();
-        let log = LogStore::open(&dir.store.log, &dir.writer, &dir.poison, 1).unwrap();
+        let log = GroupLog::open(&dir.store.log, &dir.writer, &dir.poison, 1).unwrap();
+        let log = LogStore(log.into());
         let state = EntryApplier::open(
             &dir.group(1),
             GroupKind::SharedLog(dir.store.partitions.clone()),

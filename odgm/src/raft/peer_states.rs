@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::rpc_messages::{Appended, DiskState};
+use super::rpc_messages::Appended;
 
 /// The states of the other replicas of one group. Clones share them.
 #[derive(Clone, Default)]
@@ -29,7 +29,7 @@ impl PeerStates {
     pub(crate) fn record(&self, node: u64, reply: &Appended) {
         let mut hosts = self.0.lock();
         update(&mut hosts.quarantined, node, reply.is_quarantined);
-        update(&mut hosts.full, node, reply.disk() == DiskState::Full);
+        update(&mut hosts.full, node, reply.is_full);
         if reply.all {
             hosts.accepting.insert(node);
         }

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::time::Instant;
@@ -16,10 +14,7 @@ use super::entry_parts::PartBuffer;
 use super::hibernation::Hibernation;
 use super::host_heartbeats::HostHeartbeats;
 use super::rpc_conversion;
-use super::rpc_messages::{
-    Append, Appended, Ballot, Body, Chunk, DISK_FULL, DiskState, Nothing, Refused, Transfer,
-    UNKNOWN_REQUEST,
-};
+use super::rpc_messages::{Append, Appended, Ballot, Body, DISK_FULL, UNKNOWN_REQUEST};
 use super::snapshot_receiver::SnapshotReceiver;
 use super::types::TypeConfig;
 use crate::catalog::CATALOG_GROUP;
@@ -44,52 +39,50 @@ pub(super) struct RequestHandler {
 }
 
 impl RequestHandler {
-    /// Processes a request and returns the response. The first poll hands the request to the group, so
+    /// Processes a request and returns the response, or why it is refused. The first poll hands the request to the group, so
     /// requests that are polled one after the other keep their order.
-    pub(super) fn handle(self: Arc<Self>, from: u64, body: Body) -> BoxFuture<'static, Body> {
-        async move {
-            if let Err(error) = self.poison.check() {
-                return refused(error.to_string());
-            }
-            if let Body::Sleep(sleep) = &body {
-                let response = self
-                    .hibernation
-                    .sleep_if_current(sleep)
-                    .map(|()| Body::Slept(Nothing {}));
-                return response.unwrap_or_else(refused);
-            }
-            let was_hibernating = self.hibernation.wake();
-            let response = match body {
-                // Its leader may be alive and hibernate too. The candidate's request wakes the leader, which
-                // then sends heartbeats.
-                Body::Vote(Ballot {
-                    transfer_from: None,
-                    ..
-                })
-                | Body::PreVote(_)
-                    if was_hibernating =>
-                {
-                    Err("the replica was hibernating and waits for its leader first".to_owned())
-                }
-                Body::Chunk(_) if !self.has_room() => Err(DISK_FULL.to_owned()),
-                Body::Append(append) => self.append(append).await,
-                Body::Part(part) => self
-                    .parts
-                    .add(from, &part, self.has_room())
-                    .map(Body::Received),
-                Body::AppendParts(parts) => match self.parts.take(from, parts) {
-                    Ok(append) => self.append(append).await,
-                    Err(reason) => Err(reason),
-                },
-                Body::Vote(ballot) => self.vote(false, &ballot).await,
-                Body::PreVote(ballot) => self.vote(true, &ballot).await,
-                Body::Transfer(transfer) => self.transfer(&transfer).await,
-                Body::Chunk(chunk) => self.chunk(from, chunk).await,
-                _ => Err(UNKNOWN_REQUEST.to_owned()),
-            };
-            response.unwrap_or_else(refused)
+    pub(super) async fn handle(&self, from: u64, body: Body) -> Result<Body, String> {
+        self.poison.check().map_err(text)?;
+        if let Body::Sleep(sleep) = &body {
+            return self.hibernation.sleep_if_current(sleep).map(Body::Done);
         }
-        .boxed()
+        let was_hibernating = self.hibernation.wake();
+        match body {
+            // Its leader may be alive and hibernate too. The candidate's request wakes the leader, which
+            // then sends heartbeats.
+            Body::Vote(Ballot {
+                transfer_from: None,
+                ..
+            })
+            | Body::PreVote(_)
+                if was_hibernating =>
+            {
+                Err("the replica was hibernating and waits for its leader first".to_owned())
+            }
+            Body::Chunk(_) if !self.has_room() => Err(DISK_FULL.to_owned()),
+            Body::Append(append) => self.append(append).await,
+            Body::Part(part) => self
+                .parts
+                .add(from, &part, self.has_room())
+                .map(Body::Received),
+            Body::AppendParts(parts) => self.append(self.parts.take(from, parts)?).await,
+            Body::Vote(ballot) => self.vote(false, &ballot).await,
+            Body::PreVote(ballot) => self.vote(true, &ballot).await,
+            Body::Transfer(transfer) => {
+                let request = rpc_conversion::transfer_request(&transfer);
+                let response = self.raft.handle_transfer_leader(request).await;
+                if let Err(reason) = response.map_err(text)? {
+                    tracing::debug!(%reason, "ignored a transfer of the leadership");
+                }
+                Ok(Body::Done(()))
+            }
+            Body::Chunk(chunk) => {
+                // Boxed, because it would make the future of each append request larger.
+                let stored = Box::pin(self.snapshot_receiver.receive(&self.raft, from, chunk));
+                stored.await.map(Body::Stored)
+            }
+            _ => Err(UNKNOWN_REQUEST.to_owned()),
+        }
     }
 
     /// Whether the disk has space for data of other leaders. The catalog is small, so it may use the reserve.
@@ -106,8 +99,7 @@ impl RequestHandler {
             return Err(DISK_FULL.to_owned());
         }
         let current_as_of = self.current_as_of(&append);
-        let mut request =
-            rpc_conversion::append_request(append).map_err(|error| error.to_string())?;
+        let mut request = rpc_conversion::append_request(append).map_err(text)?;
         let committed = request.leader_commit.map_or(0, |last| last.index);
         let is_quarantined = self.state.quarantined_at().is_some();
         if is_quarantined {
@@ -115,26 +107,17 @@ impl RequestHandler {
             // that ends before the last entry known to be committed. See `replica_verifier.rs`.
             request.leader_commit = None;
         }
-        let response = self
-            .raft
-            .append_entries(request)
-            .await
-            .map_err(|error| error.to_string())?;
+        let response = self.raft.append_entries(request).await.map_err(text)?;
         if response.is_ok() {
             self.staleness.update(self.applied());
             if let Some(at) = current_as_of {
                 self.staleness.observe(at, committed);
             }
         }
-        let disk = if self.state.db().disk.is_short() {
-            DiskState::Full
-        } else {
-            DiskState::Free
-        };
         let appended = rpc_conversion::appended(&response);
         Ok(Body::Appended(Appended {
             is_quarantined,
-            disk: disk as i32,
+            is_full: self.state.db().disk.is_short(),
             ..appended
         }))
     }
@@ -175,29 +158,10 @@ impl RequestHandler {
         } else {
             self.raft.vote(request).await
         };
-        Ok(Body::Voted(rpc_conversion::voted(
-            &response.map_err(|error| error.to_string())?,
-        )))
-    }
-
-    async fn transfer(&self, transfer: &Transfer) -> Result<Body, String> {
-        let response = self
-            .raft
-            .handle_transfer_leader(rpc_conversion::transfer_request(transfer))
-            .await;
-        Ok(Body::Transferred(rpc_conversion::transferred(
-            &response.map_err(|error| error.to_string())?,
-        )))
-    }
-
-    async fn chunk(&self, from: u64, chunk: Chunk) -> Result<Body, String> {
-        self.snapshot_receiver
-            .receive(&self.raft, from, chunk)
-            .await
-            .map(Body::Stored)
+        Ok(Body::Voted(rpc_conversion::voted(&response.map_err(text)?)))
     }
 }
 
-fn refused(reason: String) -> Body {
-    Body::Refused(Refused { reason })
+fn text(error: impl std::fmt::Display) -> String {
+    format!("{error}")
 }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use oprc_mesh::{DatagramReceiver, PeerNetwork, Priority};
 use oprc_types::id::NodeId;
 use parking_lot::RwLock;
+use prost::Message as _;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock as AsyncRwLock, RwLockReadGuard};
 use tokio::time::Instant;
@@ -22,7 +23,7 @@ use super::config::lease;
 use super::request_handler::RequestHandler;
 use super::rollback_detector::RollbackDetector;
 use super::rpc_client::{Destination, HELD_BACK, RpcClient};
-use super::rpc_messages::{Body, GroupMessage, Refused, UNKNOWN_REQUEST};
+use super::rpc_messages::{Body, GroupMessage, UNKNOWN_REQUEST};
 use super::snapshot_sender::SnapshotSenders;
 use crate::cluster::clock::HostClock;
 use crate::cluster::load_statistics::MachineLoads;
@@ -173,39 +174,29 @@ impl RaftRpc {
     /// Starts to process a request. The first part, up to where it must wait, is done before this returns. So
     /// requests to one group keep their order.
     fn serve(self: &Arc<Self>, from: NodeId, priority: Priority, message: GroupMessage) {
-        let GroupMessage {
-            group,
-            cluster,
-            number,
-            body,
-            ..
-        } = message;
         let to = Destination {
             node: from.0,
-            group,
+            group: message.group,
             priority,
         };
         let own_cluster = self.client.cluster();
-        let handler = self.groups.read().get(&group).cloned();
-        let response = match (handler, body) {
-            _ if own_cluster != 0 && cluster != 0 && cluster != own_cluster => {
-                Err("it belongs to another cluster")
-            }
-            _ if self.client.is_held_back() => Err(HELD_BACK),
-            (None, _) => Err("this host has no replica of the group"),
-            (_, None) => Err(UNKNOWN_REQUEST),
-            (Some(handler), Some(body)) => Ok(handler.handle(from.0, body)),
-        };
-        match response {
-            Err(reason) => {
-                let reason = format!("the request of host {from} is rejected: {reason}");
-                self.reply(to, number, Body::Refused(Refused { reason }));
-            }
-            Ok(response) => {
+        let is_foreign = own_cluster != 0 && message.cluster != 0 && message.cluster != own_cluster;
+        let handler = self.groups.read().get(&message.group).cloned();
+        let reason = match (handler, message.body) {
+            _ if is_foreign => "it belongs to another cluster",
+            _ if self.client.is_held_back() => HELD_BACK,
+            (None, _) => "this host has no replica of the group",
+            (_, None) => UNKNOWN_REQUEST,
+            (Some(handler), Some(body)) => {
                 let rpc = self.clone();
-                self.start(async move { rpc.reply(to, number, response.await) });
+                return self.start(async move {
+                    let response = handler.handle(from.0, body).await;
+                    rpc.reply(to, message.number, response.unwrap_or_else(Body::Refused));
+                });
             }
-        }
+        };
+        let reason = format!("the request of host {from} is rejected: {reason}");
+        self.reply(to, message.number, Body::Refused(reason));
     }
 
     fn reply(&self, to: Destination, number: u64, body: Body) {
@@ -287,32 +278,18 @@ pub(crate) struct RpcReceiver(pub(crate) Weak<RaftRpc>);
 impl DatagramReceiver for RpcReceiver {
     fn receive(&self, from: NodeId, priority: Priority, message: Bytes) {
         let Some(rpc) = self.0.upgrade() else { return };
-        let message = GroupMessage::parse(message);
-        if matches!(&message, Ok(message) if !rpc.accept(from, message)) {
-            return;
-        }
-        let heartbeat = match &message {
-            Ok(GroupMessage {
-                body: Some(Body::Alive(heartbeat)),
-                ..
-            }) => Some(*heartbeat),
-            _ => None,
+        let message = match GroupMessage::decode(message) {
+            Ok(message) if rpc.accept(from, &message) => message,
+            Ok(_) => return,
+            Err(error) => return tracing::warn!(%from, %error, "dropped a message of a host"),
         };
-        rpc.client.heartbeats().record(from.0, heartbeat);
-        match message {
-            Ok(GroupMessage {
-                body: Some(Body::Alive(_)),
-                ..
-            }) => {}
-            Err(error) => tracing::warn!(%from, %error, "dropped a message of a host"),
-            Ok(GroupMessage {
-                number,
-                body: Some(body),
-                ..
-            }) if body.is_reply() => {
-                rpc.client.complete(number, body);
-            }
-            Ok(request) => rpc.serve(from, priority, request),
+        if let Some(Body::Alive(heartbeat)) = message.body {
+            return rpc.client.heartbeats().record(from.0, Some(heartbeat));
+        }
+        rpc.client.heartbeats().record(from.0, None);
+        match message.body {
+            Some(body) if body.is_reply() => rpc.client.complete(message.number, body),
+            _ => rpc.serve(from, priority, message),
         }
     }
 }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::host_heartbeats::HostHeartbeats;
 use super::rollback_detector::RollbackDetector;
-use super::rpc_messages::{Body, GroupMessage, Refused};
+use super::rpc_messages::{Body, GroupMessage};
 
 /// Why a host that is [held back](RpcClient::hold_back) rejects requests.
 pub(super) const HELD_BACK: &str = "no other host has confirmed yet that its data is current";
@@ -111,7 +111,7 @@ impl RpcClient {
                 .map_err(|error| error.to_string())
         };
         if let Err(reason) = sent {
-            self.complete(number, Body::Refused(Refused { reason }));
+            self.complete(number, Body::Refused(reason));
         }
         request
     }
@@ -148,7 +148,7 @@ impl PendingRequest {
     /// The reason as text: no reply came before `deadline`, or the other host has not processed the request.
     pub(super) async fn reply(&mut self, deadline: Instant) -> Result<Body, String> {
         match tokio::time::timeout_at(deadline, &mut self.reply).await {
-            Ok(Ok(Body::Refused(refused))) => Err(refused.reason),
+            Ok(Ok(Body::Refused(reason))) => Err(reason),
             Ok(Ok(reply)) => Ok(reply),
             Ok(Err(_)) => Err("the request was cancelled".to_owned()),
             Err(_) => Err("no reply in time".to_owned()),

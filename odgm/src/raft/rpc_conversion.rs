@@ -1,15 +1,12 @@
 //! Converts openraft's requests and replies to and from the messages between hosts.
 
-use std::ops::Range;
-
-use bytes::Bytes;
 use openraft::raft::{
-    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 
 use super::log_codec;
-use super::rpc_messages::{Append, Appended, Ballot, Transfer, Transferred, Voted};
+use super::rpc_messages::{Append, Appended, Ballot, Transfer, Voted};
 use super::types::{LogId, TypeConfig};
 use crate::error::OdgmError;
 use crate::storage::log_keys::LOG_INDEX_END;
@@ -20,27 +17,21 @@ pub(super) fn append(request: &AppendEntriesRequest<TypeConfig>) -> Append {
         vote: log_codec::vote_record(&request.vote),
         prev: request.prev_log_id.as_ref().map(log_codec::log_id_record),
         committed: request.leader_commit.as_ref().map(log_codec::log_id_record),
-        first: request
-            .entries
-            .first()
-            .map_or(0, |entry| entry.log_id.index),
         entries: request
             .entries
             .iter()
-            .map(|entry| Bytes::from(log_codec::encode_entry(entry).bytes))
+            .map(|entry| log_codec::encode_entry(entry).bytes)
             .collect(),
-        seen: None,
-        unconfirmed_ms: None,
-        majority_is_full: false,
+        ..Append::default()
     }
 }
 
 /// # Errors
-/// The entries do not follow `prev`, or this build cannot decode one. It must not be skipped.
+/// This build cannot decode an entry. It must not be skipped.
 pub(super) fn append_request(
     append: Append,
 ) -> Result<AppendEntriesRequest<TypeConfig>, OdgmError> {
-    let entries = entry_indexes(&append)?.zip(append.entries);
+    let entries = (append.first()..LOG_INDEX_END).zip(append.entries);
     Ok(AppendEntriesRequest {
         vote: log_codec::vote(append.vote),
         prev_log_id: append.prev.map(log_codec::log_id),
@@ -51,47 +42,15 @@ pub(super) fn append_request(
     })
 }
 
-/// The indexes of the entries in a request.
-///
-/// # Errors
-/// They do not follow `prev`, or belong to other records of the log. openraft would append such entries, and the log
-/// would have a gap.
-fn entry_indexes(append: &Append) -> Result<Range<u64>, OdgmError> {
-    let Append { first, entries, .. } = append;
-    if entries.is_empty() {
-        return Ok(0..0);
-    }
-    let next = append
-        .prev
-        .map_or(Some(0), |prev| prev.index.checked_add(1));
-    let end = first
-        .checked_add(entries.len() as u64)
-        .filter(|end| *end <= LOG_INDEX_END);
-    match end {
-        Some(end) if next == Some(*first) => Ok(*first..end),
-        _ => Err(OdgmError::corrupt(
-            format!("log entry {first}"),
-            "it does not follow the entry before it",
-        )),
-    }
-}
-
 /// The hint of a conflict is not sent. Without it, the leader finds the last common entry by binary search.
 pub(super) fn appended(result: &AppendResult<TypeConfig>) -> Appended {
+    let mut appended = Appended::default();
     match result {
-        Ok(_) => Appended {
-            all: true,
-            ..Appended::default()
-        },
-        Err(AppendError::Conflict { .. }) => Appended {
-            conflict: true,
-            ..Appended::default()
-        },
-        Err(AppendError::HigherVote(vote)) => Appended {
-            higher: Some(log_codec::vote_record(vote)),
-            ..Appended::default()
-        },
+        Ok(_) => appended.all = true,
+        Err(AppendError::Conflict { .. }) => appended.conflict = true,
+        Err(AppendError::HigherVote(vote)) => appended.higher = Some(log_codec::vote_record(vote)),
     }
+    appended
 }
 
 /// The result of the request whose entries follow `prev` and end with `last`. `None` if the reply does not fit such a request.
@@ -158,40 +117,4 @@ pub(super) fn transfer_request(transfer: &Transfer) -> TransferLeaderRequest<Typ
         transfer.to,
         transfer.last.map(log_codec::log_id),
     )
-}
-
-pub(super) fn transferred(response: &TransferLeaderResponse<TypeConfig>) -> Transferred {
-    match response {
-        Ok(()) => Transferred {
-            accepted: true,
-            ..Transferred::default()
-        },
-        Err(TransferLeaderError::VoteChanged { actual, .. }) => Transferred {
-            vote: Some(log_codec::vote_record(actual)),
-            ..Transferred::default()
-        },
-        Err(TransferLeaderError::LogNotFlushed { actual, .. }) => Transferred {
-            last: actual.as_ref().map(log_codec::log_id_record),
-            ..Transferred::default()
-        },
-    }
-}
-
-pub(super) fn transfer_response(
-    request: &TransferLeaderRequest<TypeConfig>,
-    answer: &Transferred,
-) -> TransferLeaderResponse<TypeConfig> {
-    if answer.accepted {
-        return Ok(());
-    }
-    Err(match answer.vote {
-        Some(actual) => TransferLeaderError::VoteChanged {
-            expected: *request.from_leader(),
-            actual: log_codec::vote(actual),
-        },
-        None => TransferLeaderError::LogNotFlushed {
-            expected: request.last_log_id().copied(),
-            actual: answer.last.map(log_codec::log_id),
-        },
-    })
 }

@@ -6,10 +6,6 @@ use prost::Message;
 
 use crate::storage::records::{AppliedRecord, LogIdRecord, VoteRecord};
 
-/// The first term that no group reaches: each election adds 1. A replica adopts the highest term that it receives. After the
-/// last number there is no further one, so one damaged message could end all elections of a group.
-const TERM_END: u64 = 1 << 62;
-
 /// Why a replica rejects data. The other replicas go on without this one, and it catches up later.
 pub(super) const DISK_FULL: &str = "the disk of this host is full";
 
@@ -33,7 +29,7 @@ pub(super) struct GroupMessage {
     /// host unreachable.
     #[prost(
         oneof = "Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 22, 23, 24, 25, 26"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 20, 21, 23, 24, 25, 26"
     )]
     pub(super) body: Option<Body>,
 }
@@ -84,72 +80,28 @@ pub(super) enum Body {
     Appended(Appended),
     #[prost(message, tag = "21")]
     Voted(Voted),
-    #[prost(message, tag = "22")]
-    Transferred(Transferred),
     #[prost(message, tag = "23")]
     Stored(Stored),
-    /// Reply to any request that was not processed.
-    #[prost(message, tag = "24")]
-    Refused(Refused),
-    /// Reply to [`Body::Sleep`]: the replica hibernates.
+    /// Reply to any request that was not processed, with the reason.
+    #[prost(string, tag = "24")]
+    Refused(String),
+    /// Reply to [`Body::Sleep`]: the replica hibernates. Also the reply to [`Body::Transfer`].
     #[prost(message, tag = "25")]
-    Slept(Nothing),
-    #[prost(message, tag = "26")]
-    Received(Received),
-}
-
-/// Why a message of another host is dropped.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum MessageError {
-    #[error("it is malformed: {0}")]
-    Malformed(#[from] prost::DecodeError),
-    #[error("no group reaches its term {0}")]
-    Term(u64),
-}
-
-impl GroupMessage {
-    /// Parses a message.
-    pub(crate) fn parse(bytes: Bytes) -> Result<Self, MessageError> {
-        let message = Self::decode(bytes)?;
-        match message.body.as_ref().map_or(0, Body::term) {
-            term if term >= TERM_END => Err(MessageError::Term(term)),
-            _ => Ok(message),
-        }
-    }
+    Done(()),
+    /// Reply to [`Body::Part`]: how many bytes of the entry the replica has in memory.
+    #[prost(uint64, tag = "26")]
+    Received(u64),
 }
 
 impl Body {
-    /// The term that the receiver may adopt; 0 if there is none.
-    fn term(&self) -> u64 {
-        let vote = match self {
-            Self::Append(append) => Some(append.vote),
-            Self::AppendParts(parts) => Some(parts.append.vote),
-            Self::Vote(ballot) | Self::PreVote(ballot) => Some(ballot.vote),
-            Self::Transfer(transfer) => Some(transfer.from),
-            Self::Chunk(chunk) => Some(chunk.vote),
-            Self::Sleep(sleep) => Some(sleep.vote),
-            Self::Appended(appended) => appended.higher,
-            Self::Voted(voted) => Some(voted.vote),
-            Self::Transferred(transferred) => transferred.vote,
-            Self::Stored(stored) => stored.vote,
-            Self::Alive(_)
-            | Self::Part(_)
-            | Self::Refused(_)
-            | Self::Slept(_)
-            | Self::Received(_) => None,
-        };
-        vote.map_or(0, |vote| vote.term)
-    }
-
     pub(super) fn is_reply(&self) -> bool {
         matches!(
             self,
             Self::Appended(_)
                 | Self::Voted(_)
-                | Self::Transferred(_)
                 | Self::Stored(_)
                 | Self::Refused(_)
-                | Self::Slept(_)
+                | Self::Done(())
                 | Self::Received(_)
         )
     }
@@ -164,9 +116,6 @@ pub(super) struct Append {
     pub(super) prev: Option<LogIdRecord>,
     #[prost(message, optional, tag = "3")]
     pub(super) committed: Option<LogIdRecord>,
-    /// The index of the first entry. The others follow without a gap.
-    #[prost(uint64, tag = "4")]
-    pub(crate) first: u64,
     /// Encoded as in the log.
     #[prost(bytes = "bytes", repeated, tag = "5")]
     pub(crate) entries: Vec<Bytes>,
@@ -183,10 +132,15 @@ pub(super) struct Append {
 }
 
 impl Append {
+    /// The index of the first entry. The others follow without a gap.
+    pub(super) fn first(&self) -> u64 {
+        self.prev.map_or(0, |prev| prev.index.saturating_add(1))
+    }
+
     /// Whether a replica on a full disk must reject the request.
     pub(super) fn needs_room(&self) -> bool {
         // Without a majority, not even deletions could be committed. Entries that are committed have one already.
-        let is_uncommitted = self.committed.is_none_or(|last| self.first > last.index);
+        let is_uncommitted = self.committed.is_none_or(|last| self.first() > last.index);
         let may_use_reserve = self.majority_is_full && is_uncommitted;
         !self.entries.is_empty() && !may_use_reserve
     }
@@ -209,14 +163,6 @@ pub(super) struct EntryPart {
     /// See [`Append::needs_room`].
     #[prost(bool, tag = "5")]
     pub(super) needs_room: bool,
-}
-
-/// Reply to [`EntryPart`].
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub(super) struct Received {
-    /// How much of the entry the replica has in memory.
-    #[prost(uint64, tag = "1")]
-    pub(crate) bytes: u64,
 }
 
 /// Append the entry that was sent in parts. The reply is [`Appended`].
@@ -262,18 +208,9 @@ pub(super) struct Appended {
     /// The replica is quarantined, so it cannot serve as the leader.
     #[prost(bool, tag = "5")]
     pub(super) is_quarantined: bool,
-    #[prost(enumeration = "DiskState", tag = "6")]
-    pub(crate) disk: i32,
-}
-
-/// The disk of a replica's host.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
-#[repr(i32)]
-pub(super) enum DiskState {
-    /// It has space for new data.
-    Free = 0,
-    /// It is almost full, so the host accepts only deletions.
-    Full = 1,
+    /// The disk of its host is almost full, so the host accepts only deletions.
+    #[prost(bool, tag = "6")]
+    pub(super) is_full: bool,
 }
 
 /// A candidate's request for a vote, or for a promise of one (pre-vote).
@@ -310,19 +247,6 @@ pub(super) struct Transfer {
     #[prost(uint64, tag = "2")]
     pub(crate) to: u64,
     /// The last entry of the leader's log, which `to` must have.
-    #[prost(message, optional, tag = "3")]
-    pub(crate) last: Option<LogIdRecord>,
-}
-
-/// Reply to [`Transfer`]. If it was not accepted, `vote` or `last` is the reason.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct Transferred {
-    #[prost(bool, tag = "1")]
-    pub(super) accepted: bool,
-    /// The replica follows another leader.
-    #[prost(message, optional, tag = "2")]
-    pub(crate) vote: Option<VoteRecord>,
-    /// The last entry of the replica's log, which is behind.
     #[prost(message, optional, tag = "3")]
     pub(crate) last: Option<LogIdRecord>,
 }
@@ -364,10 +288,6 @@ pub(super) struct Stored {
     pub(crate) vote: Option<VoteRecord>,
 }
 
-/// An empty message.
-#[derive(Clone, Copy, PartialEq, Message)]
-pub(super) struct Nothing {}
-
 /// The leader asks a member to hibernate (see `hibernation.rs`).
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Sleep {
@@ -376,43 +296,4 @@ pub(super) struct Sleep {
     /// The last entry of the leader's log, which the member must have applied.
     #[prost(message, optional, tag = "2")]
     pub(crate) last: Option<LogIdRecord>,
-}
-
-/// See [`Body::Refused`].
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct Refused {
-    #[prost(string, tag = "1")]
-    pub(super) reason: String,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn message_with_a_term_that_no_group_reaches_is_rejected() {
-        let parse = |term| {
-            let vote = VoteRecord {
-                term,
-                ..VoteRecord::default()
-            };
-            let ballot = Ballot {
-                vote,
-                ..Ballot::default()
-            };
-            let bodies = [
-                Body::Vote(ballot),
-                Body::Stored(Stored { vote: Some(vote) }),
-            ];
-            bodies.map(|body| {
-                let message = GroupMessage {
-                    body: Some(body),
-                    ..GroupMessage::default()
-                };
-                GroupMessage::parse(message.encode_to_vec().into()).is_ok()
-            })
-        };
-        assert_eq!(parse(TERM_END - 1), [true; 2]);
-        assert_eq!(parse(TERM_END), [false; 2]);
-    }
 }

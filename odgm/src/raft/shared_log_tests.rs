@@ -21,8 +21,8 @@ use crate::objects::reader::Reader;
 use crate::recovery::state_checksum;
 use crate::storage::StateView;
 use crate::storage::records::{
-    CommitBatch, LogIdRecord, LogPartitions, PartitionCommits, SharedCommits, SharedEntry,
-    SharedOperation, SplitLog,
+    CommitBatch, LogIdRecord, LogPartitions, PartitionCommits, SharedCommits, SharedOperation,
+    SplitLog,
 };
 use crate::testing::{TestDataDir, commit, fields, pairs};
 
@@ -47,13 +47,10 @@ fn apply(
 }
 
 fn run(machine: &mut EntryApplier, index: u64, operation: SharedOperation) -> Reply {
-    let entry = SharedEntry {
-        operation: Some(operation),
-    };
     apply(
         machine,
         index,
-        EntryPayload::Normal(Command::Shared(Arc::new(entry))),
+        EntryPayload::Normal(Command::from(operation)),
     )
 }
 

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use openraft::EntryPayload;
 use oprc_types::catalog::CLUSTER_VERSION;
 use prost::Message as _;
@@ -61,8 +60,7 @@ pub(crate) fn unapplied_changes(
         .log
         .read(catalog.space().group, next, u64::MAX, usize::MAX)?
     {
-        let RaftEntry { log_id, payload } =
-            log_codec::decode_entry(entry.index, &Bytes::from(entry.bytes))?;
+        let RaftEntry { log_id, payload } = log_codec::decode_entry(entry.index, &entry.bytes)?;
         if let EntryPayload::Normal(Command::Catalog(change)) = payload {
             changes.insert(numbers(&log_id).position, change);
         }

@@ -1,8 +1,10 @@
 //! The types that openraft is instantiated with, and those that callers of a group use.
 
+use std::borrow::Cow;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
 use openraft::impls::{
     BoxedErrorSource, EmptyNode, Entry, EntryPayload, InlineBatch, Vote, leader_id_std,
 };
@@ -12,9 +14,11 @@ use openraft::type_config::alias::{
 };
 use openraft::{ChangeMembers, OptionalSend, RaftTypeConfig};
 use oprc_types::error::Problem;
+use prost::Message as _;
 
 use crate::catalog::CatalogReply;
 use crate::commit::CommitReply;
+use crate::error::OdgmError;
 use crate::messaging::apply::MessageReply;
 use crate::storage::records::{CatalogChange, SharedEntry, SharedOperation, VerifyReplicas};
 
@@ -29,25 +33,57 @@ pub(crate) enum Command {
     /// A step of the verification of the replicas.
     Verify(Arc<VerifyReplicas>),
     /// A change of the partitions that share the log; never in group 0.
-    Shared(Arc<SharedEntry>),
+    Shared(Arc<SharedCommand>),
+}
+
+/// Size of the header of a stored entry (see `log_codec.rs`).
+pub(super) const HEADER_BYTES: usize = 10;
+
+/// A [`SharedEntry`] that is encoded once: the logs of all replicas and the requests between them have the same bytes.
+#[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "it is behind an `Arc`")]
+pub(crate) enum SharedCommand {
+    /// This host has proposed it. The stored form is set when it is appended, because its header has the term.
+    Proposed(SharedEntry, OnceLock<Bytes>),
+    /// It came from the leader or from the disk, with its header. It is decoded only to be applied.
+    Stored(Bytes),
+}
+
+impl SharedCommand {
+    /// The content. Field values share the buffer of the stored form.
+    ///
+    /// # Errors
+    /// [`OdgmError::Corrupt`] if it is damaged, or this build does not know the operation.
+    pub(super) fn decoded(&self) -> Result<Cow<'_, SharedEntry>, OdgmError> {
+        let detail = match self {
+            Self::Proposed(entry, _) => return Ok(Cow::Borrowed(entry)),
+            Self::Stored(bytes) => match SharedEntry::decode(bytes.slice(HEADER_BYTES..)) {
+                Ok(entry) if entry.is_known() => return Ok(Cow::Owned(entry)),
+                Ok(_) => "its operation is unknown to this build".to_owned(),
+                Err(error) => error.to_string(),
+            },
+        };
+        Err(OdgmError::corrupt("a log entry", detail))
+    }
+}
+
+impl PartialEq for SharedCommand {
+    fn eq(&self, other: &Self) -> bool {
+        self.decoded().ok() == other.decoded().ok()
+    }
 }
 
 impl From<SharedOperation> for Command {
     fn from(operation: SharedOperation) -> Self {
-        Self::Shared(Arc::new(SharedEntry {
-            operation: Some(operation),
-        }))
+        let operation = Some(operation);
+        let proposed = SharedCommand::Proposed(SharedEntry { operation }, OnceLock::new());
+        Self::Shared(Arc::new(proposed))
     }
 }
 
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Noop => f.write_str("an empty entry"),
-            Self::Catalog(_) => f.write_str("a catalog change"),
-            Self::Verify(_) => f.write_str("a step of a verification"),
-            Self::Shared(_) => f.write_str("an entry of a shared log"),
-        }
+        f.write_str("a command")
     }
 }
 

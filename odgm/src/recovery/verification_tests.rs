@@ -23,7 +23,7 @@ use crate::node::Odgm;
 use crate::objects::record::ObjectRecord;
 use crate::partition::handle::Partition;
 use crate::state_machine::CommittedState as _;
-use crate::testing::{fields, id, pairs};
+use crate::testing::{fields, pairs};
 
 /// A generous limit for any wait, because a loaded machine is slow.
 const TIMEOUT: Duration = Duration::from_mins(2);

@@ -1,7 +1,6 @@
 //! Decides which space a commit needs on the disk. Pure.
 //!
-//! [`Contents::of`] names every field of a commit, so a new field does not compile until it is classified. A commit needs
-//! space unless it is one of these. Each of them ends something that needed space, so it cannot fill the disk.
+//! A commit needs space unless it is one of these. Each of them ends something that needed space, so it cannot fill the disk.
 //!
 //! | exempt commit | what it may add |
 //! | --- | --- |
@@ -19,10 +18,9 @@ use oprc_types::limits::{
 };
 use prost::Message;
 
-use super::records::CommitRecord;
-use crate::commit::{Change, CommitOutcome, StoredResult};
+use crate::commit::{Change, Commit, StoredResult};
 use crate::locks::apply::LockChange;
-use crate::messaging::apply::{ReleasedCall, SettleAction, SettleMessage};
+use crate::messaging::apply::SettleAction;
 
 /// Size of a commit that only deletes. A larger one needs space for its log entry.
 const DELETION_BYTES_MAX: usize = 64 * KIB;
@@ -54,56 +52,58 @@ pub(crate) enum Growth {
     Data,
 }
 
-/// What a commit deletes of its object.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Deleted {
-    Nothing,
-    FieldsOrTimers,
-    Object,
-}
-
-/// What a commit does to the stored data. Sizes are encoded lengths.
-struct Contents<'c> {
-    hold: Option<&'c LockChange>,
-    creates_object: bool,
-    deleted: Deleted,
-    consumes_message: bool,
-    /// Fields with values, and events.
-    value_bytes: usize,
-    message_bytes: usize,
-    /// `None` without an outcome.
-    result_bytes: Option<usize>,
-    /// Whether the commit cancels an asynchronous call, which lets the partition delete it. The cancellation of a nested call
-    /// deletes nothing, and a guest can repeat it.
-    cancels_call: bool,
-    /// The problem that is stored with a dead letter or a waiting call.
-    problem_bytes: usize,
-    /// The rest of the dead letter, if the commit releases a durable turn.
-    release_bytes: Option<usize>,
-}
-
 /// Why a commit needs space. `None` if it is exempt.
-pub(crate) fn growth(commit: &CommitRecord) -> Option<Growth> {
-    // The usual commit needs no closer look.
-    if commit.hold.is_none() && commit.writes.iter().any(|write| write.value.is_some()) {
+pub(crate) fn growth(commit: &Commit) -> Option<Growth> {
+    match commit.hold {
+        // The usual commit needs no closer look.
+        None if commit.writes.iter().any(|write| write.value.is_some()) => Some(Growth::Data),
+        None => growth_without_lock(commit),
+        // A small end is exempt. Otherwise objects would remain held on a full disk.
+        Some(LockChange::End(_)) => {
+            let added = data_bytes(commit) + message_bytes(commit) + large_result_bytes(commit);
+            let is_large =
+                added > LOCK_END_BYTES_MAX || release_bytes(commit) > Some(RELEASE_BYTES_MAX);
+            is_large.then_some(Growth::Data)
+        }
+        Some(_) => Some(Growth::Data),
+    }
+}
+
+fn growth_without_lock(commit: &Commit) -> Option<Growth> {
+    let existed = commit.base.version > 0;
+    let sends = message_bytes(commit) > 0;
+    let creates_object = !existed && !matches!(commit.change(), Change::Keep | Change::Delete);
+    // The triggers of an object may send messages when it is deleted.
+    let adds_data = creates_object
+        || data_bytes(commit) > 0
+        || release_bytes(commit).is_some()
+        || (sends && !deletes_object(commit));
+    if adds_data || commit.bytes() > DELETION_BYTES_MAX {
         return Some(Growth::Data);
     }
-    let contents = Contents::of(commit);
-    match contents.hold {
-        None => contents.growth(commit.bytes()),
-        Some(LockChange::Begin(_) | LockChange::AddInputs(_) | LockChange::Replace(_)) => {
-            Some(Growth::Data)
-        }
-        Some(LockChange::End(_)) => (!contents.is_small_end()).then_some(Growth::Data),
+    let is_outcome_exempt = commit.outcome.is_none()
+        || cancels_call(commit)
+        || (ends_record(commit) && large_result_bytes(commit) == 0);
+    if is_outcome_exempt && !sends {
+        return None;
+    }
+    let deletes_fields = match commit.change() {
+        Change::Delete | Change::Replace | Change::Recreate => existed,
+        Change::Merge => !commit.writes.is_empty(),
+        Change::Keep => false,
+    };
+    if deletes_fields || !commit.cancels.is_empty() {
+        Some(Growth::Deletion)
+    } else {
+        Some(Growth::Data)
     }
 }
 
 /// Removes what a commit can do without, so that messages drain and durable turns end without space. Returns whether the commit
 /// has changed.
-pub(crate) fn omit_details(commit: &mut CommitRecord) -> bool {
+pub(crate) fn omit_details(commit: &mut Commit) -> bool {
     let bytes = commit.bytes();
-    let contents = Contents::of(commit);
-    let omits_result = contents.ends_record() && contents.large_result_bytes() > 0;
+    let omits_result = ends_record(commit) && large_result_bytes(commit) > 0;
     let of_message = commit
         .settle
         .iter_mut()
@@ -137,7 +137,7 @@ pub(crate) fn omit_details(commit: &mut CommitRecord) -> bool {
 
 /// Whether the commit fails a durable turn by releasing it. A dead letter with `denied` only reports refused messages, and its
 /// turn may have succeeded.
-fn is_release(commit: &CommitRecord) -> bool {
+fn is_release(commit: &Commit) -> bool {
     let settle = commit.settle.as_ref();
     let call = commit.released.as_ref();
     settle.is_some_and(|settle| settle.effects.is_some())
@@ -156,169 +156,67 @@ fn without_texts(problem: &Problem) -> Problem {
     }
 }
 
-impl<'c> Contents<'c> {
-    fn of(commit: &'c CommitRecord) -> Self {
-        let CommitRecord {
-            // Numbers and ids of a limited size.
-            term: _,
-            class: _,
-            revision: _,
-            object: _,
-            invocation: _,
-            cancels_invocation: _,
-            base,
-            change: _,
-            ignores_version,
-            writes,
-            emitted,
-            sends,
-            cancels,
-            outcome,
-            settle,
-            released,
-            hold,
-        } = commit;
-        let existed = base.version > 0;
-        let deletes_fields = writes.iter().any(|write| write.value.is_none());
-        let deleted = match commit.change() {
-            Change::Delete if existed => Deleted::Object,
-            Change::Replace | Change::Recreate if existed => Deleted::FieldsOrTimers,
-            Change::Merge if existed && deletes_fields => Deleted::FieldsOrTimers,
-            _ if !cancels.is_empty() => Deleted::FieldsOrTimers,
-            _ => Deleted::Nothing,
-        };
-        let values = writes.iter().filter(|write| write.value.is_some());
-        let mut contents = Self {
-            hold: hold.as_ref(),
-            creates_object: !existed && !matches!(commit.change(), Change::Keep | Change::Delete),
-            deleted,
-            consumes_message: false,
-            value_bytes: list_bytes(values) + list_bytes(emitted),
-            message_bytes: list_bytes(
-                sends
-                    .iter()
-                    .filter(|sent| !sent.message.kind().is_cancellation()),
-            ),
-            result_bytes: None,
-            cancels_call: false,
-            problem_bytes: 0,
-            release_bytes: None,
-        };
-        if let Some(outcome) = outcome {
-            contents.add_outcome(outcome, *ignores_version);
-        }
-        if let Some(settle) = settle {
-            contents.add_settlement(settle);
-        }
-        if let Some(released) = released {
-            contents.add_release(released);
-        }
-        contents
-    }
+fn deletes_object(commit: &Commit) -> bool {
+    commit.change() == Change::Delete && commit.base.version > 0
+}
 
-    fn add_outcome(&mut self, outcome: &CommitOutcome, ignores_version: bool) {
-        let CommitOutcome {
-            fingerprint: _,
-            retention_ms: _,
-            is_nested: _,
-            result,
-        } = outcome;
-        let bytes = result.as_ref().map_or(0, StoredResult::encoded_len);
-        self.result_bytes = Some(bytes);
-        if let Some(StoredResult::Failed(problem)) = result {
-            self.cancels_call = ignores_version
-                && problem.kind() == Code::Conflict
-                && bytes <= CANCELLATION_BYTES_MAX;
-        }
-    }
+/// Whether the commit deletes an object, a message or a lock. That can happen only once.
+fn ends_record(commit: &Commit) -> bool {
+    deletes_object(commit)
+        || matches!(&commit.settle, Some(settle) if settle.action() == SettleAction::Consumed)
+        || matches!(commit.hold, Some(LockChange::End(_)))
+}
 
-    /// The message itself only moves, whatever the action.
-    fn add_settlement(&mut self, settle: &SettleMessage) {
-        let SettleMessage {
-            key: _,
-            action: _,
-            retry_at_ms: _,
-            waiting_since_ms: _,
-            lost_runs: _,
-            to_group: _,
-            task: _,
-            outcome: _, // the reply takes the place of the message
-            suspension,
-            problem,
-            effects,
-        } = settle;
-        self.value_bytes += suspension.as_ref().map_or(0, Message::encoded_len);
-        self.consumes_message = settle.action() == SettleAction::Consumed;
-        self.problem_bytes += problem.as_ref().map_or(0, Message::encoded_len);
-        self.release_bytes = effects.as_ref().map(Message::encoded_len);
-    }
+/// Whether the commit cancels an asynchronous call, which lets the partition delete it. The cancellation of a nested call
+/// deletes nothing, and a guest can repeat it.
+fn cancels_call(commit: &Commit) -> bool {
+    commit.ignores_version
+        && matches!(result(commit), Some(StoredResult::Failed(why)) if why.kind() == Code::Conflict)
+        && large_result_bytes(commit) <= CANCELLATION_BYTES_MAX
+}
 
-    fn add_release(&mut self, released: &ReleasedCall) {
-        let ReleasedCall {
-            call,
-            problem,
-            effects,
-        } = released;
-        self.problem_bytes += problem.encoded_len();
-        *self.release_bytes.get_or_insert(0) += call.encoded_len() + effects.encoded_len();
-    }
+fn result(commit: &Commit) -> Option<&StoredResult> {
+    commit.outcome.as_ref()?.result.as_ref()
+}
 
-    /// The growth of a commit of this size that changes no lock.
-    fn growth(&self, commit_bytes: usize) -> Option<Growth> {
-        let sends = self.message_bytes > 0;
-        // The triggers of an object may send messages when it is deleted.
-        let adds_data = self.creates_object
-            || self.value_bytes > 0
-            || self.large_problem_bytes() > 0
-            || self.release_bytes.is_some()
-            || (sends && self.deleted != Deleted::Object);
-        if adds_data || commit_bytes > DELETION_BYTES_MAX {
-            return Some(Growth::Data);
-        }
-        let is_outcome_exempt = self.result_bytes.is_none()
-            || self.cancels_call
-            || (self.ends_record() && self.large_result_bytes() == 0);
-        if is_outcome_exempt && !sends {
-            return None;
-        }
-        Some(match self.deleted {
-            Deleted::Nothing => Growth::Data,
-            Deleted::FieldsOrTimers | Deleted::Object => Growth::Deletion,
-        })
-    }
+/// The size of the result; 0 if it is small.
+fn large_result_bytes(commit: &Commit) -> usize {
+    let bytes = result(commit).map_or(0, StoredResult::encoded_len);
+    if_above(SMALL_RESULT_BYTES_MAX, bytes)
+}
 
-    /// Whether the end of a durable turn is exempt. Otherwise objects would remain held on a full disk.
-    fn is_small_end(&self) -> bool {
-        let added_bytes = self.value_bytes
-            + self.message_bytes
-            + self.large_result_bytes()
-            + self.large_problem_bytes();
-        added_bytes <= LOCK_END_BYTES_MAX && self.release_bytes.unwrap_or(0) <= RELEASE_BYTES_MAX
-    }
+/// The size of values, events, a suspension, and problems unless they are small. A settled message only moves, or its reply
+/// takes its place.
+fn data_bytes(commit: &Commit) -> usize {
+    let settle = commit.settle.as_ref();
+    let problem_bytes = optional_bytes(settle.and_then(|settle| settle.problem.as_ref()))
+        + optional_bytes(commit.released.as_ref().map(|call| &call.problem));
+    list_bytes(commit.writes.iter().filter(|write| write.value.is_some()))
+        + list_bytes(&commit.emitted)
+        + optional_bytes(settle.and_then(|settle| settle.suspension.as_ref()))
+        + if_above(SMALL_PROBLEM_BYTES_MAX, problem_bytes)
+}
 
-    /// Whether the commit deletes an object, a message or a lock. That can happen only once.
-    fn ends_record(&self) -> bool {
-        self.deleted == Deleted::Object
-            || self.consumes_message
-            || matches!(self.hold, Some(LockChange::End(_)))
-    }
+fn message_bytes(commit: &Commit) -> usize {
+    let sends = commit.sends.iter();
+    list_bytes(sends.filter(|sent| !sent.message.kind().is_cancellation()))
+}
 
-    /// The size of the result; 0 if it is small.
-    fn large_result_bytes(&self) -> usize {
-        let large = self
-            .result_bytes
-            .filter(|bytes| *bytes > SMALL_RESULT_BYTES_MAX);
-        large.unwrap_or(0)
-    }
+/// The size of the dead letter without its problem, if the commit releases a durable turn.
+fn release_bytes(commit: &Commit) -> Option<usize> {
+    let of_message = commit.settle.iter().flat_map(|settle| &settle.effects);
+    let calls = commit.released.iter();
+    let of_call = calls.map(|call| call.call.encoded_len() + call.effects.encoded_len());
+    let sizes = of_message.map(Message::encoded_len).chain(of_call);
+    sizes.reduce(usize::saturating_add)
+}
 
-    /// The size of the problem; 0 if it is small.
-    fn large_problem_bytes(&self) -> usize {
-        if self.problem_bytes > SMALL_PROBLEM_BYTES_MAX {
-            self.problem_bytes
-        } else {
-            0
-        }
-    }
+fn if_above(small_max: usize, bytes: usize) -> usize {
+    if bytes > small_max { bytes } else { 0 }
+}
+
+fn optional_bytes(field: Option<&impl Message>) -> usize {
+    field.map_or(0, Message::encoded_len)
 }
 
 /// The encoded length of a repeated field. Empty items count too.

@@ -9,6 +9,7 @@ use super::*;
 use crate::locks::apply::{BeginLock, NewInputs, ReplaceTurn};
 use crate::messaging::apply::OutgoingMessage;
 use crate::testing::commit;
+use crate::{CommitOutcome, ReleasedCall, SettleMessage};
 
 const EXISTING: Tag = Tag {
     incarnation: 1,
@@ -41,34 +42,34 @@ fn result(bytes: usize) -> StoredResult {
     sized(bytes, make, StoredResult::encoded_len)
 }
 
-fn unchanged() -> CommitRecord {
+fn unchanged() -> Commit {
     commit("o", EXISTING, Change::Keep, &[])
 }
 
-fn deletion() -> CommitRecord {
+fn deletion() -> Commit {
     commit("o", EXISTING, Change::Delete, &[])
 }
 
-fn end() -> CommitRecord {
-    CommitRecord {
+fn end() -> Commit {
+    Commit {
         hold: Some(LockChange::End(1)),
         ..unchanged()
     }
 }
 
-fn settling(action: SettleAction, problem: Option<Problem>) -> CommitRecord {
+fn settling(action: SettleAction, problem: Option<Problem>) -> Commit {
     let settle = SettleMessage {
         action: action as i32,
         problem,
         ..SettleMessage::default()
     };
-    CommitRecord {
+    Commit {
         settle: Some(settle),
         ..unchanged()
     }
 }
 
-fn storing(mut commit: CommitRecord, result: StoredResult) -> CommitRecord {
+fn storing(mut commit: Commit, result: StoredResult) -> Commit {
     commit.outcome = Some(CommitOutcome {
         result: Some(result),
         ..CommitOutcome::default()
@@ -76,7 +77,7 @@ fn storing(mut commit: CommitRecord, result: StoredResult) -> CommitRecord {
     commit
 }
 
-fn sending(mut commit: CommitRecord, bytes: usize) -> CommitRecord {
+fn sending(mut commit: Commit, bytes: usize) -> Commit {
     let make = |text: String| {
         let mut sent = OutgoingMessage::default();
         sent.message.payload = text.into();
@@ -88,11 +89,11 @@ fn sending(mut commit: CommitRecord, bytes: usize) -> CommitRecord {
 
 #[test]
 fn anything_new_is_data() {
-    let emitting = CommitRecord {
+    let emitting = Commit {
         emitted: vec![Emitted::default()],
         ..deletion()
     };
-    let released = CommitRecord {
+    let released = Commit {
         released: Some(Box::default()),
         ..unchanged()
     };
@@ -110,11 +111,11 @@ fn anything_new_is_data() {
 
 #[test]
 fn large_deletion_needs_space_for_its_entry() {
-    let cancelling = |name| CommitRecord {
+    let cancelling = |name| Commit {
         cancels: vec![name],
         ..unchanged()
     };
-    let growth_at = |bytes| growth(&sized(bytes, cancelling, CommitRecord::encoded_len));
+    let growth_at = |bytes| growth(&sized(bytes, cancelling, Commit::encoded_len));
     assert_eq!(growth_at(DELETION_BYTES_MAX), None);
     assert_eq!(growth_at(DELETION_BYTES_MAX + 1), DATA);
 }
@@ -178,7 +179,7 @@ fn result_is_kept_for_a_calling_turn_and_if_no_record_ends() {
 fn large_cancellation_needs_space() {
     let failure = |detail| StoredResult::Failed(Problem::new(Code::Conflict, detail));
     let growth_at = |bytes| {
-        growth(&CommitRecord {
+        growth(&Commit {
             ignores_version: true,
             ..storing(
                 unchanged(),
@@ -198,7 +199,7 @@ fn each_step_of_an_object_lock_needs_space() {
         LockChange::Replace(ReplaceTurn::default()),
     ];
     let growths = steps.map(|step| {
-        growth(&CommitRecord {
+        growth(&Commit {
             hold: Some(step),
             ..unchanged()
         })
@@ -207,7 +208,7 @@ fn each_step_of_an_object_lock_needs_space() {
 }
 
 /// Ends of a lock that add this many bytes: as a value, an event, a message, a result and a problem.
-fn ends_adding(bytes: usize) -> [CommitRecord; 5] {
+fn ends_adding(bytes: usize) -> [Commit; 5] {
     let write = |text: String| {
         vec![FieldWrite {
             key: "k".into(),
@@ -226,11 +227,11 @@ fn ends_adding(bytes: usize) -> [CommitRecord; 5] {
     let emitted = sized(bytes, event, |events| list_bytes(events));
     let settle = settling(SettleAction::Dead, Some(problem(bytes))).settle;
     [
-        CommitRecord { writes, ..end() },
-        CommitRecord { emitted, ..end() },
+        Commit { writes, ..end() },
+        Commit { emitted, ..end() },
         sending(end(), bytes),
         storing(end(), result(bytes)),
-        CommitRecord { settle, ..end() },
+        Commit { settle, ..end() },
     ]
 }
 
@@ -255,7 +256,7 @@ fn dead_letter_of_a_released_call_is_limited() {
     };
     let growth_at = |bytes| {
         let released = sized(bytes, call, |released| released.call.encoded_len());
-        growth(&CommitRecord {
+        growth(&Commit {
             released: Some(released),
             ..end()
         })
@@ -267,7 +268,7 @@ fn dead_letter_of_a_released_call_is_limited() {
 #[test]
 fn release_without_space_keeps_only_small_triggers() {
     let large = problem(2 * LOCK_END_BYTES_MAX);
-    let mut of_message = CommitRecord {
+    let mut of_message = Commit {
         hold: end().hold,
         ..settling(SettleAction::Dead, Some(large.clone()))
     };

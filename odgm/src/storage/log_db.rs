@@ -5,10 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use oprc_types::catalog::CLUSTER_VERSION;
-use rocksdb::{
-    DB, Direction, ErrorKind, IteratorMode, Options, Range, ReadOptions, WriteBatch, WriteOptions,
-};
+use bytes::Bytes;
+use prost::Message;
+use rocksdb::{DB, ErrorKind, IteratorMode, Options, Range, ReadOptions, WriteBatch, WriteOptions};
 
 use super::data_dir::DirLock;
 use super::log_keys::{self, LOG_INDEX_END, LogKey};
@@ -60,7 +59,7 @@ impl WriteCount {
 /// An encoded log entry.
 pub(crate) struct StoredEntry {
     pub(crate) index: u64,
-    pub(crate) bytes: Vec<u8>,
+    pub(crate) bytes: Bytes,
 }
 
 /// Everything that the database has of a group's log, except for the entries before the last one.
@@ -132,61 +131,27 @@ impl LogDb {
 
     /// Reads vote, purge position, tombstone and last entry of a group.
     pub(crate) fn extent(&self, group: u64) -> Result<LogExtent, OdgmError> {
-        let vote =
-            self.get::<VoteRecord>(&log_keys::log_vote(group), "a vote", |vote| vote.format)?;
-        let purged =
-            self.get::<PurgedRecord>(&log_keys::log_purged(group), "a purge position", |purged| {
-                purged.format
-            })?;
-        let tombstone = self.get::<TombstoneRecord>(
-            &log_keys::log_tombstone(group),
-            "the tombstone of a replica",
-            |tombstone| tombstone.format,
-        )?;
+        let last = self.entries(group, 0, u64::MAX, IteratorMode::End).next();
         Ok(LogExtent {
-            vote,
-            purged,
-            tombstone,
-            last: self.last(group)?,
+            vote: self.get(&log_keys::log_vote(group), "a vote")?,
+            purged: self.get(&log_keys::log_purged(group), "a purge position")?,
+            tombstone: self.get(&log_keys::log_tombstone(group), "a tombstone")?,
+            last: last.transpose()?,
         })
     }
 
-    fn get<R: prost::Message + Default>(
-        &self,
-        key: &[u8],
-        what: &str,
-        format: impl Fn(&R) -> u32,
-    ) -> Result<Option<R>, OdgmError> {
-        let Some(bytes) = self
-            .db
-            .get_pinned(key)
-            .map_err(OdgmError::database("read the log"))?
-        else {
-            return Ok(None);
-        };
-        let record = R::decode(&*bytes).map_err(|error| OdgmError::corrupt(what, error))?;
-        match format(&record) {
-            CLUSTER_VERSION => Ok(Some(record)),
-            other => Err(OdgmError::corrupt(
-                what,
-                format!("unknown cluster version {other}"),
-            )),
-        }
+    /// Reads a record. Its cluster version is that of the data directory, which was checked when it was opened.
+    fn get<R: Message + Default>(&self, key: &[u8], what: &str) -> Result<Option<R>, OdgmError> {
+        let stored = self.db.get_pinned(key);
+        let stored = stored.map_err(OdgmError::database("read the log"))?;
+        let record = stored.map(|bytes| R::decode(&*bytes)).transpose();
+        record.map_err(|error| OdgmError::corrupt(what, error))
     }
 
     /// The index of a group's first entry.
     pub(crate) fn first_index(&self, group: u64) -> Result<Option<u64>, OdgmError> {
-        let start = log_keys::log_entry(group, 0);
-        let mut options = ReadOptions::default();
-        options.set_iterate_upper_bound(log_keys::log_entry(group, LOG_INDEX_END));
-        let mut entries = self
-            .db
-            .iterator_opt(IteratorMode::From(&start, Direction::Forward), options);
-        let Some(entry) = entries.next() else {
-            return Ok(None);
-        };
-        let (key, _) = entry.map_err(OdgmError::database("read the log"))?;
-        Ok(Some(parse(&key)?.index))
+        let first = self.entries(group, 0, u64::MAX, IteratorMode::Start).next();
+        Ok(first.transpose()?.map(|entry| entry.index))
     }
 
     /// The approximate size of the entries with `start <= index < end` in table files.
@@ -205,21 +170,24 @@ impl LogDb {
         self.db.compact_range(start, end);
     }
 
-    fn last(&self, group: u64) -> Result<Option<StoredEntry>, OdgmError> {
-        let end = log_keys::log_entry(group, LOG_INDEX_END - 1);
+    /// The entries with `start <= index < end`, from the first or from the last one.
+    fn entries(
+        &self,
+        group: u64,
+        start: u64,
+        end: u64,
+        from: IteratorMode<'static>,
+    ) -> impl Iterator<Item = Result<StoredEntry, OdgmError>> {
         let mut options = ReadOptions::default();
-        options.set_iterate_lower_bound(log_keys::log_entry(group, 0));
-        let mut entries = self
-            .db
-            .iterator_opt(IteratorMode::From(&end, Direction::Reverse), options);
-        let Some(entry) = entries.next() else {
-            return Ok(None);
-        };
-        let (key, value) = entry.map_err(OdgmError::database("read the log"))?;
-        Ok(Some(StoredEntry {
-            index: parse(&key)?.index,
-            bytes: value.into_vec(),
-        }))
+        options.set_iterate_lower_bound(log_keys::log_entry(group, start));
+        options.set_iterate_upper_bound(log_keys::log_entry(group, end.min(LOG_INDEX_END)));
+        self.db.iterator_opt(from, options).map(|entry| {
+            let (key, value) = entry.map_err(OdgmError::database("read the log"))?;
+            Ok(StoredEntry {
+                index: parse(&key)?.index,
+                bytes: value.into(),
+            })
+        })
     }
 
     /// Reads the entries with `start <= index < end` in order. Stops before the total exceeds `bytes_max`,
@@ -231,24 +199,15 @@ impl LogDb {
         end: u64,
         bytes_max: usize,
     ) -> Result<Vec<StoredEntry>, OdgmError> {
-        let mut options = ReadOptions::default();
-        options.set_iterate_upper_bound(log_keys::log_entry(group, end.min(LOG_INDEX_END)));
-        let from = log_keys::log_entry(group, start);
         let mut entries = Vec::new();
         let mut total = 0;
-        for entry in self
-            .db
-            .iterator_opt(IteratorMode::From(&from, Direction::Forward), options)
-        {
-            let (key, value) = entry.map_err(OdgmError::database("read the log"))?;
-            total += value.len();
+        for entry in self.entries(group, start, end, IteratorMode::Start) {
+            let entry = entry?;
+            total += entry.bytes.len();
             if total > bytes_max && !entries.is_empty() {
                 break;
             }
-            entries.push(StoredEntry {
-                index: parse(&key)?.index,
-                bytes: value.into_vec(),
-            });
+            entries.push(entry);
         }
         Ok(entries)
     }

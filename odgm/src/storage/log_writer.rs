@@ -10,7 +10,6 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
@@ -114,6 +113,7 @@ struct QueuedOp {
     on_written: OnWritten,
 }
 
+#[derive(Default)]
 struct Queue {
     ops: Vec<QueuedOp>,
     closed: bool,
@@ -125,9 +125,7 @@ struct Shared {
     queue: Mutex<Queue>,
     /// Wakes the thread when the queue is filled or closed.
     queue_changed: Condvar,
-    fsyncs: AtomicU64,
-    entries: AtomicU64,
-    bytes: AtomicU64,
+    stats: Mutex<LogStats>,
     sync_metrics: SyncMetrics,
     checkpoint: CheckpointLimits,
     /// Notified when a checkpoint is due.
@@ -192,14 +190,9 @@ impl LogWriter {
         let shared = Arc::new(Shared {
             db,
             poison,
-            queue: Mutex::new(Queue {
-                ops: Vec::new(),
-                closed: false,
-            }),
+            queue: Mutex::default(),
             queue_changed: Condvar::new(),
-            fsyncs: AtomicU64::new(0),
-            entries: AtomicU64::new(0),
-            bytes: AtomicU64::new(0),
+            stats: Mutex::default(),
             sync_metrics: SyncMetrics {
                 duration: Histogram::new(&SECONDS),
                 entries: Histogram::new(&COUNTS),
@@ -245,7 +238,7 @@ impl LogWriter {
 
     /// Totals since the start.
     pub(crate) fn stats(&self) -> LogStats {
-        self.shared.stats()
+        *self.shared.stats.lock()
     }
 
     /// Metrics of the synced writes since the start.
@@ -279,29 +272,17 @@ impl Shared {
     fn run(&self) {
         let mut last_checkpoint = LogStats::default();
         while let Some(ops) = self.next_ops() {
-            let failure = self.write(&ops).err().map(|error| error.to_string());
+            let written = self.write(&ops).map_err(|error| error.to_string());
             for QueuedOp { on_written, .. } in ops {
-                on_written(
-                    failure
-                        .as_ref()
-                        .map_or(Ok(()), |reason| Err(io::Error::other(reason.clone()))),
-                );
+                on_written(written.clone().map_err(io::Error::other));
             }
-            let now = self.stats();
+            let now = *self.stats.lock();
             let bytes = now.bytes - last_checkpoint.bytes;
             let entries = now.entries - last_checkpoint.entries;
             if bytes >= self.checkpoint.bytes || entries >= self.checkpoint.entries {
                 last_checkpoint = now;
                 self.checkpoint_due.notify_one();
             }
-        }
-    }
-
-    fn stats(&self) -> LogStats {
-        LogStats {
-            fsyncs: self.fsyncs.load(Ordering::Relaxed),
-            entries: self.entries.load(Ordering::Relaxed),
-            bytes: self.bytes.load(Ordering::Relaxed),
         }
     }
 
@@ -332,15 +313,9 @@ impl Shared {
         for QueuedOp { op, .. } in ops {
             op.add_to(&mut batch);
             sync |= op.needs_sync();
-            if let LogOp::Append {
-                entries: appended, ..
-            } = op
-            {
-                entries += appended.len() as u64;
-                bytes += appended
-                    .iter()
-                    .map(|entry| entry.bytes.len() as u64)
-                    .sum::<u64>();
+            if let LogOp::Append { entries: new, .. } = op {
+                entries += new.len() as u64;
+                bytes += new.iter().map(|entry| entry.bytes.len()).sum::<usize>();
             }
         }
         let start = Instant::now();
@@ -350,9 +325,10 @@ impl Shared {
             self.sync_metrics.duration.observe_duration(start.elapsed());
             self.sync_metrics.entries.observe(entries);
         }
-        self.fsyncs.fetch_add(u64::from(sync), Ordering::Relaxed);
-        self.entries.fetch_add(entries, Ordering::Relaxed);
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        let mut stats = self.stats.lock();
+        stats.fsyncs += u64::from(sync);
+        stats.entries += entries;
+        stats.bytes += bytes as u64;
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use crate::testing::TestDataDir;
 fn append(group: u64, index: u64) -> LogOp {
     let entry = StoredEntry {
         index,
-        bytes: b"\x01\x00\0\0\0\0\0\0\0\x01".to_vec(),
+        bytes: b"\x01\x00\0\0\0\0\0\0\0\x01".to_vec().into(),
     };
     LogOp::Append {
         group,

@@ -72,16 +72,10 @@ async fn measure(odgm: &Odgm, writers: usize, partitions: usize) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement"]
 async fn durable_commits_per_second() {
-    // each setting twice, because results vary
-    for entries_in_flight in [1, 2, 4, 1, 2, 4] {
+    // twice, because results vary
+    for _ in 0..2 {
         let temp = tempfile::tempdir_in(".").unwrap();
-        let odgm = Odgm::open(OdgmConfig {
-            entries_in_flight,
-            ..OdgmConfig::new(temp.path())
-        })
-        .await
-        .unwrap();
-        println!("{entries_in_flight} entries in flight");
+        let odgm = Odgm::open(OdgmConfig::new(temp.path())).await.unwrap();
         for (writers, partitions) in [(1, 1), (16, 16), (64, 16), (64, 1), (256, 16)] {
             measure(&odgm, writers, partitions).await;
         }

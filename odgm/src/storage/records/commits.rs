@@ -6,7 +6,7 @@ use crate::commit::Commit;
 /// [`super::CrossPartitionCommit`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct CommitBatch {
-    #[prost(message, repeated, tag = "1")]
+    #[prost(group, repeated, tag = "1")]
     pub(crate) commits: Vec<Commit>,
     /// The proposing leader's clock, in milliseconds since the Unix epoch. Replicas take the time from the
     /// log alone.

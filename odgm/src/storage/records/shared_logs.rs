@@ -1,4 +1,7 @@
 //! The entries of a log that several partitions share, and which partitions use it.
+//!
+//! Commits and the records around them are protobuf groups, which end with a marker. A nested message begins with its length, so
+//! the encoder would measure each commit again at each of four levels.
 
 use std::ops::Range;
 
@@ -34,7 +37,7 @@ impl SharedEntry {
 )]
 pub(crate) enum SharedOperation {
     /// Commits to several partitions.
-    #[prost(message, tag = "1")]
+    #[prost(group, tag = "1")]
     Commits(SharedCommits),
     /// A step in the delivery of a partition's messages.
     #[prost(message, tag = "2")]
@@ -57,7 +60,7 @@ pub(crate) enum SharedOperation {
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct SharedCommits {
     /// Each partition occurs once.
-    #[prost(message, repeated, tag = "1")]
+    #[prost(group, repeated, tag = "1")]
     pub(crate) partitions: Vec<PartitionCommits>,
     /// The commits of `partitions` that take effect together, in the order of their submission.
     #[prost(message, repeated, tag = "2")]
@@ -99,7 +102,7 @@ impl CommitPart {
 pub(crate) struct PartitionCommits {
     #[prost(uint64, tag = "1")]
     pub(crate) partition: u64,
-    #[prost(message, required, tag = "2")]
+    #[prost(group, required, tag = "2")]
     pub(crate) batch: CommitBatch,
 }
 

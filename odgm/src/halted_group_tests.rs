@@ -5,10 +5,10 @@ use oprc_types::catalog::Node;
 use tokio::sync::oneshot;
 
 use super::*;
+use crate::catalog::records::{CatalogChange, CatalogCommand};
 use crate::raft::Command;
 use crate::storage::StoredEntry;
 use crate::storage::log_writer::{CheckpointLimits, LogOp, LogWriter};
-use crate::storage::records::{CatalogChange, CatalogCommand};
 
 /// Kinds of log entries. No build has written the second one.
 const BLANK: u8 = 0;

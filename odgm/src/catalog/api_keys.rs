@@ -7,10 +7,10 @@ use oprc_types::access::{
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::KeyName;
 
-use super::change_set::{ChangeSet, CommandResult, unchanged};
+use super::change_set::{ChangeSet, CommandResult, put, unchanged};
 use super::record_keys::CatalogKey;
 use super::state::CatalogState;
-use crate::storage::records::CatalogItem;
+use crate::catalog::records::CatalogItem;
 
 /// Size of a SHA-256 hash.
 const HASH_BYTES: usize = 32;
@@ -43,17 +43,12 @@ fn create(state: &CatalogState, key: &ApiKey, index: u64) -> CommandResult {
         }
         None => check_new_tokens(state, &key.tokens)?,
     }
-    let mut changes = ChangeSet::new(state, index);
-    changes.put(CatalogItem::Key(key.clone()));
-    changes.changed()
+    put(state, index, CatalogItem::Key(key.clone()))
 }
 
 /// Adds a new token. If `before_until_ms` is set, the previous token stays valid until then.
 fn rotate(state: &CatalogState, rotate: &RotateKey, index: u64) -> CommandResult {
-    let key = state
-        .api_keys
-        .get(&rotate.name)
-        .ok_or_else(|| absent(&rotate.name))?;
+    let key = find(state, &rotate.name)?;
     if key.tokens.first() == Some(&rotate.token) {
         return unchanged(state);
     }
@@ -66,18 +61,13 @@ fn rotate(state: &CatalogState, rotate: &RotateKey, index: u64) -> CommandResult
         });
         tokens.extend(previous);
     }
-    let mut changes = ChangeSet::new(state, index);
-    changes.put(CatalogItem::Key(ApiKey {
-        tokens,
-        ..key.clone()
-    }));
-    changes.changed()
+    let mut key = key.clone();
+    key.tokens = tokens;
+    put(state, index, CatalogItem::Key(key))
 }
 
 fn revoke(state: &CatalogState, name: &str, index: u64) -> CommandResult {
-    if !state.api_keys.contains_key(name) {
-        return Err(absent(name));
-    }
+    find(state, name)?;
     let mut changes = ChangeSet::new(state, index);
     changes.delete(CatalogKey::ApiKey(name.to_owned()));
     changes.changed()
@@ -85,26 +75,22 @@ fn revoke(state: &CatalogState, name: &str, index: u64) -> CommandResult {
 
 /// Makes the unconfirmed tokens of a key valid.
 fn confirm(state: &CatalogState, name: &str, index: u64) -> CommandResult {
-    let key = state.api_keys.get(name).ok_or_else(|| absent(name))?;
+    let key = find(state, name)?;
     if !key.has_unconfirmed_token() {
         return unchanged(state);
     }
-    let confirmed = |token: &TokenHash| TokenHash {
-        is_unconfirmed: false,
-        ..token.clone()
-    };
-    let tokens = key.tokens.iter().map(confirmed).collect();
-    let mut changes = ChangeSet::new(state, index);
-    changes.put(CatalogItem::Key(ApiKey {
-        tokens,
-        ..key.clone()
-    }));
-    changes.changed()
+    let mut key = key.clone();
+    for token in &mut key.tokens {
+        token.is_unconfirmed = false;
+    }
+    put(state, index, CatalogItem::Key(key))
 }
 
-fn absent(name: &str) -> Problem {
-    Problem::new(Code::NotFound, format!("there is no key {name:?}"))
-        .hint("`oprc key ls` lists the keys")
+fn find<'s>(state: &'s CatalogState, name: &str) -> Result<&'s ApiKey, Problem> {
+    state.api_keys.get(name).ok_or_else(|| {
+        Problem::new(Code::NotFound, format!("there is no key {name:?}"))
+            .hint("`oprc key ls` lists the keys")
+    })
 }
 
 fn check(key: &ApiKey) -> Result<(), Problem> {
@@ -141,14 +127,8 @@ fn check_new_tokens(state: &CatalogState, tokens: &[TokenHash]) -> Result<(), Pr
             "a token must be given as its SHA-256",
         ));
     }
-    let exists = |id| {
-        state
-            .api_keys
-            .values()
-            .flat_map(|key| &key.tokens)
-            .any(|token| token.id == id)
-    };
-    if tokens.iter().any(|token| exists(token.id)) {
+    let mut known = state.api_keys.values().flat_map(|key| &key.tokens);
+    if known.any(|old| tokens.iter().any(|new| new.id == old.id)) {
         return Err(Problem::new(
             Code::Conflict,
             "another key has a token with this id",
@@ -164,8 +144,8 @@ mod tests {
     use oprc_types::rate_limits::RateLimits;
 
     use super::*;
+    use crate::catalog::records::CatalogCommand;
     use crate::catalog::test_catalog::TestCatalog;
-    use crate::storage::records::CatalogCommand;
 
     fn key(name: &str, id: u64) -> ApiKey {
         let tokens = vec![Token::new(id, [id as u8; 32]).hash()];

@@ -9,7 +9,7 @@ use super::{
     api_keys, canary, class_config, class_suspension, classes, lost_hosts, nodes, partitions,
     rollback,
 };
-use crate::storage::records::{CatalogChange, CatalogCommand};
+use crate::catalog::records::{CatalogChange, CatalogCommand};
 
 /// Applies the `command` of a log entry like [`apply_command`], with the checks that depend on its caller.
 pub(super) fn apply_change(

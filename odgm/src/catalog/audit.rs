@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use super::change_set::{Accepted, CatalogReply};
-use crate::storage::records::{CatalogChange, CatalogCommand, StoredAuditRecord};
+use super::change_set::Accepted;
+use crate::catalog::records::{CatalogChange, CatalogCommand, StoredAuditRecord};
 
 /// The record of an accepted command. `None` if the command has changed nothing, or if the cluster itself has issued it.
 pub(super) fn record_of(change: &CatalogChange, accepted: &Accepted) -> Option<StoredAuditRecord> {
@@ -12,9 +12,9 @@ pub(super) fn record_of(change: &CatalogChange, accepted: &Accepted) -> Option<S
         .audit
         .clone()
         .filter(|_| only_records || !accepted.writes.is_empty())?;
-    let (version, digest) = match &accepted.reply {
-        CatalogReply::Deployed(deployed) => (deployed.class.version, deployed.class.digest.clone()),
-        CatalogReply::Changed(_) => (0, Bytes::new()),
+    let (version, digest) = match &accepted.reply.deployed {
+        Some(deployed) => (deployed.class.version, deployed.class.digest.clone()),
+        None => (0, Bytes::new()),
     };
     Some(StoredAuditRecord {
         entry,
@@ -30,8 +30,8 @@ mod tests {
 
     use super::*;
     use crate::catalog::apply_command::apply_command;
+    use crate::catalog::records::{AuditEntry, DeployRecord, RemoveRecord};
     use crate::catalog::test_catalog::TestCatalog;
-    use crate::storage::records::{AuditEntry, DeployRecord, RemoveRecord};
 
     /// Applies a command with a description, and returns its record.
     fn run(catalog: &mut TestCatalog, command: &CatalogCommand) -> Option<StoredAuditRecord> {

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use oprc_types::catalog::CLUSTER_VERSION;
 
 use super::*;
-use crate::storage::records::{AppliedRecord, AuditEntry};
+use crate::catalog::records::AuditEntry;
+use crate::storage::records::AppliedRecord;
 use crate::testing::TestDataDir;
 
 /// The audit log of a catalog.
@@ -35,7 +36,7 @@ impl TestLog {
             entry,
             ..StoredAuditRecord::default()
         };
-        self.group.append_audit_record(&mut batch, record).unwrap();
+        AuditLog(&self.group).append(&mut batch, record).unwrap();
         self.group
             .write(
                 batch,
@@ -69,7 +70,7 @@ impl TestLog {
     }
 
     fn read(&self, read: &ReadAuditLog) -> (Vec<u64>, bool) {
-        let page = self.group.read_audit_log(read).unwrap();
+        let page = AuditLog(&self.group).read(read).unwrap();
         (
             page.items.iter().map(|item| item.number).collect(),
             page.more,
@@ -78,8 +79,10 @@ impl TestLog {
 
     /// The numbers of all records.
     fn numbers(&self) -> Vec<u64> {
-        let records = self.group.audit_records(0, u64::MAX, false);
-        records.map(|record| record.unwrap().0.number).collect()
+        let log = AuditLog(&self.group);
+        (0..=log.bounds().unwrap().last)
+            .filter(|number| log.record(*number).unwrap().is_some())
+            .collect()
     }
 }
 
@@ -201,7 +204,7 @@ fn page_ends_after_its_maximum_of_steps() {
         limit: 1,
         ..ReadAuditLog::default()
     };
-    let page = log.group.read_audit_log(&other).unwrap();
+    let page = AuditLog(&log.group).read(&other).unwrap();
     assert_eq!(
         (page.items.len(), page.position, page.more),
         (0, PAGE_STEPS_MAX as u64, true)

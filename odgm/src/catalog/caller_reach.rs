@@ -5,8 +5,8 @@
 use oprc_types::access::Scopes;
 use oprc_types::error::{Code, Problem};
 
-use super::state::{CatalogState, ClassEntry};
-use crate::storage::records::{CatalogChange, CatalogCommand, DeployRecord};
+use super::state::CatalogState;
+use crate::catalog::records::{CatalogChange, CatalogCommand, DeployRecord};
 
 /// Checks the versions that a command promotes or configures against the scopes of its caller.
 ///
@@ -24,7 +24,7 @@ pub(super) fn check_reach(state: &CatalogState, change: &CatalogChange) -> Resul
     if scopes.is_empty() {
         return Ok(());
     }
-    let Some(current) = state.classes.get(class).and_then(ClassEntry::current) else {
+    let Some(current) = state.current(class) else {
         return Ok(()); // the command itself reports this
     };
     let scopes = Scopes::from_words(scopes.iter().map(String::as_str));
@@ -39,10 +39,7 @@ pub(super) fn check_reach(state: &CatalogState, change: &CatalogChange) -> Resul
 /// version.
 fn check_team(state: &CatalogState, canary: &DeployRecord) -> Result<(), Problem> {
     let team = canary.settings.team();
-    let current = state
-        .classes
-        .get(&canary.class)
-        .and_then(ClassEntry::current);
+    let current = state.current(&canary.class);
     match current {
         Some(current) if team.is_some() && team != current.settings.team() => {
             let detail = format!(
@@ -62,8 +59,8 @@ mod tests {
     use oprc_types::catalog::ClassSettings;
 
     use super::*;
+    use crate::catalog::records::{CanaryRecord, PromoteRecord};
     use crate::catalog::test_catalog::TestCatalog;
-    use crate::storage::records::{CanaryRecord, PromoteRecord};
 
     #[test]
     fn network_of_a_scope_includes_no_metadata_service() {

@@ -10,12 +10,12 @@ use oprc_types::catalog::{Canary, Class};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::Deployed;
 
-use super::change_set::{Accepted, CatalogReply, ChangeSet, CommandResult};
+use super::change_set::{ChangeSet, CommandResult, deployment, unchanged};
 use super::classes::{is_same, keep_grid, new_version, replace_current};
 use super::compatibility;
 use super::schedule_starts::schedule_starts;
 use super::state::{CatalogState, ClassEntry};
-use crate::storage::records::{CanaryRecord, CatalogItem, ClassRecord, PromoteRecord};
+use crate::catalog::records::{CanaryRecord, CatalogItem, ClassRecord, PromoteRecord};
 
 /// Deploys a canary, replaces it by another component, or changes its percentage.
 pub(super) fn deploy(state: &CatalogState, record: &CanaryRecord, index: u64) -> CommandResult {
@@ -28,8 +28,15 @@ pub(super) fn deploy(state: &CatalogState, record: &CanaryRecord, index: u64) ->
         .canary
         .as_deref()
         .filter(|canary| is_same(&canary.class, deploy));
+    let replaced = stable.canary.as_deref().filter(|_| same_canary.is_none());
+    let reply = |class| Deployed {
+        canary_percent: *share,
+        ..deployment(class, replaced)
+    };
     let class = match same_canary {
-        Some(canary) if canary.percent == *share => return Ok(unchanged(state, canary)),
+        Some(canary) if canary.percent == *share => {
+            return Ok(unchanged(state)?.with(reply(canary.class.clone())));
+        }
         Some(canary) => Class {
             revision: index,
             ..canary.class.clone()
@@ -47,8 +54,7 @@ pub(super) fn deploy(state: &CatalogState, record: &CanaryRecord, index: u64) ->
             class
         }
     };
-    let replaced = stable.canary.as_ref().filter(|_| same_canary.is_none());
-    let ended = replaced.map_or(0, |canary| canary.class.version);
+
     let canary = Some(Box::new(Canary {
         percent: *share,
         class: class.clone(),
@@ -58,14 +64,7 @@ pub(super) fn deploy(state: &CatalogState, record: &CanaryRecord, index: u64) ->
         canary,
         ..stable.clone()
     }));
-    let deployed = Deployed {
-        class,
-        unchanged: false,
-        revision: index,
-        canary_percent: *share,
-        ended_canary_version: ended,
-    };
-    Ok(changes.finish(CatalogReply::Deployed(Box::new(deployed))))
+    changes.deployed(reply(class))
 }
 
 /// Makes the canary the current version. A rollback can restore the previous one.
@@ -86,16 +85,11 @@ pub(super) fn promote(state: &CatalogState, promote: &PromoteRecord, index: u64)
         ..canary.class.clone()
     };
     replace_current(&mut changes, Some(entry), class.clone());
-    let deployed = Deployed {
-        class,
-        revision: index,
-        ..Deployed::default()
-    };
-    Ok(changes.finish(CatalogReply::Deployed(Box::new(deployed))))
+    changes.deployed(deployment(class, None))
 }
 
 /// Ends the canary of the current version, which then serves all objects again.
-pub(super) fn end(state: &CatalogState, stable: &Class, index: u64) -> Accepted {
+pub(super) fn end(state: &CatalogState, stable: &Class, index: u64) -> CommandResult {
     let mut changes = ChangeSet::new(state, index);
     let class = Class {
         revision: index,
@@ -103,28 +97,13 @@ pub(super) fn end(state: &CatalogState, stable: &Class, index: u64) -> Accepted 
         ..stable.clone()
     };
     changes.put(CatalogItem::Version(class.clone()));
-    let ended = stable
-        .canary
-        .as_ref()
-        .map_or(0, |canary| canary.class.version);
-    let deployed = Deployed {
-        class,
-        revision: index,
-        ended_canary_version: ended,
-        ..Deployed::default()
-    };
-    changes.finish(CatalogReply::Deployed(Box::new(deployed)))
+    changes.deployed(deployment(class, stable.canary.as_deref()))
 }
 
 /// The class and its current version.
 fn find<'s>(state: &'s CatalogState, name: &str) -> Result<(&'s ClassEntry, &'s Class), Problem> {
-    let entry = state.classes.get(name);
-    entry
-        .and_then(|entry| Some((entry, entry.current()?)))
-        .ok_or_else(|| {
-            Problem::new(Code::NotFound, format!("there is no class {name}"))
-                .hint("deploy the class without a canary first")
-        })
+    let hint = "deploy the class without a canary first";
+    state.deployed(name).map_err(|problem| problem.hint(hint))
 }
 
 fn check(stable: &Class, record: &CanaryRecord) -> Result<(), Problem> {
@@ -148,18 +127,4 @@ fn check(stable: &Class, record: &CanaryRecord) -> Result<(), Problem> {
             .hint("use `oprc rollback` to end the current canary"));
     }
     Ok(())
-}
-
-fn unchanged(state: &CatalogState, canary: &Canary) -> Accepted {
-    let deployed = Deployed {
-        class: canary.class.clone(),
-        unchanged: true,
-        revision: state.counters.revision,
-        canary_percent: canary.percent,
-        ended_canary_version: 0,
-    };
-    Accepted {
-        writes: Vec::new(),
-        reply: CatalogReply::Deployed(Box::new(deployed)),
-    }
 }

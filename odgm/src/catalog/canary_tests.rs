@@ -11,7 +11,7 @@ use proptest::prelude::*;
 
 use super::change_set::CatalogReply;
 use super::test_catalog::TestCatalog;
-use crate::storage::records::{
+use crate::catalog::records::{
     CanaryRecord, CatalogCommand, DeployRecord, PromoteRecord, RemoveRecord, RollbackRecord,
 };
 

@@ -1,14 +1,16 @@
 //! Collects the writes of a catalog command.
 
-use oprc_types::catalog::{Grid, Node, PartitionInfo};
+use std::collections::BTreeMap;
+
+use oprc_types::catalog::{Canary, Class, Grid, Node, PartitionInfo};
 use oprc_types::error::Problem;
 use oprc_types::limits::SLOTS;
-use oprc_types::wire::Deployed;
+use oprc_types::wire::{Deployed, Proposed};
 
 use super::initial_placement::initial_placement;
 use super::record_keys::{CatalogKey, CatalogWrite};
 use super::state::CatalogState;
-use crate::storage::records::{CatalogItem, Counters};
+use crate::catalog::records::{CatalogItem, Counters};
 
 /// What a command does, or why it is rejected.
 pub(super) type CommandResult = Result<Accepted, Problem>;
@@ -20,13 +22,41 @@ pub(super) struct Accepted {
     pub(super) reply: CatalogReply,
 }
 
-/// The reply to an accepted command.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) enum CatalogReply {
-    /// The catalog has the requested content from this revision on.
-    Changed(u64),
-    /// The class is deployed.
-    Deployed(Box<Deployed>),
+/// The reply to an accepted command: the revision from which on the catalog has the requested content, and what it has deployed.
+pub(crate) type CatalogReply = Proposed;
+
+impl Accepted {
+    pub(super) fn new(writes: Vec<CatalogWrite>, revision: u64) -> Self {
+        let reply = CatalogReply {
+            revision,
+            deployed: None,
+        };
+        Self { writes, reply }
+    }
+
+    /// Adds the result of a deployment to the reply, with the revision and whether it has changed anything.
+    pub(super) fn with(mut self, mut deployed: Deployed) -> Self {
+        deployed.revision = self.reply.revision;
+        deployed.unchanged = self.writes.is_empty();
+        self.reply.deployed = Some(Box::new(deployed));
+        self
+    }
+}
+
+/// The result of a deployment of `class` that has ended the canary `ended`.
+pub(super) fn deployment(class: Class, ended: Option<&Canary>) -> Deployed {
+    Deployed {
+        class,
+        ended_canary_version: ended.map_or(0, |canary| canary.class.version),
+        ..Deployed::default()
+    }
+}
+
+/// Accepts a command that stores one record.
+pub(super) fn put(state: &CatalogState, index: u64, item: CatalogItem) -> CommandResult {
+    let mut changes = ChangeSet::new(state, index);
+    changes.put(item);
+    changes.changed()
 }
 
 /// The writes of a command that changes the catalog.
@@ -118,21 +148,38 @@ impl ChangeSet {
         }));
     }
 
-    /// Ends the command with this reply.
-    pub(super) fn finish(mut self, reply: CatalogReply) -> Accepted {
-        self.writes
-            .push(CatalogWrite::Put(CatalogItem::Counters(self.counters)));
-        Accepted {
-            writes: self.writes,
-            reply,
+    /// Ends a command that deploys a class. Sets the revision in `deployed`.
+    pub(super) fn deployed(self, deployed: Deployed) -> CommandResult {
+        self.changed().map(|accepted| accepted.with(deployed))
+    }
+
+    /// Moves the partitions that `is_lost` selects to new logs on `nodes`. Those that shared a log still do.
+    pub(super) fn replace_logs(
+        &mut self,
+        grid: &mut Grid,
+        nodes: &[&Node],
+        is_lost: impl Fn(&PartitionInfo) -> bool,
+    ) {
+        // By the number of the log that they replace.
+        let mut new_logs = BTreeMap::new();
+        for info in grid.partitions.iter_mut().filter(|info| is_lost(info)) {
+            let log = new_logs
+                .entry(info.log)
+                .or_insert_with(|| self.new_log(grid.replicas, nodes));
+            *info = PartitionInfo {
+                group: info.group,
+                slot_first: info.slot_first,
+                slot_last: info.slot_last,
+                ..log.clone()
+            };
         }
     }
 
     /// Ends the command. The reply is the new revision.
     #[allow(clippy::unnecessary_wraps, reason = "the result of a command")]
-    pub(super) fn changed(self) -> CommandResult {
-        let revision = self.counters.revision;
-        Ok(self.finish(CatalogReply::Changed(revision)))
+    pub(super) fn changed(mut self) -> CommandResult {
+        self.put(CatalogItem::Counters(self.counters));
+        Ok(Accepted::new(self.writes, self.counters.revision))
     }
 }
 
@@ -147,10 +194,7 @@ fn slot_ranges(count: u32) -> Vec<(u32, u32)> {
 /// Accepts a command that changes nothing. The reply is the current revision.
 #[allow(clippy::unnecessary_wraps, reason = "the result of a command")]
 pub(super) fn unchanged(state: &CatalogState) -> CommandResult {
-    Ok(Accepted {
-        writes: Vec::new(),
-        reply: CatalogReply::Changed(state.counters.revision),
-    })
+    Ok(Accepted::new(Vec::new(), state.counters.revision))
 }
 
 /// Sorts the ids and removes duplicates.

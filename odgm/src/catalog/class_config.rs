@@ -1,34 +1,36 @@
 //! The command that changes the configuration of a class. The configuration belongs to the class, not to its versions: a
 //! deployment or rollback keeps it.
 
-use oprc_types::catalog::{Canary, Class, ConfigEntry, check_total};
+use oprc_types::catalog::{Class, ConfigEntry, check_total};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::ChangeConfig;
 
 use super::change_set::{ChangeSet, CommandResult, unchanged};
 use super::state::CatalogState;
-use crate::storage::records::{CatalogItem, ClassRecord};
+use crate::catalog::records::{CatalogItem, ClassRecord};
 
 /// Sets and removes values or secrets. The class gets a new revision: a host that runs a later call knows it, and so the new
 /// configuration.
 pub(super) fn change(state: &CatalogState, change: &ChangeConfig, index: u64) -> CommandResult {
-    let (entry, current) = state.deployed(&change.class)?;
-    let mut config = entry.record.config.clone();
+    let mut record = state.deployed(&change.class)?.0.record.clone();
     for name in &change.removed {
-        remove(&mut config, name, change)?;
+        remove(&mut record.config, name, change)?;
     }
     for new in &change.set {
-        set(&mut config, new, change)?;
+        set(&mut record.config, new, change)?;
     }
-    check_total(&config)?;
-    if config == entry.record.config {
+    check_total(&record.config)?;
+    put_record(state, record, index)
+}
+
+/// Stores the record of a deployed class if it has changed, and gives the class a new revision.
+pub(super) fn put_record(state: &CatalogState, record: ClassRecord, index: u64) -> CommandResult {
+    let (entry, current) = state.deployed(&record.name)?;
+    if record == entry.record {
         return unchanged(state);
     }
     let mut changes = ChangeSet::new(state, index);
-    changes.put(CatalogItem::Class(ClassRecord {
-        config,
-        ..entry.record.clone()
-    }));
+    changes.put(CatalogItem::Class(record));
     changes.put(CatalogItem::Version(with_revision(current, index)));
     changes.changed()
 }
@@ -79,20 +81,12 @@ fn find(config: &[ConfigEntry], name: &str) -> Result<usize, usize> {
 
 /// The class and its canary at another revision.
 pub(super) fn with_revision(class: &Class, revision: u64) -> Class {
-    let canary = class.canary.as_ref().map(|canary| {
-        Box::new(Canary {
-            percent: canary.percent,
-            class: Class {
-                revision,
-                ..canary.class.clone()
-            },
-        })
-    });
-    Class {
-        revision,
-        canary,
-        ..class.clone()
+    let mut class = class.clone();
+    class.revision = revision;
+    if let Some(canary) = &mut class.canary {
+        canary.class.revision = revision;
     }
+    class
 }
 
 #[cfg(test)]
@@ -102,8 +96,8 @@ mod tests {
     use oprc_types::limits::CONFIG_VALUES_MAX;
 
     use super::*;
+    use crate::catalog::records::{CanaryRecord, CatalogCommand, DeployRecord, RemoveRecord};
     use crate::catalog::test_catalog::TestCatalog;
-    use crate::storage::records::{CanaryRecord, CatalogCommand, DeployRecord, RemoveRecord};
 
     fn entry(name: &str, value: ConfigValue) -> ConfigEntry {
         ConfigEntry {

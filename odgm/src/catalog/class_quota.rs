@@ -13,7 +13,7 @@ use prost::Message as _;
 use super::change_set::{Accepted, CatalogReply, CommandResult};
 use super::record_keys::{CatalogKey, CatalogWrite};
 use super::state::{CatalogState, ClassEntry};
-use crate::storage::records::{CatalogChange, CatalogCommand, CatalogItem};
+use crate::catalog::records::{CatalogChange, CatalogCommand, CatalogItem};
 
 /// Checks that the catalog has space for the class that a command deploys or configures. Adds the deletion of old versions to
 /// the writes of the command.
@@ -48,9 +48,9 @@ pub(super) fn make_space(
 
 /// The class that a command deploys or configures.
 fn changed_class<'c>(change: &'c CatalogChange, reply: &'c CatalogReply) -> Option<&'c str> {
-    match (&change.command, reply) {
+    match (&change.command, &reply.deployed) {
         (Some(CatalogCommand::ChangeConfig(change)), _) => Some(&change.class),
-        (_, CatalogReply::Deployed(deployed)) => Some(&deployed.class.name),
+        (_, Some(deployed)) => Some(&deployed.class.name),
         _ => None,
     }
 }

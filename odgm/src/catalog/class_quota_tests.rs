@@ -7,8 +7,8 @@ use oprc_types::catalog::{ClassSettings, ConfigEntry, ConfigValue};
 use oprc_types::wire::ChangeConfig;
 
 use super::*;
+use crate::catalog::records::{ClassRecord, DeployRecord, RollbackRecord};
 use crate::catalog::test_catalog::TestCatalog;
-use crate::storage::records::{ClassRecord, DeployRecord, RollbackRecord};
 
 /// A deployment whose settings have about this size.
 struct Deployment {

@@ -6,10 +6,9 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::limits::QUARANTINED_METHODS_MAX;
 use oprc_types::wire::ChangeSuspension;
 
-use super::change_set::{ChangeSet, CommandResult, unchanged};
-use super::class_config::with_revision;
+use super::change_set::CommandResult;
+use super::class_config::put_record;
 use super::state::CatalogState;
-use crate::storage::records::CatalogItem;
 
 /// Begins or ends a suspension. The class gets a new revision: a host that runs a later call knows it, and so the suspension.
 pub(super) fn change(state: &CatalogState, change: &ChangeSuspension, index: u64) -> CommandResult {
@@ -26,13 +25,7 @@ pub(super) fn change(state: &CatalogState, change: &ChangeSuspension, index: u64
             (Ok(_), true) | (Err(_), false) => {}
         },
     }
-    if record == entry.record {
-        return unchanged(state);
-    }
-    let mut changes = ChangeSet::new(state, index);
-    changes.put(CatalogItem::Class(record));
-    changes.put(CatalogItem::Version(with_revision(current, index)));
-    changes.changed()
+    put_record(state, record, index)
 }
 
 /// Checks that a method exists, and can be quarantined in addition to `quarantined` others.
@@ -65,8 +58,8 @@ mod tests {
     use oprc_types::catalog::Method;
 
     use super::*;
+    use crate::catalog::records::{CatalogCommand, DeployRecord, RemoveRecord};
     use crate::catalog::test_catalog::TestCatalog;
-    use crate::storage::records::{CatalogCommand, DeployRecord, RemoveRecord};
 
     fn run(catalog: &mut TestCatalog, method: Option<&str>, suspended: bool) -> Result<(), Code> {
         let method = method.map(str::to_owned);

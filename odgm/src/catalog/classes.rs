@@ -1,16 +1,15 @@
 //! Commands that deploy and remove classes.
 
-use oprc_types::catalog::{Canary, Class, ClassSettings, NodeState, OwnGrid};
+use oprc_types::catalog::{Canary, Class, ClassSettings, OwnGrid};
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::GRID_PARTITIONS_MAX;
-use oprc_types::wire::Deployed;
 
-use super::change_set::{Accepted, CatalogReply, ChangeSet, CommandResult};
+use super::change_set::{ChangeSet, CommandResult, deployment, unchanged};
 use super::compatibility;
 use super::record_keys::CatalogKey;
 use super::schedule_starts::schedule_starts;
-use super::state::{CatalogState, ClassEntry, DEFAULT_GRID};
-use crate::storage::records::{
+use super::state::{CatalogState, ClassEntry, DEFAULT_GRID, no_class};
+use crate::catalog::records::{
     CatalogChange, CatalogCommand, CatalogItem, ClassRecord, DeployRecord, RemoveRecord,
 };
 
@@ -19,27 +18,13 @@ pub(super) const VERSIONS_MAX: usize = 256;
 
 /// Deploys a new version of a class. The same component, settings and methods as before change nothing.
 pub(super) fn deploy(state: &CatalogState, deploy: &DeployRecord, index: u64) -> CommandResult {
-    let current = state
-        .classes
-        .get(&deploy.class)
-        .and_then(ClassEntry::current);
+    let current = state.current(&deploy.class);
     if let Some(class) = current {
-        if class.canary.is_some() {
-            return Err(has_canary(class));
+        if let Some(canary) = &class.canary {
+            return Err(has_canary(canary));
         }
         if is_same(class, deploy) {
-            let revision = state.counters.revision;
-            let deployed = Deployed {
-                class: class.clone(),
-                unchanged: true,
-                revision,
-                ..Deployed::default()
-            };
-            let reply = CatalogReply::Deployed(Box::new(deployed));
-            return Ok(Accepted {
-                writes: Vec::new(),
-                reply,
-            });
+            return Ok(unchanged(state)?.with(deployment(class.clone(), None)));
         }
         if deploy.keep_methods {
             compatibility::check(class, deploy)?;
@@ -88,15 +73,8 @@ pub(super) fn deploy_version(
         ..new_version(deploy, &record, grid, index)
     };
     changes.put(CatalogItem::Class(record));
-    let ended = replace_current(&mut changes, entry, class.clone())
-        .map_or(0, |canary| canary.class.version);
-    let deployed = Deployed {
-        class,
-        revision: index,
-        ended_canary_version: ended,
-        ..Deployed::default()
-    };
-    Ok(changes.finish(CatalogReply::Deployed(Box::new(deployed))))
+    let ended = replace_current(&mut changes, entry, class.clone());
+    changes.deployed(deployment(class, ended))
 }
 
 /// Makes `class` the current version. The previous one loses its canary, which is returned, and the oldest
@@ -161,14 +139,11 @@ pub(super) fn is_same(class: &Class, deploy: &DeployRecord) -> bool {
 }
 
 /// The operator must decide what happens to the canary before the class can change.
-fn has_canary(class: &Class) -> Problem {
-    let canary = class.canary.as_ref().map_or_else(String::new, |canary| {
-        format!(
-            ": version {} serves {}% of its objects",
-            canary.class.version, canary.percent
-        )
-    });
-    Problem::new(Code::Conflict, format!("class {} has a canary{canary}", class.name)).hint(
+fn has_canary(Canary { class, percent }: &Canary) -> Problem {
+    let (name, version) = (&class.name, class.version);
+    let detail =
+        format!("class {name} has a canary: version {version} serves {percent}% of its objects");
+    Problem::new(Code::Conflict, detail).hint(
         "promote the canary (oprc promote) or end it (oprc rollback) first, or deploy another canary (oprc deploy --canary)",
     )
 }
@@ -209,8 +184,8 @@ fn new_grid(
     // A host that is down counts: it may return, or its replicas move to other hosts.
     let hosts = state
         .nodes
-        .values()
-        .filter(|node| node.state() != NodeState::Removed)
+        .keys()
+        .filter(|id| state.is_member(**id))
         .count();
     check_shape(&deploy.class, shape, hosts)?;
     if live.is_empty() {
@@ -285,12 +260,7 @@ pub(super) fn check_drained(state: &CatalogState, change: &CatalogChange) -> Res
 /// Removes a class. Its objects remain, and a new deployment restores the class. A purge deletes both; it
 /// also works for a class that was removed before.
 pub(super) fn remove(state: &CatalogState, remove: &RemoveRecord, index: u64) -> CommandResult {
-    let absent = || {
-        Problem::new(
-            Code::NotFound,
-            format!("there is no class {}", remove.class),
-        )
-    };
+    let absent = || no_class(&remove.class);
     let entry = state.classes.get(&remove.class).ok_or_else(absent)?;
     let mut changes = ChangeSet::new(state, index);
     if remove.purge {

@@ -12,7 +12,7 @@ use super::change_set::CatalogReply;
 use super::classes::VERSIONS_MAX;
 use super::state::DEFAULT_GRID;
 use super::test_catalog::{TestCatalog, node};
-use crate::storage::records::{CatalogChange, CatalogCommand, RemoveRecord};
+use crate::catalog::records::{CatalogChange, CatalogCommand, RemoveRecord};
 
 fn remove(catalog: &mut TestCatalog, class: &str, purge: bool) -> Result<CatalogReply, Problem> {
     catalog.run(&CatalogCommand::Remove(RemoveRecord {
@@ -57,7 +57,13 @@ fn repeated_set_node_changes_nothing() {
     let mut catalog = TestCatalog::with_nodes(1);
     let before = catalog.state.clone();
     let again = catalog.run(&CatalogCommand::SetNode(node(1)));
-    assert_eq!(again, Ok(CatalogReply::Changed(2)));
+    assert_eq!(
+        again,
+        Ok(CatalogReply {
+            revision: 2,
+            deployed: None
+        })
+    );
     assert_eq!(catalog.state, before);
     catalog
         .run(&CatalogCommand::SetNode(Node {

@@ -10,27 +10,27 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::wire::{
     AuditPage, AuditedOperation, ChangeConfig, ChangeSuspension, Deployed, DeploymentStart, Empty,
-    Promotion, Propose, Proposed, ReadAuditLog,
+    Promotion, ReadAuditLog, SplitLog,
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::audit_log::AuditLog;
 use super::change_set::CatalogReply;
 use super::classes::version_summary;
-use super::command_router::CommandRouter;
 use super::new_revision::NewRevision;
 use super::shared_catalog::SharedCatalog;
 use super::stale_deployments;
 use super::state::CatalogState;
+use crate::catalog::records::{
+    CatalogChange, CatalogCommand, NodeStateChange, PromoteRecord, RemoveRecord, RollbackRecord,
+    SplitLogCommand,
+};
 use crate::cluster::peers::peer_client::PeerClient;
 use crate::partition::problems::read_failed;
 use crate::raft::Group;
 use crate::storage::failure_latch::Poison;
-use crate::storage::records::{
-    CatalogChange, CatalogCommand, NodeStateChange, PromoteRecord, RemoveRecord, RollbackRecord,
-};
 
 /// The cluster's hosts, grids, classes and API keys.
 ///
@@ -40,7 +40,8 @@ pub struct Catalog {
     pub(super) group: Arc<Group>,
     pub(crate) shared: Arc<SharedCatalog>,
     pub(super) peers: PeerClient,
-    commands: CommandRouter,
+    pub(super) poison: Poison,
+    pub(super) stop: CancellationToken,
     /// The components that future voters have confirmed so far.
     pub(super) replicated: Mutex<HashMap<NodeId, Vec<Bytes>>>,
 }
@@ -53,13 +54,12 @@ impl Catalog {
         peers: PeerClient,
         stop: CancellationToken,
     ) -> Self {
-        let commands =
-            CommandRouter::new(group.clone(), shared.clone(), poison, peers.clone(), stop);
         Self {
             group,
             shared,
             peers,
-            commands,
+            poison,
+            stop,
             replicated: Mutex::default(),
         }
     }
@@ -79,10 +79,10 @@ impl Catalog {
     /// # Errors
     /// `not-found` if the class is not deployed.
     pub fn versions(&self, class: &ClassName) -> Result<Vec<Class>, Problem> {
-        let absent = || Problem::new(Code::NotFound, format!("there is no class {class}"));
-        self.shared
-            .with(|state| state.map_versions(class.as_str(), version_summary))
-            .ok_or_else(absent)
+        self.shared.with(|state| {
+            let versions = state.deployed(class.as_str())?.0.versions.iter();
+            Ok(versions.map(|class| version_summary(class)).collect())
+        })
     }
 
     /// The versions of a class, oldest first, also if the class was removed. Empty if it was purged or never deployed.
@@ -149,7 +149,7 @@ impl Catalog {
         operation: &AuditedOperation,
     ) -> Result<Deployed, Problem> {
         let class = revision.class.clone();
-        let reply = self.run_requested(revision.into_command(), operation).await;
+        let reply = self.request(revision.into_command(), operation).await;
         deployed(reply.map_err(|problem| problem.on("deploy", &class))?)
     }
 
@@ -159,15 +159,9 @@ impl Catalog {
     /// Those of [`Self::deploy`] that depend on the revision.
     pub fn preview(&self, revision: NewRevision) -> Result<Deployed, Problem> {
         let class = revision.class.clone();
-        let view = self.view();
         let change = CatalogChange::from(revision.into_command());
-        let outcome = self.shared.decide(&change, view.revision + 1);
-        let outcome = outcome.map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
-        deployed(
-            outcome
-                .reply
-                .map_err(|problem| problem.on("deploy", &class))?,
-        )
+        let reply = self.shared.decide(&change, self.view().revision + 1)?.reply;
+        deployed(reply.map_err(|problem| problem.on("deploy", &class))?)
     }
 
     /// Makes a class's canary its current version.
@@ -186,7 +180,7 @@ impl Catalog {
             at_ms,
             scopes,
         });
-        let reply = self.run_requested(command, operation).await;
+        let reply = self.request(command, operation).await;
         deployed(reply.map_err(|problem| problem.on("promote", class))?)
     }
 
@@ -196,7 +190,9 @@ impl Catalog {
     /// # Errors
     /// `not-found` if there is no such class or version; `conflict` if there is no previous version.
     pub fn rollback_target(&self, class: &ClassName, to: Option<u64>) -> Result<Class, Problem> {
-        self.shared.rollback_target(class.as_str(), to.unwrap_or(0))
+        let to = to.unwrap_or(0);
+        self.shared
+            .with(|state| super::rollback::target(state, class.as_str(), to).cloned())
     }
 
     /// Deploys an earlier version of a class again, as a new version. The leader of the catalog chooses the
@@ -212,14 +208,12 @@ impl Catalog {
         at_ms: u64,
         operation: &AuditedOperation,
     ) -> Result<Deployed, Problem> {
-        let record = RollbackRecord {
+        let command = CatalogCommand::Rollback(RollbackRecord {
             class: class.as_str().to_owned(),
             to: to.unwrap_or(0),
             at_ms,
-        };
-        let reply = self
-            .run_requested(CatalogCommand::Rollback(record), operation)
-            .await;
+        });
+        let reply = self.request(command, operation).await;
         deployed(reply.map_err(|problem| problem.on("roll back", class))?)
     }
 
@@ -234,16 +228,13 @@ impl Catalog {
         class: &ClassName,
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
-        let record = RemoveRecord {
+        let command = CatalogCommand::Remove(RemoveRecord {
             class: class.as_str().to_owned(),
-            purge: false,
-            keeps_suspended: false,
-            drained_at: None,
-        };
-        let reply = self
-            .run_requested(CatalogCommand::Remove(record), operation)
-            .await;
-        changed(&reply.map_err(|problem| problem.on("remove", class))?)
+            ..RemoveRecord::default()
+        });
+        let reply = self.request(command, operation).await;
+        let reply = reply.map_err(|problem| problem.on("remove", class))?;
+        Ok(reply.revision)
     }
 
     /// Deletes a class and its objects. Returns the new revision of the catalog.
@@ -258,16 +249,15 @@ impl Catalog {
         drained_at: Option<u64>,
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
-        let record = RemoveRecord {
+        let command = CatalogCommand::Remove(RemoveRecord {
             class: class.as_str().to_owned(),
             purge: true,
             keeps_suspended,
             drained_at,
-        };
-        let reply = self
-            .run_requested(CatalogCommand::Remove(record), operation)
-            .await;
-        changed(&reply.map_err(|problem| problem.on("purge", class))?)
+        });
+        let reply = self.request(command, operation).await;
+        let reply = reply.map_err(|problem| problem.on("purge", class))?;
+        Ok(reply.revision)
     }
 
     /// Changes the state of a host, for an operator. Returns the new revision of the catalog.
@@ -295,10 +285,11 @@ impl Catalog {
             if state == NodeState::Removed {
                 self.wait_until_replaced(node).await?;
             }
-            self.run_requested(CatalogCommand::SetNodeState(change), operation)
+            self.request(CatalogCommand::SetNodeState(change), operation)
                 .await
         };
-        changed(&reply.await.map_err(|problem| problem.on(name, node))?)
+        let reply = reply.await.map_err(|problem| problem.on(name, node))?;
+        Ok(reply.revision)
     }
 
     /// Creates, rotates, confirms or revokes an API key. Returns the new revision of the catalog.
@@ -312,11 +303,8 @@ impl Catalog {
         change: ChangeKey,
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
-        changed(
-            &self
-                .run_requested(CatalogCommand::ChangeKey(change), operation)
-                .await?,
-        )
+        let command = CatalogCommand::ChangeKey(change);
+        Ok(self.request(command, operation).await?.revision)
     }
 
     /// Changes the configuration of a class, whose secrets must be encrypted. Returns the new revision of the catalog.
@@ -329,11 +317,8 @@ impl Catalog {
         change: ChangeConfig,
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
-        changed(
-            &self
-                .run_requested(CatalogCommand::ChangeConfig(change), operation)
-                .await?,
-        )
+        let command = CatalogCommand::ChangeConfig(change);
+        Ok(self.request(command, operation).await?.revision)
     }
 
     /// Makes a class read-only or quarantines one of its methods, or ends that. Returns the new revision of the catalog.
@@ -345,11 +330,28 @@ impl Catalog {
         change: ChangeSuspension,
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
-        changed(
-            &self
-                .run_requested(CatalogCommand::ChangeSuspension(change), operation)
-                .await?,
-        )
+        let command = CatalogCommand::ChangeSuspension(change);
+        Ok(self.request(command, operation).await?.revision)
+    }
+
+    /// Lets half of the partitions that share a log move to a new one on the same hosts. Returns the new revision of the
+    /// catalog; the partitions move after it.
+    ///
+    /// # Errors
+    /// `not-found`; `conflict` if the log cannot be split now, with the reason; `not-leader`, `no-quorum` or
+    /// `unavailable`.
+    pub async fn split_log(
+        &self,
+        split: SplitLog,
+        operation: &AuditedOperation,
+    ) -> Result<u64, Problem> {
+        let SplitLog { log, partitions } = split;
+        let command = CatalogCommand::SplitLog(SplitLogCommand {
+            log,
+            partitions,
+            ..SplitLogCommand::default()
+        });
+        Ok(self.request(command, operation).await?.revision)
     }
 
     /// Records an operation in the audit log that does not change the catalog. It must begin only afterwards: then
@@ -358,7 +360,7 @@ impl Catalog {
     /// # Errors
     /// `not-leader`, `no-quorum` or `unavailable`.
     pub async fn record_operation(&self, operation: &AuditedOperation) -> Result<(), Problem> {
-        self.run_requested(CatalogCommand::RecordOperation(Empty {}), operation)
+        self.request(CatalogCommand::RecordOperation(Empty {}), operation)
             .await
             .map(drop)
     }
@@ -371,82 +373,39 @@ impl Catalog {
         let confirmed = self.group.confirm_leadership().await;
         confirmed.map_err(|error| read_failed(error, self.group.poison()))?;
         self.group.check_quarantine()?;
-        Ok(self.group.state().read_audit_log(read)?)
+        Ok(AuditLog(self.group.state()).read(read)?)
     }
 
     /// Runs a command that an administrator or deployer has requested.
-    pub(super) async fn run_requested(
+    async fn request(
         &self,
         command: CatalogCommand,
         operation: &AuditedOperation,
     ) -> Result<CatalogReply, Problem> {
-        self.commands
-            .run(CatalogChange::requested(command, operation))
-            .await
+        let change = CatalogChange::requested(command, operation);
+        self.submit(change).await
     }
 
     /// Adds this host, or updates its zone and start. Returns the new revision of the catalog.
     pub(crate) async fn set_node(&self, node: Node) -> Result<u64, Problem> {
-        changed(
-            &self
-                .commands
-                .run(CatalogCommand::SetNode(node).into())
-                .await?,
-        )
+        let command = CatalogCommand::SetNode(node);
+        Ok(self.submit(command.into()).await?.revision)
     }
 
     /// Founds the cluster.
     pub(crate) async fn found(&self, founding: Founding) -> Result<u64, Problem> {
-        changed(
-            &self
-                .commands
-                .run(CatalogCommand::Found(founding).into())
-                .await?,
-        )
+        let command = CatalogCommand::Found(founding);
+        Ok(self.submit(command.into()).await?.revision)
     }
 
     /// Runs a command of the controller.
     pub(crate) async fn run(&self, command: CatalogCommand) -> Result<(), Problem> {
-        self.commands.run(command.into()).await.map(drop)
-    }
-
-    /// Runs a command that another host has sent, if this host leads the catalog.
-    pub(crate) async fn run_for_peer(
-        &self,
-        propose: &Propose,
-        deadline: Instant,
-    ) -> Result<Proposed, Problem> {
-        self.commands.run_for_peer(propose, deadline).await
-    }
-
-    /// Waits until the local copy has a revision. Returns `false` if it does not have it at the deadline.
-    pub(crate) async fn wait_for_revision(&self, revision: u64, deadline: Instant) -> bool {
-        self.commands.wait_for_revision(revision, deadline).await
-    }
-
-    /// Fails if this host is stopping or its storage has failed. Retries are pointless then.
-    pub(crate) fn check_running(&self) -> Result<(), Problem> {
-        self.commands.check_running()
+        self.submit(command.into()).await.map(drop)
     }
 }
 
+/// The result of a command that deploys a class.
 fn deployed(reply: CatalogReply) -> Result<Deployed, Problem> {
-    match reply {
-        CatalogReply::Deployed(deployed) => Ok(*deployed),
-        CatalogReply::Changed(_) => Err(unexpected_reply()),
-    }
-}
-
-pub(super) fn changed(reply: &CatalogReply) -> Result<u64, Problem> {
-    match reply {
-        CatalogReply::Changed(revision) => Ok(*revision),
-        CatalogReply::Deployed(_) => Err(unexpected_reply()),
-    }
-}
-
-fn unexpected_reply() -> Problem {
-    Problem::new(
-        Code::Internal,
-        "the catalog has sent the reply to another command",
-    )
+    let missing = || Problem::new(Code::Internal, "the catalog has replied to another command");
+    Ok(*reply.deployed.ok_or_else(missing)?)
 }

@@ -9,16 +9,14 @@ use oprc_types::wire::{PeerOperation, PeerResult, Propose, Proposed};
 use prost::Message as _;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
-use tokio_util::sync::CancellationToken;
 
 use super::change_set::CatalogReply;
+use super::client::Catalog;
 use super::leader_search::LeaderSearch;
-use super::shared_catalog::SharedCatalog;
-use crate::cluster::peers::peer_client::{PeerClient, unexpected_reply};
+use crate::catalog::records::{CatalogChange, CatalogCommand};
+use crate::cluster::peers::peer_client::unexpected_reply;
 use crate::partition::problems::{no_quorum, proposal_failed, stopped_while_pending};
-use crate::raft::{Command, Group, Reply};
-use crate::storage::failure_latch::Poison;
-use crate::storage::records::{CatalogChange, CatalogCommand};
+use crate::raft::{Command, Reply};
 
 /// Time for a command, including retries.
 const COMMAND_MS: u64 = 10_000;
@@ -29,38 +27,13 @@ const QUORUM_CHECK_MS: u64 = 250;
 /// Pause before the next attempt if no leader is known.
 const RETRY_MS: u64 = 50;
 
-/// Finds the catalog's leader for each command.
-pub(super) struct CommandRouter {
-    group: Arc<Group>,
-    shared: Arc<SharedCatalog>,
-    poison: Poison,
-    peers: PeerClient,
-    stop: CancellationToken,
-}
-
-impl CommandRouter {
-    pub(super) fn new(
-        group: Arc<Group>,
-        shared: Arc<SharedCatalog>,
-        poison: Poison,
-        peers: PeerClient,
-        stop: CancellationToken,
-    ) -> Self {
-        Self {
-            group,
-            shared,
-            poison,
-            peers,
-            stop,
-        }
-    }
-
+impl Catalog {
     /// Runs a command on the leader. Returns when the change is visible in the local copy.
-    pub(super) async fn run(&self, change: CatalogChange) -> Result<CatalogReply, Problem> {
+    pub(super) async fn submit(&self, change: CatalogChange) -> Result<CatalogReply, Problem> {
         let start = Instant::now();
         let deadline = start + Duration::from_millis(COMMAND_MS);
         let is_repeatable = change.command.as_ref().is_some_and(is_repeatable);
-        let change = Arc::new(change);
+
         // `None` is this host's own replica.
         let mut target: Option<NodeId> = None;
         let mut search = LeaderSearch::new(self.peers.me());
@@ -112,44 +85,26 @@ impl CommandRouter {
         };
         // The caller may read the local copy next. If that copy is late, the command has succeeded nevertheless.
         self.wait_for_revision(proposed.revision, deadline).await;
-        Ok(match proposed.deployed {
-            Some(deployed) => CatalogReply::Deployed(deployed),
-            None => CatalogReply::Changed(proposed.revision),
-        })
+        Ok(proposed)
     }
 
     /// Runs a command that another host has forwarded. Fails if this host does not lead the catalog.
-    pub(super) async fn run_for_peer(
+    pub(crate) async fn run_for_peer(
         &self,
         propose: &Propose,
         deadline: Instant,
     ) -> Result<Proposed, Problem> {
-        let invalid =
-            |detail: String| Problem::new(Code::Invalid, detail).with_execution(Execution::NotRun);
         // from a slice, so that the catalog does not keep the request
-        let change = CatalogChange::decode(&propose.change[..])
-            .map_err(|error| invalid(error.to_string()))?;
-        if !change.is_known() {
-            return Err(invalid(
-                "this host does not know this kind of catalog command".to_owned(),
-            ));
-        }
-        Ok(match self.propose(Arc::new(change), deadline).await? {
-            CatalogReply::Changed(revision) => Proposed {
-                revision,
-                deployed: None,
-            },
-            CatalogReply::Deployed(deployed) => Proposed {
-                revision: deployed.revision,
-                deployed: Some(deployed),
-            },
-        })
+        let change = CatalogChange::decode(&propose.change[..]).ok();
+        let unknown = || Problem::not_run(Code::Invalid, "this is no known catalog command");
+        let change = change.filter(CatalogChange::is_known).ok_or_else(unknown)?;
+        self.propose(change, deadline).await
     }
 
     /// Proposes a command to this host's own replica, and waits until it is applied.
     async fn propose(
         &self,
-        change: Arc<CatalogChange>,
+        mut change: CatalogChange,
         deadline: Instant,
     ) -> Result<CatalogReply, Problem> {
         self.poison
@@ -158,7 +113,10 @@ impl CommandRouter {
         if self.group.has_lost_quorum() {
             return Err(no_quorum());
         }
-        let change = self.with_time(change);
+        if let Some(entry) = &mut change.audit {
+            entry.at_ms = self.group.now_ms();
+        }
+        let change = Arc::new(change);
         let (sender, applied) = oneshot::channel();
         let proposed = self
             .group
@@ -200,23 +158,15 @@ impl CommandRouter {
         tokio::time::sleep_until(deadline).await;
     }
 
-    /// Sets the time of a change that is recorded in the audit log.
-    fn with_time(&self, mut change: Arc<CatalogChange>) -> Arc<CatalogChange> {
-        if let Some(entry) = &mut Arc::make_mut(&mut change).audit {
-            entry.at_ms = self.group.now_ms();
-        }
-        change
-    }
-
     /// Waits until the local copy has a revision. Returns `false` if it does not have it at the deadline.
-    pub(super) async fn wait_for_revision(&self, revision: u64, deadline: Instant) -> bool {
+    pub(crate) async fn wait_for_revision(&self, revision: u64, deadline: Instant) -> bool {
         let mut views = self.shared.watch();
         let reached = views.wait_for(|view| view.revision >= revision);
         matches!(timeout_at(deadline, reached).await, Ok(Ok(_)))
     }
 
     /// Fails if this host is stopping or its storage has failed.
-    pub(super) fn check_running(&self) -> Result<(), Problem> {
+    pub(crate) fn check_running(&self) -> Result<(), Problem> {
         self.poison.check()?;
         if self.stop.is_cancelled() {
             return Err(stopped_while_pending(&self.poison).with_execution(Execution::NotRun));
@@ -289,7 +239,7 @@ mod tests {
     use oprc_types::catalog::Node;
 
     use super::*;
-    use crate::storage::records::DeployRecord;
+    use crate::catalog::records::DeployRecord;
 
     #[test]
     fn commands_with_an_unknown_result_are_repeated_only_if_that_is_safe() {

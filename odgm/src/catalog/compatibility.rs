@@ -1,11 +1,9 @@
 //! Checks that a new version of a class does not break the callers or the stored state of the previous one.
 
-use std::fmt::Write as _;
-
 use oprc_types::catalog::{Class, Method, StateShape};
 use oprc_types::error::{Code, Problem};
 
-use crate::storage::records::DeployRecord;
+use crate::catalog::records::DeployRecord;
 
 /// Broken methods that an error message lists.
 const LISTED_MAX: usize = 100;
@@ -55,10 +53,8 @@ pub(super) fn check(before: &Class, deploy: &DeployRecord) -> Result<(), Problem
 /// Rejects a deployment that would lose or misread what the objects of `before` store. A higher state version can change anything,
 /// because its code upgrades each object.
 pub(super) fn check_state(before: &Class, deploy: &DeployRecord) -> Result<(), Problem> {
-    let (stored, next) = (
-        version_of(before.state.as_ref()),
-        version_of(deploy.state.as_ref()),
-    );
+    let stored = version_of(before.state.as_ref());
+    let next = version_of(deploy.state.as_ref());
     let changes = match (&before.state, &deploy.state) {
         _ if next < stored => vec![format!("the state version {stored} becomes {next}")],
         (Some(before), Some(after)) if next == stored => before.breaking_changes(after),
@@ -83,10 +79,8 @@ pub(super) fn check_state(before: &Class, deploy: &DeployRecord) -> Result<(), P
 
 /// Rejects a rollback to a lower state version. Its code could not run on the objects that were upgraded since.
 pub(super) fn check_rollback(current: &Class, target: &Class) -> Result<(), Problem> {
-    let (stored, next) = (
-        version_of(current.state.as_ref()),
-        version_of(target.state.as_ref()),
-    );
+    let stored = version_of(current.state.as_ref());
+    let next = version_of(target.state.as_ref());
     if next >= stored {
         return Ok(());
     }
@@ -100,10 +94,8 @@ pub(super) fn check_rollback(current: &Class, target: &Class) -> Result<(), Prob
 
 /// Rejects a canary with another state version. Objects move between it and `stable`, so both must read what the other stores.
 pub(super) fn check_canary(stable: &Class, deploy: &DeployRecord) -> Result<(), Problem> {
-    let (stored, next) = (
-        version_of(stable.state.as_ref()),
-        version_of(deploy.state.as_ref()),
-    );
+    let stored = version_of(stable.state.as_ref());
+    let next = version_of(deploy.state.as_ref());
     if next == stored {
         return Ok(());
     }
@@ -133,16 +125,10 @@ fn breaking_change(before: &Method, after: &[Method]) -> Option<String> {
 }
 
 fn list(broken: &[String]) -> String {
-    let mut text = broken
-        .iter()
-        .take(LISTED_MAX)
-        .map(String::as_str)
-        .collect::<Vec<_>>()
-        .join("; ");
-    if broken.len() > LISTED_MAX {
-        let _ = write!(text, "; and {} more", broken.len() - LISTED_MAX); // writing to a String cannot fail
+    match broken.split_at(broken.len().min(LISTED_MAX)) {
+        (all, []) => all.join("; "),
+        (first, rest) => format!("{}; and {} more", first.join("; "), rest.len()),
     }
-    text
 }
 
 #[cfg(test)]

@@ -1,15 +1,13 @@
 //! Continues the cluster with one host, after the others were lost. A backup is restored in the same way, on a new host.
 
-use std::collections::BTreeMap;
-
-use oprc_types::catalog::{Founding, Grid, Node, NodeState, PartitionInfo};
+use oprc_types::catalog::{Founding, Node, NodeState};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 
 use super::change_set::{ChangeSet, CommandResult};
 use super::class_config::with_revision;
 use super::state::{CatalogState, ClassEntry};
-use crate::storage::records::{CatalogItem, KeepHost};
+use crate::catalog::records::{CatalogItem, KeepHost};
 
 /// Removes all other hosts. Partitions without data on the remaining one are replaced by new ones.
 pub(super) fn keep_host(state: &CatalogState, keep: &KeepHost, index: u64) -> CommandResult {
@@ -50,42 +48,20 @@ pub(super) fn keep_host(state: &CatalogState, keep: &KeepHost, index: u64) -> Co
     }
     for grid in state.grids.values() {
         let mut grid = grid.clone();
-        for info in grid
-            .partitions
-            .iter_mut()
-            .filter(|info| keep.has_data(info))
-        {
-            info.current_nodes = vec![node.id];
-            info.desired_nodes = vec![node.id];
-            info.placement_version += 1;
+        changes.replace_logs(&mut grid, &[node], |info| !keep.has_data(info));
+        for info in &mut grid.partitions {
+            if keep.has_data(info) {
+                info.current_nodes = vec![node.id];
+                info.desired_nodes = vec![node.id];
+                info.placement_version += 1;
+            } else {
+                // By the old number, other partitions would take new messages for repeated ones.
+                info.group = changes.next_group();
+            }
         }
-        replace_lost_partitions(&mut changes, &mut grid, keep, node);
         changes.put(CatalogItem::Grid(grid));
     }
     changes.changed()
-}
-
-/// Replaces partitions without data by new ones with other numbers: by the old numbers, other partitions would take new messages
-/// for repeated ones.
-fn replace_lost_partitions(changes: &mut ChangeSet, grid: &mut Grid, keep: &KeepHost, node: &Node) {
-    let replicas = grid.replicas;
-    // By the number of the log that they replace.
-    let mut new_logs: BTreeMap<u64, PartitionInfo> = BTreeMap::new();
-    for info in grid
-        .partitions
-        .iter_mut()
-        .filter(|info| !keep.has_data(info))
-    {
-        let log = new_logs
-            .entry(info.log)
-            .or_insert_with(|| changes.new_log(replicas, &[node]));
-        *info = PartitionInfo {
-            group: changes.next_group(),
-            slot_first: info.slot_first,
-            slot_last: info.slot_last,
-            ..log.clone()
-        };
-    }
 }
 
 #[cfg(test)]
@@ -94,8 +70,8 @@ mod tests {
     use oprc_types::limits::SLOTS;
 
     use super::*;
+    use crate::catalog::records::{CatalogCommand, MembersReport};
     use crate::catalog::test_catalog::TestCatalog;
-    use crate::storage::records::{CatalogCommand, MembersReport};
 
     /// Four hosts and partitions on three of them each. Only the first log is not founded yet.
     fn cluster(logs: u32) -> TestCatalog {

@@ -25,7 +25,6 @@ mod command_router;
 mod compatibility;
 mod initial_placement;
 mod leader_search;
-mod log_changes;
 mod lost_hosts;
 pub(crate) mod new_revision;
 mod nodes;
@@ -34,6 +33,7 @@ mod partitions;
 #[cfg(test)]
 mod partitions_tests;
 mod record_keys;
+pub(crate) mod records;
 mod rollback;
 #[cfg(test)]
 mod rollback_tests;

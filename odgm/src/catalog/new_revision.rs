@@ -5,7 +5,7 @@ use oprc_types::catalog::{ClassSettings, Method, StateShape};
 use oprc_types::id::{ClassName, Digest};
 use oprc_types::wire::DeploymentStart;
 
-use crate::storage::records::{CanaryRecord, CatalogCommand, DeployRecord};
+use crate::catalog::records::{CanaryRecord, CatalogCommand, DeployRecord};
 
 /// A class to deploy.
 #[derive(Debug, Clone)]

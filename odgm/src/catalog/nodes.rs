@@ -1,17 +1,15 @@
 //! Commands that found the cluster and change its hosts.
 
-use std::collections::BTreeMap;
-
 use oprc_types::catalog::{Founding, Grid, Node, NodeState, PartitionInfo};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::limits::DEFAULT_GRID_PARTITIONS;
 
-use super::change_set::{Accepted, CatalogReply, ChangeSet, CommandResult, unchanged};
+use super::change_set::{Accepted, ChangeSet, CommandResult, put, unchanged};
 use super::old_copies::check_start;
 use super::record_keys::CatalogWrite;
 use super::state::{CatalogState, DEFAULT_GRID};
-use crate::storage::records::{CatalogItem, NodeStateChange};
+use crate::catalog::records::{CatalogItem, NodeStateChange};
 
 /// Founds the cluster.
 pub(super) fn found(state: &CatalogState, founding: Founding, index: u64) -> CommandResult {
@@ -26,9 +24,7 @@ pub(super) fn found(state: &CatalogState, founding: Founding, index: u64) -> Com
         }
         None => {}
     }
-    let mut changes = ChangeSet::new(state, index);
-    changes.put(CatalogItem::Founding(founding));
-    changes.changed()
+    put(state, index, CatalogItem::Founding(founding))
 }
 
 /// Adds a host, or updates its zone and start. Creates the default grid when the expected number of
@@ -65,10 +61,7 @@ pub(super) fn set_node(state: &CatalogState, node: &Node, index: u64) -> Command
     if before.is_some_and(is_same_but_start) {
         // Only hosts compare starts, so gateways need no new revision.
         let writes = vec![CatalogWrite::Put(CatalogItem::Node(node))];
-        return Ok(Accepted {
-            writes,
-            reply: CatalogReply::Changed(state.counters.revision),
-        });
+        return Ok(Accepted::new(writes, state.counters.revision));
     }
     let mut changes = ChangeSet::new(state, index);
     changes.put(CatalogItem::Node(node.clone()));
@@ -169,16 +162,11 @@ fn check_drain(state: &CatalogState, node: &Node) -> Result<(), Problem> {
 fn check_removal(state: &CatalogState, node: &Node) -> Result<(), Problem> {
     let founded = state.partitions().filter(|info| info.founded);
     let mut held = founded.filter(|info| info.may_have_replica(NodeId(node.id)));
-    let is_available = |id: &u64| {
-        state
-            .nodes
-            .get(id)
-            .is_some_and(|other| other.state() != NodeState::Removed)
-    };
+
     let has_other_replica = |info: &PartitionInfo| {
         info.current_nodes
             .iter()
-            .any(|id| *id != node.id && is_available(id))
+            .any(|id| *id != node.id && state.is_member(*id))
     };
     match node.state() {
         NodeState::Down => match held.find(|info| !has_other_replica(info)) {
@@ -224,25 +212,7 @@ fn replace_unfounded_logs(state: &CatalogState, changes: &mut ChangeSet, removed
             continue;
         }
         let mut grid: Grid = grid.clone();
-        // By the number of the log that they replace.
-        let mut new_logs: BTreeMap<u64, PartitionInfo> = BTreeMap::new();
-        for info in grid.partitions.iter_mut().filter(|info| is_lost(info)) {
-            let log = new_logs
-                .entry(info.log)
-                .or_insert_with(|| changes.new_log(grid.replicas, &live));
-            let PartitionInfo {
-                group,
-                slot_first,
-                slot_last,
-                ..
-            } = *info;
-            *info = PartitionInfo {
-                group,
-                slot_first,
-                slot_last,
-                ..log.clone()
-            };
-        }
+        changes.replace_logs(&mut grid, &live, is_lost);
         changes.put(CatalogItem::Grid(grid));
     }
 }
@@ -252,8 +222,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+    use crate::catalog::records::CatalogCommand;
     use crate::catalog::test_catalog::{TestCatalog, node};
-    use crate::storage::records::CatalogCommand;
 
     #[test]
     fn host_with_another_cluster_version_is_rejected() {

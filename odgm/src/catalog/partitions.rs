@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use oprc_types::catalog::{Grid, NodeState, PartitionInfo};
+use oprc_types::catalog::{Grid, PartitionInfo};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 
 use super::change_set::{ChangeSet, CommandResult, sorted_set, unchanged};
 use super::state::CatalogState;
-use crate::storage::records::{CatalogItem, MembersReport, PartitionAssignment, SplitLogCommand};
+use crate::catalog::records::{CatalogItem, MembersReport, PartitionAssignment, SplitLogCommand};
 
 /// Assigns a partition to hosts. The previous hosts still hold it until its leader reports that the move is
 /// complete.
@@ -41,11 +41,7 @@ pub(super) fn assign(
         return reject("needs at least one host, and no host twice");
     }
     for id in &assignment.nodes {
-        if state
-            .nodes
-            .get(id)
-            .is_none_or(|node| node.state() == NodeState::Removed)
-        {
+        if !state.is_member(*id) {
             return reject(&format!(
                 "cannot move to {}, which is not a host of this cluster",
                 NodeId(*id)
@@ -53,19 +49,13 @@ pub(super) fn assign(
         }
     }
     let held = sorted_set([info.current_nodes.as_slice(), &assignment.nodes].concat());
-    let nodes = assignment.nodes.clone();
-    replace(
-        state,
-        grid,
-        assignment.group,
-        &PartitionInfo {
-            desired_nodes: nodes,
-            current_nodes: held,
-            placement_version: info.placement_version + 1,
-            ..info.clone()
-        },
-        index,
-    )
+    let new = PartitionInfo {
+        desired_nodes: assignment.nodes.clone(),
+        current_nodes: held,
+        placement_version: info.placement_version + 1,
+        ..info.clone()
+    };
+    replace(state, grid, assignment.group, &new, index)
 }
 
 /// Records the members of a partition's Raft group, as its leader reports them. A host that is neither a

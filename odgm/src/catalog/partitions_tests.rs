@@ -9,7 +9,7 @@ use oprc_types::limits::SLOTS;
 use super::change_set::CatalogReply;
 use super::state::DEFAULT_GRID;
 use super::test_catalog::{TestCatalog, node};
-use crate::storage::records::{
+use crate::catalog::records::{
     CatalogCommand, MembersReport, NodeStateChange, PartitionAssignment, RemoveRecord,
 };
 
@@ -183,7 +183,10 @@ fn start_from_an_old_copy_is_rejected() {
     for (number, id) in [(1, 10), (2, 20), (2, 20), (4, 40)] {
         assert_eq!(
             run(started(number, id)).unwrap(),
-            CatalogReply::Changed(revision)
+            CatalogReply {
+                revision,
+                deployed: None
+            }
         );
     }
     for (number, id) in [(4, 41), (3, 30), (1, 10)] {

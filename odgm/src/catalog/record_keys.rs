@@ -1,7 +1,7 @@
 //! The keys of the catalog's records. They follow the catalog's prefix in the state database (see
 //! `storage/key_layout.rs`). They are on disks: assigned bytes never change.
 
-use crate::storage::records::CatalogItem;
+use crate::catalog::records::CatalogItem;
 
 const COUNTERS: u8 = 1;
 const NODE: u8 = 2;

@@ -9,7 +9,7 @@ use oprc_types::error::{Code, Problem};
 use super::change_set::CommandResult;
 use super::state::{CatalogState, ClassEntry};
 use super::{canary, classes, compatibility};
-use crate::storage::records::{DeployRecord, RollbackRecord};
+use crate::catalog::records::{DeployRecord, RollbackRecord};
 
 /// Rolls a class back.
 pub(super) fn roll_back(
@@ -32,18 +32,11 @@ pub(super) fn roll_back(
         keep_methods: false,
         start: None,
     };
-    let current = state
-        .classes
-        .get(&rollback.class)
-        .and_then(ClassEntry::current);
-    if let Some(current) = current {
-        compatibility::check_rollback(current, target)?;
-    }
-    match current.filter(|current| current.canary.is_some()) {
+    let (_, current) = state.deployed(&rollback.class)?;
+    compatibility::check_rollback(current, target)?;
+    match current.canary {
         // Also if another version with the same content was requested.
-        Some(current) if classes::is_same(current, &deploy) => {
-            Ok(canary::end(state, current, index))
-        }
+        Some(_) if classes::is_same(current, &deploy) => canary::end(state, current, index),
         Some(_) => classes::deploy_version(state, &deploy, index),
         None => classes::deploy(state, &deploy, index),
     }
@@ -85,20 +78,9 @@ pub(super) fn target<'s>(
     }
     let version = versions.iter().find(|version| version.version == to);
     version.map(Arc::as_ref).ok_or_else(|| {
-        let stored =
-            versions
-                .first()
-                .zip(versions.last())
-                .map_or_else(String::new, |(first, last)| {
-                    format!(
-                        ": versions {} to {} are stored",
-                        first.version, last.version
-                    )
-                });
-        Problem::new(
-            Code::NotFound,
-            format!("class {class} has no version {to}{stored}"),
-        )
-        .hint("`oprc versions` lists the versions of a class")
+        let (first, last) = (versions[0].version, current.version);
+        let detail =
+            format!("class {class} has no version {to}: versions {first} to {last} are stored");
+        Problem::new(Code::NotFound, detail).hint("`oprc versions` lists the versions of a class")
     })
 }

@@ -8,7 +8,7 @@ use oprc_types::wire::Deployed;
 
 use super::classes::VERSIONS_MAX;
 use super::test_catalog::TestCatalog;
-use crate::storage::records::{CatalogCommand, DeployRecord, RemoveRecord, RollbackRecord};
+use crate::catalog::records::{CatalogCommand, DeployRecord, RemoveRecord, RollbackRecord};
 
 fn rollback(catalog: &mut TestCatalog, to: u64) -> Result<Deployed, Problem> {
     let record = RollbackRecord {

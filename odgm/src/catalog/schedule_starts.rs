@@ -32,7 +32,7 @@ mod tests {
 
     use super::super::test_catalog::TestCatalog;
     use super::*;
-    use crate::storage::records::{
+    use crate::catalog::records::{
         CanaryRecord, CatalogCommand, DeployRecord, PromoteRecord, RemoveRecord, RollbackRecord,
     };
 

@@ -12,10 +12,9 @@ use super::apply_command::apply_change;
 use super::audit::record_of;
 use super::change_set::CatalogReply;
 use super::record_keys::CatalogWrite;
-use super::rollback;
 use super::state::CatalogState;
+use crate::catalog::records::{CatalogChange, CatalogRecord, StoredAuditRecord};
 use crate::error::OdgmError;
-use crate::storage::records::{CatalogChange, CatalogRecord, StoredAuditRecord};
 
 /// The catalog's state, and a view of it that readers can follow.
 pub(crate) struct SharedCatalog {
@@ -125,11 +124,6 @@ impl SharedCatalog {
             .unwrap_or_default()
     }
 
-    /// The version that a rollback of a class restores; see [`rollback::target`].
-    pub(super) fn rollback_target(&self, class: &str, to: u64) -> Result<Class, Problem> {
-        rollback::target(&self.state.read(), class, to).cloned()
-    }
-
     /// Reads the state. The catalog is locked meanwhile.
     pub(crate) fn with<R>(&self, read: impl FnOnce(&CatalogState) -> R) -> R {
         read(&self.state.read())
@@ -173,7 +167,7 @@ mod tests {
     use oprc_types::catalog::ClassSettings;
 
     use super::*;
-    use crate::storage::records::{CatalogCommand, DeployRecord, RemoveRecord};
+    use crate::catalog::records::{CatalogCommand, DeployRecord, RemoveRecord};
 
     /// Applies a command, and compares the view with the one that a start would build.
     fn run(catalog: &SharedCatalog, command: CatalogCommand) {

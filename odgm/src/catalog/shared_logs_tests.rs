@@ -8,7 +8,7 @@ use oprc_types::catalog::{Founding, NodeState, OwnGrid, PartitionInfo};
 use oprc_types::error::Code;
 
 use super::test_catalog::{TestCatalog, node};
-use crate::storage::records::{
+use crate::catalog::records::{
     CatalogCommand, MembersReport, NodeStateChange, PartitionAssignment, SplitLogCommand,
 };
 

@@ -10,7 +10,7 @@ use oprc_types::wire::DeploymentStart;
 use super::change_set::{Accepted, CommandResult};
 use super::record_keys::CatalogWrite;
 use super::state::CatalogState;
-use crate::storage::records::{
+use crate::catalog::records::{
     CanaryRecord, CatalogChange, CatalogCommand, CatalogItem, ClassRecord, LastChanges,
 };
 
@@ -35,15 +35,9 @@ pub(super) fn check_key(state: &CatalogState, change: &CatalogChange) -> Result<
     let Some(entry) = change.audit.as_ref().filter(|_| is_checked) else {
         return Ok(());
     };
-    check_token(state, entry.initiator().token_id, entry.at_ms)
-}
-
-/// Checks that the token of an API key is valid at `at_ms`. The root key and JWTs have no `token_id`, and pass.
-///
-/// # Errors
-/// `unauthenticated`.
-fn check_token(state: &CatalogState, token_id: Option<u64>, at_ms: u64) -> Result<(), Problem> {
-    let Some(id) = token_id else {
+    let at_ms = entry.at_ms;
+    // The root key and JWTs have no token id.
+    let Some(id) = entry.initiator().token_id else {
         return Ok(());
     };
     let is_valid = state.api_keys.values().any(|key| {

@@ -9,7 +9,7 @@ use oprc_types::wire::{AuditedOperation, ChangeConfig};
 
 use super::stale_deployments::{check_key, start};
 use super::test_catalog::TestCatalog;
-use crate::storage::records::{
+use crate::catalog::records::{
     CanaryRecord, CatalogChange, CatalogCommand, DeployRecord, PromoteRecord, RemoveRecord,
     RollbackRecord,
 };

@@ -13,7 +13,7 @@ use oprc_types::error::{Code, Problem};
 use prost::Message as _;
 
 use super::record_keys::{CatalogKey, CatalogWrite};
-use crate::storage::records::{CatalogItem, ClassRecord, Counters};
+use crate::catalog::records::{CatalogItem, ClassRecord, Counters};
 
 /// The Raft group of the catalog.
 pub(crate) const CATALOG_GROUP: u64 = 0;
@@ -60,18 +60,12 @@ impl ClassEntry {
 
     /// What is suspended of the class; `None` if nothing is, or if the class was removed.
     fn suspension(&self) -> Option<Suspension> {
-        let ClassRecord {
-            name,
-            removed,
-            read_only,
-            quarantined,
-            ..
-        } = &self.record;
-        let is_suspended = !removed && (*read_only || !quarantined.is_empty());
+        let class = &self.record;
+        let is_suspended = !class.removed && (class.read_only || !class.quarantined.is_empty());
         is_suspended.then(|| Suspension {
-            class: name.clone(),
-            read_only: *read_only,
-            quarantined: quarantined.clone(),
+            class: class.name.clone(),
+            read_only: class.read_only,
+            quarantined: class.quarantined.clone(),
         })
     }
 
@@ -251,41 +245,31 @@ impl CatalogState {
         }
     }
 
+    /// The current version of a class, if it is deployed.
+    pub(super) fn current(&self, class: &str) -> Option<&Class> {
+        self.classes.get(class)?.current()
+    }
+
+    /// Whether this host has joined the cluster, and was not removed.
+    pub(super) fn is_member(&self, node: u64) -> bool {
+        let node = self.nodes.get(&node);
+        node.is_some_and(|node| node.state() != NodeState::Removed)
+    }
+
     /// A deployed class with its current version.
     ///
     /// # Errors
     /// `not-found`
     pub(super) fn deployed(&self, class: &str) -> Result<(&ClassEntry, &Class), Problem> {
-        let deployed = self
-            .classes
-            .get(class)
-            .and_then(|entry| Some((entry, entry.current()?)));
-        deployed.ok_or_else(|| Problem::new(Code::NotFound, format!("there is no class {class}")))
-    }
-
-    /// What `convert` makes of the versions of a class, oldest first; `None` if it is not deployed.
-    pub(crate) fn map_versions(
-        &self,
-        class: &str,
-        convert: fn(&Class) -> Class,
-    ) -> Option<Vec<Class>> {
-        self.classes
-            .get(class)
-            .filter(|entry| !entry.record.removed)
-            .map(|entry| {
-                entry
-                    .versions
-                    .iter()
-                    .map(Arc::as_ref)
-                    .map(convert)
-                    .collect()
-            })
+        let deployed = self.classes.get(class).zip(self.current(class));
+        deployed.ok_or_else(|| no_class(class))
     }
 
     /// The versions of a class, oldest first; `None` if it is not deployed.
     #[cfg(test)]
     pub(crate) fn versions(&self, class: &str) -> Option<Vec<Class>> {
-        self.map_versions(class, Class::clone)
+        let versions = self.deployed(class).ok()?.0.versions.iter();
+        Some(versions.map(|class| Class::clone(class)).collect())
     }
 
     /// The same, also if the class was removed. Empty if it was purged. It copies only pointers.
@@ -370,4 +354,9 @@ impl CatalogState {
             .values()
             .filter(|node| node.state() == NodeState::Live)
     }
+}
+
+/// The error for a class that is not deployed.
+pub(super) fn no_class(class: &str) -> Problem {
+    Problem::new(Code::NotFound, format!("there is no class {class}"))
 }

@@ -13,7 +13,7 @@ use super::apply_command::apply_change;
 use super::change_set::{Accepted, CatalogReply};
 use super::record_keys::{CatalogKey, CatalogWrite};
 use super::state::CatalogState;
-use crate::storage::records::{CatalogChange, CatalogCommand, CatalogItem, DeployRecord};
+use crate::catalog::records::{CatalogChange, CatalogCommand, CatalogItem, DeployRecord};
 
 /// The state of a catalog, and the records that would be stored. Checks after each command that both have the
 /// same content.
@@ -116,10 +116,7 @@ impl TestCatalog {
 
     /// Applies a command that deploys a class.
     pub(super) fn run_deployment(&mut self, command: &CatalogCommand) -> Result<Deployed, Problem> {
-        match self.run(command)? {
-            CatalogReply::Deployed(deployed) => Ok(*deployed),
-            other @ CatalogReply::Changed(_) => panic!("{other:?}"),
-        }
+        Ok(*self.run(command)?.deployed.unwrap())
     }
 
     /// Deploys a component. Its digest is any text.

@@ -12,8 +12,8 @@ use oprc_types::catalog::{CatalogView, NodeState, PartitionInfo};
 use oprc_types::id::NodeId;
 
 use super::load_statistics::ProcessorLoad;
+use crate::catalog::records::SplitLogCommand;
 use crate::raft::Members;
-use crate::storage::records::SplitLogCommand;
 
 /// A machine is busy from this processor load on.
 const BUSY_PERCENT_MIN: u32 = 80;

@@ -13,9 +13,9 @@ use super::automatic_split::{
 };
 use super::load_statistics::{ProcessorMonitor, SAMPLE_INTERVAL};
 use crate::catalog::client::Catalog;
+use crate::catalog::records::{CatalogCommand, SplitLogCommand};
 use crate::partition::local_partitions::LocalPartitions;
 use crate::raft::RaftRpc;
-use crate::storage::records::{CatalogCommand, SplitLogCommand};
 
 /// Takes the samples of all load that this host reports.
 pub(crate) struct LoadMonitor {

@@ -22,10 +22,12 @@ use super::shared_log::{LogStates, SharedLog};
 use super::snapshot::{Snapshot, SnapshotBuilder, SnapshotData};
 use super::types::{Command, LogId, RaftEntry, Reply, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::catalog::SharedCatalog;
+use crate::catalog::audit_log::AuditLog;
+use crate::catalog::records::CatalogChange;
 use crate::error::OdgmError;
 use crate::recovery::replica_verifier::{BegunVerification, ReplicaVerifier};
 use crate::storage::failure_latch::Poison;
-use crate::storage::records::{CatalogChange, SharedEntry, VerificationRecord, VerifyReplicas};
+use crate::storage::records::{SharedEntry, VerificationRecord, VerifyReplicas};
 use crate::storage::{GroupState, PartitionStates};
 
 /// What a group replicates.
@@ -229,7 +231,7 @@ impl EntryApplier {
         };
         let outcome = catalog.decide(change, numbers(&at).position)?;
         if let Some(record) = outcome.audit_record {
-            self.group.append_audit_record(&mut batch, record)?;
+            AuditLog(&self.group).append(&mut batch, record)?;
         }
         self.group.put_catalog(&mut batch, &outcome.writes);
         self.write(batch, at)?;

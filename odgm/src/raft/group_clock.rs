@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::group::Group;
+use crate::catalog::audit_log::AuditLog;
 use crate::idempotency::RetainedOutcomes as _;
 use crate::messaging::Messages;
 use crate::storage::GroupState;
@@ -16,7 +17,7 @@ impl Group {
             let stored_ms = |state: &Arc<GroupState>| {
                 let messages_ms = Messages(&state).clock_ms();
                 let outcomes_ms = state.outcome_clock_ms();
-                let audit_ms = state.audit_log_bounds().map(|bounds| bounds.last_ms);
+                let audit_ms = AuditLog(state).bounds().map(|bounds| bounds.last_ms);
                 // If the database cannot be read, no entry will be applied either.
                 [messages_ms, outcomes_ms, audit_ms]
                     .into_iter()

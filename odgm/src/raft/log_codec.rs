@@ -15,11 +15,11 @@ use prost::Message;
 use super::types::{
     Command, HEADER_BYTES, LogId, Membership, RaftEntry, RaftVote, SharedCommand, StoredMembership,
 };
+use crate::catalog::records::CatalogChange;
 use crate::error::OdgmError;
 use crate::storage::StoredEntry;
 use crate::storage::records::{
-    AppliedRecord, CatalogChange, LogIdRecord, MembershipRecord, VerifyReplicas, VoteRecord,
-    VoterSet,
+    AppliedRecord, LogIdRecord, MembershipRecord, VerifyReplicas, VoteRecord, VoterSet,
 };
 
 const ENTRY_FORMAT: u8 = CLUSTER_VERSION as u8;

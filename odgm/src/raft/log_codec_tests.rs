@@ -12,12 +12,12 @@ use oprc_types::wire::{AuditedOperation, ChangeConfig, ReplicaChecksum, Tag, Ver
 
 use super::log_codec::{decode_entry, encode_entry, entry_log_id, log_id, vote, vote_record};
 use super::types::{Command, Membership, RaftEntry};
+use crate::catalog::records::{CatalogChange, CatalogCommand};
 use crate::commit::Change;
 use crate::index::records::{BuildIndex, IndexChange, IndexOperation};
 use crate::storage::records::{
-    CatalogChange, CatalogCommand, CommitBatch, CommitPart, CrossPartitionCommit, LogIdRecord,
-    PartitionCommits, PartitionIndexes, SharedCommits, SharedOperation, SplitLog, VerifyReplicas,
-    VoteRecord,
+    CommitBatch, CommitPart, CrossPartitionCommit, LogIdRecord, PartitionCommits, PartitionIndexes,
+    SharedCommits, SharedOperation, SplitLog, VerifyReplicas, VoteRecord,
 };
 use crate::testing::{commit, commits_to};
 

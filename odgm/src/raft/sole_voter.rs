@@ -18,10 +18,11 @@ use super::group_log::GroupLog;
 use super::log_codec;
 use super::partition_applier::numbers;
 use super::types::{Command, Membership, RaftEntry};
+use crate::catalog::records::CatalogChange;
 use crate::error::OdgmError;
 use crate::state_machine::term_after_recovery;
 use crate::storage::log_writer::LogOp;
-use crate::storage::records::{CatalogChange, LogIdRecord, PurgedRecord, VoteRecord};
+use crate::storage::records::{LogIdRecord, PurgedRecord, VoteRecord};
 use crate::storage::{GroupState, Store};
 
 /// Returns the groups whose replica on this host has entries.

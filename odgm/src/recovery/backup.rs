@@ -26,9 +26,9 @@ use tokio::sync::OwnedRwLockWriteGuard;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::catalog::records::CatalogItem;
 use crate::catalog::{CATALOG_GROUP, CatalogContent, SharedCatalog};
 use crate::raft::{Group, RaftRpc};
-use crate::storage::records::CatalogItem;
 use crate::storage::{GroupState, StateView};
 
 /// Longest pause. A gateway that is lost in between cannot end it.

@@ -11,12 +11,12 @@ use oprc_types::wire::Field;
 use prost::Message as _;
 
 use super::backup_piece::BackupPiece;
+use crate::catalog::records::{CatalogItem, CatalogRecord};
 use crate::error::OdgmError;
 use crate::objects::field_times::parse_time_record;
 use crate::objects::record::ObjectRecord;
 use crate::raft::rpc_messages::Pair;
 use crate::raft::snapshot::split_key;
-use crate::storage::records::{CatalogItem, CatalogRecord};
 use crate::storage::state_key::StateKey;
 
 /// Reads the objects of one class from the pieces of a log's state.
@@ -211,9 +211,9 @@ mod tests {
     use oprc_types::wire::Tag;
 
     use super::*;
+    use crate::catalog::records::ClassRecord;
     use crate::commit::Head;
     use crate::storage::key_layout::KeySpace;
-    use crate::storage::records::ClassRecord;
 
     const SPACE: KeySpace = KeySpace {
         group: 0,

@@ -7,6 +7,7 @@ use oprc_types::catalog::{CatalogView, NodeState, PartitionInfo};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 
+use crate::catalog::records::{CatalogCommand, KeepHost};
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
 use crate::cluster::peers::no_peers::NoPeers;
 use crate::config::OdgmConfig;
@@ -16,7 +17,6 @@ use crate::raft::{
     GroupContext, become_sole_voter, finish_destroying_replicas, groups_with_entries,
     unapplied_changes,
 };
-use crate::storage::records::{CatalogCommand, KeepHost};
 use crate::storage::{GroupState, Store, random_id};
 
 /// Numbers of classes, partitions and logs that a recovery skips. The lost hosts may have used some that this host does not know.

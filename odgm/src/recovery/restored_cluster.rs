@@ -7,6 +7,7 @@ use oprc_mesh::PeerNetwork;
 use oprc_types::catalog::{CLUSTER_VERSION, Node};
 
 use super::quorum_loss::continue_alone;
+use crate::catalog::records::KeepHost;
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
 use crate::cluster::peers::no_peers::NoPeers;
 use crate::config::OdgmConfig;
@@ -14,7 +15,6 @@ use crate::error::OdgmError;
 use crate::node::Odgm;
 use crate::raft::{GroupContext, GroupKind, ReplayedLogs, RestoredLog, groups_with_entries};
 use crate::storage::random_id;
-use crate::storage::records::KeepHost;
 
 /// A host that does not run, and that gets the states of a backup.
 pub struct RestoredCluster {

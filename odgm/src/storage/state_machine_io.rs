@@ -6,8 +6,9 @@ use prost::Message as _;
 use rocksdb::WriteBatch;
 
 use super::group_state::{GroupState, StateView, decode, get};
-use super::records::{CatalogRecord, NumberRecord};
+use super::records::NumberRecord;
 use super::state_db::scan_through;
+use crate::catalog::records::CatalogRecord;
 use crate::catalog::{CatalogKey, CatalogWrite};
 use crate::commit::StoredOutcome;
 use crate::error::OdgmError;

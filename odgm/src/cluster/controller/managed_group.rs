@@ -8,8 +8,8 @@ use oprc_types::id::NodeId;
 
 use super::membership_steps::MembershipStep;
 use crate::catalog::client::Catalog;
+use crate::catalog::records::CatalogCommand;
 use crate::raft::{Group, Members, MembershipError, RunningTasks};
-use crate::storage::records::CatalogCommand;
 
 /// One Raft group on this host.
 pub(crate) trait ManagedGroup: Send + Sync + 'static {

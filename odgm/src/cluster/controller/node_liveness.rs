@@ -7,7 +7,7 @@ use std::time::Duration;
 use oprc_types::catalog::{CatalogView, Node, NodeState};
 use tokio::time::Instant;
 
-use crate::storage::records::{CatalogCommand, NodeStateChange};
+use crate::catalog::records::{CatalogCommand, NodeStateChange};
 
 /// A host that was down is live again after this time on the mesh.
 const RETURN_MS: u64 = 2_000;

@@ -7,8 +7,8 @@ use oprc_types::catalog::{CatalogView, Node, NodeState, PartitionInfo};
 use tokio::time::Instant;
 
 use super::node_liveness::{NodeLiveness, state_changes};
+use crate::catalog::records::{CatalogCommand, PartitionAssignment};
 use crate::cluster::placement::{Freedom, PartitionPlacement, place_partitions};
-use crate::storage::records::{CatalogCommand, PartitionAssignment};
 
 /// Changes of preferred leaders in one plan.
 const LEADER_CHANGES_MAX: usize = 64;

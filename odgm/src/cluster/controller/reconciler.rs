@@ -21,9 +21,9 @@ use super::membership_steps::{
 use super::node_liveness::NodeLiveness;
 use super::placement_plan::{PlanConfig, plan};
 use crate::catalog::CATALOG_GROUP;
+use crate::catalog::records::{CatalogCommand, MembersReport};
 use crate::cluster::placement::catalog_members;
 use crate::raft::RunningTasks;
-use crate::storage::records::{CatalogCommand, MembersReport};
 
 /// Interval of the rounds while nothing happens.
 const IDLE_ROUND_MS: u64 = 1_000;

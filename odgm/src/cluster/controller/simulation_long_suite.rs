@@ -16,10 +16,10 @@ use super::membership_steps::{
 };
 use super::node_liveness::NodeLiveness;
 use super::placement_plan::{PlanConfig, plan};
+use crate::catalog::records::{CatalogCommand, DeployRecord, MembersReport, NodeStateChange};
 use crate::catalog::test_catalog::TestCatalog;
 use crate::cluster::placement::catalog_members;
 use crate::raft::Members;
-use crate::storage::records::{CatalogCommand, DeployRecord, MembersReport, NodeStateChange};
 
 const CONFIG: PlanConfig = PlanConfig {
     replace_after: Duration::from_mins(5),

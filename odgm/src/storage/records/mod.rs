@@ -4,25 +4,11 @@
 //! log, so a record that this build cannot read stops the node. Skipping a command would make its replica
 //! differ from the others.
 
-mod audit;
-mod catalog_commands;
-mod catalog_state;
 mod commits;
 mod raft;
 mod shared_logs;
 mod verification;
 
-#[cfg(test)]
-pub(crate) use self::audit::AuditEntry;
-pub(crate) use self::audit::{AuditLogBounds, StoredAuditRecord};
-pub(crate) use self::catalog_commands::{
-    CanaryRecord, CatalogChange, CatalogCommand, DeployRecord, KeepHost, MembersReport,
-    NodeStateChange, PartitionAssignment, PromoteRecord, RemoveRecord, RollbackRecord,
-    SplitLogCommand,
-};
-pub(crate) use self::catalog_state::{
-    CatalogItem, CatalogRecord, ClassRecord, Counters, LastChanges,
-};
 pub(crate) use self::commits::CommitBatch;
 pub(crate) use self::raft::{
     AppliedRecord, LogIdRecord, MembershipRecord, NumberRecord, PurgedRecord, TombstoneRecord,

@@ -46,7 +46,7 @@ impl GatewayState {
         let own_sources: [Arc<dyn MetricSource>; 2] = [metrics.clone(), Arc::new(mesh.clone())];
         let other_sources = config.metric_sources.0.iter().cloned();
         Self {
-            cluster: ClusterClient::new(mesh.clone(), mesh.clone()),
+            cluster: ClusterClient::new(mesh.clone()),
             metrics_page: MetricsPage::new(own_sources.into_iter().chain(other_sources)),
             mesh,
             config,

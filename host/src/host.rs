@@ -116,6 +116,8 @@ impl Host {
         ));
         let turns = TurnExecutor::new(odgm.clone(), mesh.clone(), classes.clone(), tasks.clone());
         let turns = Arc::new(turns);
+        let participant = Arc::downgrade(&turns);
+        turns.transactions.participant.get_or_init(|| participant);
         let metrics = HostMetrics {
             turns: turns.clone(),
             draining: drain_token.clone(),

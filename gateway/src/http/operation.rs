@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::fmt::Write;
-use std::sync::Arc;
 
 use axum::extract::{MatchedPath, Request};
 use axum::http::Method;
@@ -106,6 +105,9 @@ impl Operation {
     /// # Errors
     /// `unauthenticated`, `denied`.
     pub(crate) fn authorize_again(&self, context: &Context, path: &str) -> Result<()> {
+        if !context.caller.is_authenticated() {
+            return Ok(());
+        }
         self.authorize(&context.present_caller()?, path)
     }
 
@@ -133,16 +135,16 @@ impl Operation {
 
 /// The operations of all routes.
 #[derive(Default)]
-pub(crate) struct Operations(HashMap<String, Vec<Arc<Operation>>>);
+pub(crate) struct Operations(HashMap<String, Vec<Operation>>);
 
 impl Operations {
     pub(crate) fn add(&mut self, operation: Operation) {
         let of_route = self.0.entry(operation.route.clone()).or_default();
-        of_route.push(Arc::new(operation));
+        of_route.push(operation);
     }
 
     /// The operations of the route that the router has matched. It has one route for all methods of a gRPC service.
-    pub(crate) fn of_route(&self, request: &Request) -> &[Arc<Operation>] {
+    pub(crate) fn of_route(&self, request: &Request) -> &[Operation] {
         let matched = request.extensions().get::<MatchedPath>();
         let found = matched.and_then(|route| {
             self.0
@@ -152,8 +154,14 @@ impl Operations {
         found.map_or(&[], Vec::as_slice)
     }
 
+    /// The operation for a POST to `route`.
+    pub(crate) fn post(&self, route: &str) -> Option<&Operation> {
+        let mut of_route = self.0.get(route)?.iter();
+        of_route.find(|operation| operation.method == Some(Method::POST))
+    }
+
     /// The operation of a request. HEAD counts as GET.
-    pub(crate) fn find(&self, request: &Request) -> Option<&Arc<Operation>> {
+    pub(crate) fn find(&self, request: &Request) -> Option<&Operation> {
         let method = request.method();
         self.of_route(request)
             .iter()

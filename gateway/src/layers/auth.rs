@@ -1,44 +1,34 @@
-//! Identifies the caller, checks the scope of the operation, and creates the [`Context`] of the handler. No request without an operation
-//! passes this layer, so a route that has no entry in [`crate::routes`] cannot be reached.
+//! Identifies the caller, creates the [`Context`] of the handler, and logs denied requests.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
 use axum::http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use axum::http::{HeaderMap, HeaderValue};
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use oprc_types::error::Code;
 
-use super::request::{check_path, check_target, operation};
 use crate::auth::Caller;
 use crate::context::{Addresses, Context};
 use crate::deadline::Deadline;
 use crate::error::{ApiError, Result};
 use crate::grpc;
-use crate::http::operation::Scope;
+use crate::http::operation::{Operation, Scope};
 use crate::state::GatewayState;
 
 /// A subprotocol of a WebSocket with this prefix contains the token of an API key, or a JWT.
 const BEARER_PREFIX: &str = "oprc.bearer.";
 
-pub(super) async fn authorize(
-    State(state): State<Arc<GatewayState>>,
-    mut request: Request,
-    next: Next,
-) -> Result<Response> {
-    check_target(&request)?;
-    let operation = operation(request.extensions())?;
-    check_path(&operation, request.uri().path())?;
-    let headers = request.headers();
-    let addresses = request
-        .extensions()
-        .get::<Addresses>()
-        .map(|ends| Addresses {
-            client: state.config.trusted_proxies.client_ip(ends.peer, headers),
-            ..*ends
-        });
+pub(super) async fn identify(
+    state: &Arc<GatewayState>,
+    operation: &Operation,
+    headers: &HeaderMap,
+    addresses: Option<Addresses>,
+) -> Result<Context> {
+    let addresses = addresses.map(|ends| Addresses {
+        client: state.config.trusted_proxies.client_ip(ends.peer, headers),
+        ..ends
+    });
     let client = addresses.map(|addresses| addresses.client);
     let caller = match operation.scope {
         Scope::Public => Caller::default(),
@@ -54,32 +44,31 @@ pub(super) async fn authorize(
     } else {
         Deadline::from_headers(headers)?
     };
-    let context = Context {
-        state,
+    Ok(Context {
+        state: state.clone(),
         caller,
         deadline,
         addresses,
-    };
+    })
+}
 
-    let uri = request.uri().clone();
-    let response = match operation.authorize(&context.caller, uri.path()) {
-        Ok(()) => {
-            request.extensions_mut().insert(context.clone());
-            next.run(request).await
-        }
-        Err(error) => error.into_response(),
-    };
+/// Logs the response if it denies the request of an authenticated caller.
+pub(super) fn log_denial(
+    context: &Context,
+    operation: &Operation,
+    path: &str,
+    response: &Response,
+) {
     if context.caller.is_authenticated()
-        && let Some(detail) = denial(&response)
+        && let Some(detail) = denial(response)
     {
         let subject = if operation.is_grpc() {
-            uri.path().to_owned()
+            path.to_owned()
         } else {
-            operation.subject(uri.path())
+            operation.subject(path)
         };
         context.log_denial(&format!("{} {subject}: {detail}", operation.name));
     }
-    Ok(response)
 }
 
 /// Why the gateway or a host has denied a request, if it has.

@@ -1,18 +1,20 @@
 //! Cross-origin requests of browsers (CORS, part of the Fetch standard). `tower_http` applies the rules and answers preflight requests,
 //! which carry no credentials.
 
-use std::sync::Arc;
+use std::convert::Infallible;
 use std::time::Duration;
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::header::{ACCESS_CONTROL_REQUEST_METHOD, ETAG, LOCATION, ORIGIN, RETRY_AFTER};
 use axum::http::{HeaderName, Method};
-use axum::middleware::Next;
-use axum::response::Response;
-use tower::{Layer, ServiceExt};
+use axum::response::{IntoResponse, Response};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use tower::{Layer, Service, service_fn};
 use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 
 use crate::config::cors_origins::CorsOrigins;
+use crate::error::Result;
 
 /// Time for which browsers may cache the response to a preflight request.
 const PREFLIGHT_MAX_AGE: Duration = Duration::from_mins(10);
@@ -51,20 +53,25 @@ pub(super) fn rules(origins: &CorsOrigins) -> Option<CorsLayer> {
     Some(layer)
 }
 
-/// Applies the `rules`. They would take every OPTIONS for a preflight request, but the HTTP handler of a class must get the others.
-pub(super) async fn apply(
-    State(rules): State<Option<Arc<CorsLayer>>>,
+/// Applies the `rules` around `inner`.
+pub(super) fn apply<'a>(
+    rules: &CorsLayer,
     request: Request,
-    next: Next,
-) -> Response {
-    let Some(rules) = rules.filter(|_| !is_plain_options(&request)) else {
-        return next.run(request).await;
-    };
-    let Ok(response) = rules.layer(next).oneshot(request).await;
-    response
+    inner: impl Fn(Request) -> BoxFuture<'a, Result<Response>>,
+) -> BoxFuture<'a, Response> {
+    // such a service is always ready
+    let inner = service_fn(|request| inner(request).map(respond));
+    let response = rules.layer(inner).call(request);
+    response.map(IntoResponse::into_response).boxed()
 }
 
-fn is_plain_options<B>(request: &Request<B>) -> bool {
+#[expect(clippy::unnecessary_wraps, reason = "a service returns a result")]
+fn respond(result: Result<Response>) -> Result<Response, Infallible> {
+    Ok(result.into_response())
+}
+
+/// The rules would take every OPTIONS for a preflight request, but the HTTP handler of a class must get the others.
+pub(super) fn is_plain_options<B>(request: &Request<B>) -> bool {
     let has_header = |name| request.headers().contains_key(name);
     request.method() == Method::OPTIONS
         && !(has_header(ORIGIN) && has_header(ACCESS_CONTROL_REQUEST_METHOD))

@@ -1,6 +1,8 @@
-//! The tower layers that every request passes, REST or gRPC.
+//! What every request passes, REST or gRPC, from the outside in: [`observe`], [`cors`], [`origin`], [`auth`], and the limits.
+//!
+//! These are plain functions inside one axum middleware. A middleware for each would clone and box all inner ones for every request.
+//! A plain call passes the same functions without the router; see [`Layers::plain_call`].
 
-mod admission;
 pub(crate) mod auth;
 mod cors;
 pub(crate) mod observe;
@@ -8,39 +10,158 @@ pub(crate) mod origin;
 mod request;
 mod unread_body;
 
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
-use axum::middleware::{from_fn, from_fn_with_state};
-use axum::response::IntoResponse;
+use axum::body::{Body, HttpBody};
+use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::http::Method;
+use axum::http::request::Parts;
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use futures::FutureExt as _;
 use oprc_types::error::{Code, Execution};
-use tower::ServiceBuilder;
-use tower::util::MapRequestLayer;
-use tower_http::catch_panic::CatchPanicLayer;
+use tower_http::cors::CorsLayer;
 
-use crate::error::ApiError;
-use crate::http::operation::Operations;
+use self::observe::Observation;
+use self::request::{check_form, check_path, check_target, no_operation};
+use crate::context::{Addresses, Context};
+use crate::error::{ApiError, Result};
+use crate::grpc;
+use crate::http::operation::{Operation, Operations};
+use crate::http::read_to_end;
+use crate::rest::calls::invoke;
 use crate::state::GatewayState;
 
-/// Wraps all routes of `router` in the layers, from the outside in.
-pub(crate) fn apply(router: Router, state: &Arc<GatewayState>, operations: Operations) -> Router {
-    let observer = Arc::new((state.clone(), operations));
-    let cors = cors::rules(&state.config.cors_origins).map(Arc::new);
-    let panicked = |_| {
-        let error = ApiError::new(Code::Internal, "the gateway panicked on this request");
-        error.execution(Execution::Unknown).into_response()
+pub(crate) struct Layers {
+    pub(crate) state: Arc<GatewayState>,
+    operations: Operations,
+    cors: Option<CorsLayer>,
+}
+
+/// Where a request goes.
+#[derive(Clone)]
+pub(crate) struct Destination<'a> {
+    /// The error says why the request has no operation. Such a request reaches no handler.
+    operation: Result<&'a Operation>,
+    addresses: Option<Addresses>,
+    /// The handler that the router has chosen. `None` for a plain call.
+    next: Option<Next>,
+}
+
+impl Layers {
+    pub(crate) fn new(state: &Arc<GatewayState>, operations: Operations) -> Arc<Self> {
+        Arc::new(Self {
+            state: state.clone(),
+            operations,
+            cors: cors::rules(&state.config.cors_origins),
+        })
+    }
+
+    /// Wraps all routes of `router`. Bodies have the limit of their operation, instead of axum's.
+    pub(crate) fn wrap(self: &Arc<Self>, router: Router) -> Router {
+        let middleware = from_fn_with_state(self.clone(), Self::serve_routed);
+        router.layer((middleware, DefaultBodyLimit::disable()))
+    }
+
+    async fn serve_routed(layers: State<Arc<Self>>, request: Request, next: Next) -> Response {
+        let found = layers.operations.find(&request);
+        let found = found.filter(|operation| operation.is_grpc() == grpc::is_grpc(&request));
+        let to = Destination {
+            operation: found.ok_or_else(|| no_operation(&layers.operations, &request)),
+            addresses: request.extensions().get().copied(),
+            next: Some(next),
+        };
+        layers.serve(to, request).await
+    }
+
+    /// Recognises a POST to a method or function that has no query. Most requests are such calls, and the router and its extractors
+    /// would copy their names and headers, and box them several times.
+    pub(crate) fn plain_call(&self, request: &Request, ends: Addresses) -> Option<Destination<'_>> {
+        let uri = request.uri();
+        if request.method() != Method::POST || uri.query().is_some() || grpc::is_grpc(request) {
+            return None;
+        }
+        let route = invoke::route_of(uri.path())?;
+        Some(Destination {
+            operation: Ok(self.operations.post(route)?),
+            addresses: Some(ends),
+            next: None,
+        })
+    }
+
+    /// Passes a request through all layers to its handler.
+    pub(crate) async fn serve(&self, to: Destination<'_>, request: Request) -> Response {
+        let observation = Observation::begin(to.operation.as_ref().ok().copied(), &request);
+        let request = unread_body::discard_on_drop(request);
+        let response = pin!(async {
+            // outside the check of the origin, so that an allowed page can read why it is rejected
+            match &self.cors {
+                Some(rules) if !cors::is_plain_options(&request) => {
+                    let inner = move |request| self.authorize(to.clone(), request).boxed();
+                    cors::apply(rules, request, inner).await
+                }
+                _ => self.authorize(to, request).await.into_response(),
+            }
+        });
+        let response = AssertUnwindSafe(response).catch_unwind();
+        let response = observation.span.within(response).await.unwrap_or_else(|_| {
+            let error = ApiError::new(Code::Internal, "the gateway panicked on this request");
+            error.execution(Execution::Unknown).into_response()
+        });
+        observation.end(&self.state, response)
+    }
+
+    /// Checks where the request comes from, who sends it, and the scope of its operation.
+    async fn authorize(&self, to: Destination<'_>, request: Request) -> Result<Response> {
+        let (parts, body) = request.into_parts();
+        origin::check(&self.state.config, &parts)?;
+        check_target(&parts.uri)?;
+        let (operation, uri) = (to.operation?, parts.uri.clone());
+        if operation.is_web_socket {
+            origin::check_web_socket(&self.state.config, &parts)?;
+        }
+        check_path(operation, uri.path())?;
+        let context = auth::identify(&self.state, operation, &parts.headers, to.addresses).await?;
+        let response = match operation.authorize(&context.caller, uri.path()) {
+            Ok(()) => admit(operation, &context, parts, body, to.next).await,
+            Err(error) => Err(error),
+        };
+        let response = response.into_response();
+        auth::log_denial(&context, operation, uri.path(), &response);
+        Ok(response)
+    }
+}
+
+/// Checks the form of the request, applies the limits of the caller, reads the body, applies the limits of the gateway, and runs the
+/// handler. The permits last until the head of the response is ready.
+async fn admit(
+    operation: &Operation,
+    context: &Context,
+    mut parts: Parts,
+    mut body: Body,
+    next: Option<Next>,
+) -> Result<Response> {
+    check_form(operation, &parts)?;
+    let limits = &context.state.limits;
+    let slot = limits.admit_caller(&context.caller, operation.load)?;
+    let (mut bytes, mut _memory, mut _permit) = Default::default();
+    if let Some(bytes_max) = operation.body_bytes_max {
+        if !body.is_end_stream() {
+            (bytes, _memory) = read_to_end(context, std::mem::take(&mut body), bytes_max).await?;
+            operation.authorize_again(context, parts.uri.path())?;
+        }
+        _permit = limits.admit_load(operation.load)?;
+    } else {
+        // The handler reads the body, and applies the limits of the gateway when it has it.
+        parts.extensions.insert(slot.clone());
+    }
+    let Some(next) = next else {
+        return invoke::serve(context, &parts, bytes, None).await;
     };
-    let layers = ServiceBuilder::new()
-        .layer(MapRequestLayer::new(unread_body::discard_on_drop))
-        .layer(from_fn_with_state(observer, observe::observe))
-        .layer(CatchPanicLayer::custom(panicked))
-        // outside the next one, so that an allowed page can read why it is rejected
-        .layer(from_fn_with_state(cors, cors::apply))
-        .layer(from_fn_with_state(state.clone(), origin::check_origin))
-        .layer(from_fn_with_state(state.clone(), auth::authorize))
-        .layer(from_fn(admission::admit))
-        // `admit` has read the body, within the limit of the operation
-        .layer(DefaultBodyLimit::disable());
-    router.layer(layers)
+    parts.extensions.insert(context.clone());
+    let body = if bytes.is_empty() { body } else { bytes.into() };
+    Ok(next.run(Request::from_parts(parts, body)).await)
 }

@@ -1,21 +1,18 @@
-//! The outermost layer. It finds the operation of a request, traces, logs and counts the request, and renders its error.
+//! The outermost layer. It traces, logs and counts a request, and renders its error.
 
-use std::sync::Arc;
 use std::time::Instant;
 
-use axum::extract::{Request, State};
-use axum::http::{HeaderName, HeaderValue, Method};
-use axum::middleware::Next;
+use axum::extract::Request;
+use axum::http::{HeaderName, HeaderValue, Method, Uri};
 use axum::response::Response;
 use oprc_telemetry::metrics::OVERFLOW;
 use oprc_telemetry::trace::{KeyValue, Span};
 use oprc_types::error::Code;
 use oprc_types::text::truncated;
 
-use super::request::{RequestOperation, no_operation};
 use crate::error::{ApiError, public};
 use crate::grpc;
-use crate::http::operation::{Operation, Operations, SHOWN_BYTES_MAX};
+use crate::http::operation::{Operation, SHOWN_BYTES_MAX};
 use crate::limits::Load;
 use crate::log_budget::log_if_internal;
 use crate::metrics::Protocol;
@@ -24,59 +21,69 @@ use crate::state::GatewayState;
 
 const TRACEPARENT: HeaderName = HeaderName::from_static(oprc_telemetry::trace::TRACEPARENT);
 
-pub(super) async fn observe(
-    State(observer): State<Arc<(Arc<GatewayState>, Operations)>>,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    let (state, operations) = &*observer;
-    let start = Instant::now();
-    let is_grpc = grpc::is_grpc(&request);
-    let (method, uri) = (request.method().clone(), request.uri().clone());
-    let operation = operations
-        .find(&request)
-        .filter(|operation| operation.is_grpc() == is_grpc);
-    let found = operation
-        .cloned()
-        .ok_or_else(|| no_operation(operations, &request));
-    request.extensions_mut().insert(RequestOperation(found));
+/// A request in progress.
+pub(super) struct Observation<'a> {
+    operation: Option<&'a Operation>,
+    pub(super) span: Span,
+    start: Instant,
+    is_grpc: bool,
+    method: Method,
+    uri: Uri,
+}
 
-    // probes and unknown paths are neither traced nor logged
-    let traced = operation.filter(|operation| operation.load != Load::Probe);
-    let span = traced.map_or_else(Span::default, |operation| begin_span(&request, operation));
-    let mut response = span.within(next.run(request)).await;
+impl<'a> Observation<'a> {
+    pub(super) fn begin(operation: Option<&'a Operation>, request: &Request) -> Self {
+        let span = traced(operation).map(|operation| begin_span(request, operation));
+        Self {
+            operation,
+            span: span.unwrap_or_default(),
+            start: Instant::now(),
+            is_grpc: grpc::is_grpc(request),
+            method: request.method().clone(),
+            uri: request.uri().clone(),
+        }
+    }
 
-    let error = response.extensions_mut().remove::<ApiError>();
-    let code = error.as_ref().map(|error| error.problem().kind());
-    if let Some(error) = error {
-        let path = truncated(uri.path(), SHOWN_BYTES_MAX);
-        let error = match operation {
-            _ if is_grpc => error.on("call", path),
-            Some(operation) => error.on(operation.name, operation.subject(uri.path())),
-            // HEAD and GET must return the same head
-            None if method == Method::HEAD => error.on("GET", path),
-            None => error.on(method.as_str(), path),
+    pub(super) fn end(&self, state: &GatewayState, mut response: Response) -> Response {
+        let (operation, is_grpc, elapsed) = (self.operation, self.is_grpc, self.start.elapsed());
+        let (method, uri, span) = (&self.method, &self.uri, &self.span);
+        let error = response.extensions_mut().remove::<ApiError>();
+        let code = error.as_ref().map(|error| error.problem().kind());
+        if let Some(error) = error {
+            let path = truncated(uri.path(), SHOWN_BYTES_MAX);
+            let error = match operation {
+                _ if is_grpc => error.on("call", path),
+                Some(operation) => error.on(operation.name, operation.subject(uri.path())),
+                // HEAD and GET must return the same head
+                None if method == Method::HEAD => error.on("GET", path),
+                None => error.on(method.as_str(), path),
+            };
+            render(error, is_grpc, operation.is_some(), &mut response);
+        }
+
+        let (protocol, outcome) = if is_grpc {
+            (Protocol::Grpc, grpc::status_name(response.headers()))
+        } else {
+            (Protocol::Rest, code.map_or("ok", Code::as_str))
         };
-        render(error, is_grpc, operation.is_some(), &mut response);
+        let name = operation.map_or(OVERFLOW, |operation| operation.name);
+        state
+            .metrics
+            .record_request(name, protocol, outcome, elapsed);
+        if let Some(operation) = traced(operation) {
+            let code = code.map(public);
+            end_span(span, is_grpc, code, &mut response);
+            let (route, status) = (operation.span_route(), response.status().as_u16());
+            let (code, ms) = (code.map(Code::as_str), elapsed.as_millis() as u64);
+            tracing::debug!(%method, %route, status, code, ms, trace_id = span.trace_id(), "request handled");
+        }
+        response
     }
+}
 
-    let (protocol, outcome) = if is_grpc {
-        (Protocol::Grpc, grpc::status_name(response.headers()))
-    } else {
-        (Protocol::Rest, code.map_or("ok", Code::as_str))
-    };
-    let name = operation.map_or(OVERFLOW, |operation| operation.name);
-    state
-        .metrics
-        .record_request(name, protocol, outcome, start.elapsed());
-    if let Some(operation) = traced {
-        let code = code.map(public);
-        end_span(&span, is_grpc, code, &mut response);
-        let (route, status) = (operation.span_route(), response.status().as_u16());
-        let (code, ms) = (code.map(Code::as_str), start.elapsed().as_millis() as u64);
-        tracing::debug!(%method, %route, status, code, ms, trace_id = span.trace_id(), "request handled");
-    }
-    response
+/// Probes and unknown paths are neither traced nor logged.
+fn traced(operation: Option<&Operation>) -> Option<&Operation> {
+    operation.filter(|operation| operation.load != Load::Probe)
 }
 
 /// Turns the response that has carried `error` into its document or its gRPC status. The headers of the inner layers stay.

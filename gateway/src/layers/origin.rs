@@ -12,23 +12,16 @@
 //! A page in a sandbox has no origin, and looks like a page of any other site. So there is no exception for its requests to its
 //! own class.
 
-use std::sync::Arc;
-
-use axum::extract::{Request, State};
 use axum::http::header::ORIGIN;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use axum::middleware::Next;
-use axum::response::Response;
 use oprc_types::error::{Code, Execution};
 
-use super::request::operation;
 use crate::auth::Access;
 use crate::config::GatewayConfig;
 use crate::config::cors_origins::CorsOrigins;
 use crate::error::{ApiError, Result};
 use crate::http::authority::authority;
-use crate::state::GatewayState;
 
 /// How the page that sent the request is related to the gateway (Fetch Metadata). Pages cannot change it. Browsers send it
 /// only to HTTPS URLs and to this machine.
@@ -37,19 +30,6 @@ const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const SEC_PURPOSE: HeaderName = HeaderName::from_static("sec-purpose");
 /// Error messages show this much of an unknown host.
 const HOST_CHARS_SHOWN_MAX: usize = 80;
-
-pub(super) async fn check_origin(
-    State(state): State<Arc<GatewayState>>,
-    request: Request,
-    next: Next,
-) -> Result<Response> {
-    let (parts, body) = request.into_parts();
-    check(&state.config, &parts)?;
-    if operation(&parts.extensions).is_ok_and(|operation| operation.is_web_socket) {
-        check_web_socket(&state.config, &parts)?;
-    }
-    Ok(next.run(Request::from_parts(parts, body)).await)
-}
 
 /// Checks where a request comes from, before anything else is done with it.
 ///
@@ -85,7 +65,7 @@ pub(crate) fn check(config: &GatewayConfig, parts: &Parts) -> Result<()> {
 ///
 /// # Errors
 /// As [`check`].
-fn check_web_socket(config: &GatewayConfig, parts: &Parts) -> Result<()> {
+pub(super) fn check_web_socket(config: &GatewayConfig, parts: &Parts) -> Result<()> {
     if is_own_or_allowed(&config.cors_origins, &parts.headers, authority(parts)?) {
         return Ok(());
     }

@@ -1,9 +1,8 @@
 //! Whether a request has an operation, and the form that the operation accepts.
 
-use std::sync::Arc;
-
 use axum::extract::Request;
-use axum::http::{Extensions, Method, StatusCode};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode, Uri};
 use oprc_types::error::Code;
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::KIB;
@@ -15,19 +14,6 @@ use crate::http::{dot_segments, expect_no_encoding, path, query};
 
 /// Maximum length of path and query; a longer one gets 414.
 const URI_BYTES_MAX: usize = 8 * KIB;
-
-/// The operation of a request, or why it has none.
-#[derive(Clone)]
-pub(super) struct RequestOperation(pub(super) Result<Arc<Operation>>);
-
-/// The operation in the extensions of a request.
-///
-/// # Errors
-/// `not-found` for an unknown path; 405 for a method that the path does not support.
-pub(super) fn operation(extensions: &Extensions) -> Result<Arc<Operation>> {
-    let found = extensions.get::<RequestOperation>();
-    found.map_or_else(|| Err(no_such_path()), |found| found.0.clone())
-}
 
 /// Why none of the `operations` fits a request.
 pub(super) fn no_operation(operations: &Operations, request: &Request) -> ApiError {
@@ -56,8 +42,8 @@ fn no_such_path() -> ApiError {
 ///
 /// # Errors
 /// `invalid`; with status 414 if it is too long.
-pub(super) fn check_target(request: &Request) -> Result<()> {
-    let target = request.uri().path_and_query();
+pub(super) fn check_target(uri: &Uri) -> Result<()> {
+    let target = uri.path_and_query();
     if target.is_some_and(|target| target.as_str().len() > URI_BYTES_MAX) {
         let error = ApiError::invalid(format!(
             "path and query are longer than {URI_BYTES_MAX} bytes"
@@ -90,13 +76,13 @@ pub(super) fn check_path(operation: &Operation, path: &str) -> Result<()> {
 ///
 /// # Errors
 /// `invalid`; with status 415 for a compressed body.
-pub(super) fn check_form(operation: &Operation, request: &Request) -> Result<()> {
+pub(super) fn check_form(operation: &Operation, parts: &Parts) -> Result<()> {
     if let Some(known) = &operation.query {
-        query::check(&query::pairs(request.uri())?, known)?;
+        query::check(&query::pairs(&parts.uri)?, known)?;
     }
     // the handler of a class gets the body as it is, with its headers
     if operation.method.is_some() {
-        expect_no_encoding(request.headers())?;
+        expect_no_encoding(&parts.headers)?;
     }
     Ok(())
 }

@@ -21,13 +21,14 @@ use crate::admin::deploy::{self, versions};
 use crate::admin::{api_keys, audit_log};
 use crate::events::{self, Hubs};
 use crate::http::operation::Scope::{self, Admin, AnyInClass, Authenticated, Metrics, Public};
+use crate::layers::Layers;
 use crate::limits::Load;
 use crate::rest::calls::{asynchronous, invoke, readonly};
 use crate::rest::class_http::serve;
 use crate::rest::objects::{count, fields, query, timers, whole};
 use crate::rest::{console, probes};
 use crate::state::GatewayState;
-use crate::{grpc, layers, logs, mcp, openapi, web_socket};
+use crate::{grpc, logs, mcp, openapi, web_socket};
 
 const READ: Scope = Scope::InClass(Action::Read);
 const CALL: Scope = Scope::InClass(Action::Call);
@@ -36,13 +37,14 @@ const WRITE: Scope = Scope::InClass(Action::Invoke);
 const DEPLOY: Scope = Scope::InClass(Action::Deploy);
 
 /// The application: all routes, inside the layers.
-pub(crate) fn router(state: &Arc<GatewayState>) -> Router {
+pub(crate) fn router(state: &Arc<GatewayState>) -> (Router, Arc<Layers>) {
     let hubs = Arc::new(Hubs::default());
     let (rest, mut operations, document) = rest_routes().finish();
     grpc::operations().for_each(|operation| operations.add(operation));
     let grpc = grpc::router(state, &hubs);
     let router = rest.with_state(AppState { hubs, document }).merge(grpc);
-    layers::apply(router, state, operations)
+    let layers = Layers::new(state, operations);
+    (layers.wrap(router), layers)
 }
 
 /// The OpenAPI document of the gateway.

@@ -10,51 +10,73 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::Router;
+use axum::body::Body;
 use axum::http::{Request, Version};
 use axum::response::Response;
 use axum_server::accept::Accept;
+use futures::future::BoxFuture;
 use hyper::body::Incoming;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep};
-use tower::util::BoxCloneSyncService;
-use tower::{ServiceExt, service_fn};
+use tower::{Service, ServiceExt};
 
 use super::http2_idle::Activity;
 use crate::context::Addresses;
+use crate::layers::Layers;
 use crate::limits::Permit;
-use crate::state::GatewayState;
 
 /// Closes a connection beyond the limit, and adds the [`Addresses`] to the requests of any other.
 #[derive(Clone)]
-pub(super) struct Acceptor(pub(super) Arc<GatewayState>);
+pub(super) struct Acceptor(pub(super) Arc<Layers>);
 
 impl Accept<TcpStream, Router> for Acceptor {
     type Stream = Connection;
-    type Service = BoxCloneSyncService<Request<Incoming>, Response, Infallible>;
+    type Service = Requests;
     type Future = Ready<io::Result<(Connection, Self::Service)>>;
 
     fn accept(&self, stream: TcpStream, router: Router) -> Self::Future {
         ready(self.open(stream).map(|(connection, addresses)| {
-            let activity = connection.activity.clone();
-            let service = service_fn(move |mut request: Request<Incoming>| {
-                request.extensions_mut().insert(addresses);
-                let (router, activity) = (router.clone(), activity.clone());
-                async move {
-                    match request.version() {
-                        Version::HTTP_2 => Ok(activity.serve(router, request).await),
-                        _ => router.oneshot(request).await,
-                    }
-                }
-            });
-            (connection, BoxCloneSyncService::new(service))
+            let shared = (self.0.clone(), router, connection.activity.clone());
+            (connection, Requests(Arc::new(shared), addresses))
         }))
+    }
+}
+
+/// Serves the requests of one connection. The server clones it for each, so it has a reference count of its own, which no other thread
+/// contends for.
+#[derive(Clone)]
+pub(super) struct Requests(Arc<(Arc<Layers>, Router, Arc<Activity>)>, Addresses);
+
+impl Service<Request<Incoming>> for Requests {
+    type Response = Response;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Incoming>) -> Self::Future {
+        let (Self(shared, addresses), mut request) = (self.clone(), request.map(Body::new));
+        Box::pin(async move {
+            let (layers, router, activity) = &*shared;
+            let is_http2 = request.version() == Version::HTTP_2;
+            if !is_http2 && let Some(call) = layers.plain_call(&request, addresses) {
+                return Ok(layers.serve(call, request).await);
+            }
+            request.extensions_mut().insert(addresses);
+            if is_http2 {
+                return Ok(activity.clone().serve(router.clone(), request).await);
+            }
+            router.clone().oneshot(request).await
+        })
     }
 }
 
 impl Acceptor {
     fn open(&self, stream: TcpStream) -> io::Result<(Connection, Addresses)> {
-        let permit = self.0.limits.connections.take(1);
+        let permit = self.0.state.limits.connections.take(1);
         let permit = permit.map_err(|_| io::ErrorKind::ConnectionRefused)?;
         stream.set_nodelay(true)?;
         // a socket for IPv6 shows IPv4 addresses in another form
@@ -66,7 +88,7 @@ impl Acceptor {
             gateway: canonical(stream.local_addr()?),
             client: peer.ip(),
         };
-        let timeout = Duration::from_millis(self.0.config.idle_ms);
+        let timeout = Duration::from_millis(self.0.state.config.idle_ms);
         let connection = Connection {
             stream,
             timeout,

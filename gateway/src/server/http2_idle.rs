@@ -11,7 +11,7 @@ use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::response::Response;
-use hyper::body::{Frame, Incoming};
+use hyper::body::Frame;
 use tower::ServiceExt;
 
 /// A smaller write can be a ping or its answer.
@@ -28,11 +28,7 @@ pub(super) struct Activity {
 
 impl Activity {
     /// Serves a request of HTTP/2. The gateway works until the head of the response is ready, and while the body waits for data.
-    pub(super) async fn serve(
-        self: Arc<Self>,
-        router: Router,
-        request: Request<Incoming>,
-    ) -> Response {
+    pub(super) async fn serve(self: Arc<Self>, router: Router, request: Request) -> Response {
         self.is_http2.store(true, Relaxed);
         let _working = Working::new(&self);
         let Ok(response) = router.oneshot(request).await;

@@ -186,8 +186,9 @@ async fn serve(
         .initial_connection_window_size(WINDOW_BYTES)
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_INTERVAL);
-    let app = routes::router(state).into_make_service();
-    let acceptor = Acceptor(state.clone());
+    let (router, layers) = routes::router(state);
+    let app = router.into_make_service();
+    let acceptor = Acceptor(layers);
     let result = match tls {
         None => server.acceptor(acceptor).serve(app).await,
         Some(tls) => {

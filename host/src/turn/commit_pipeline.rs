@@ -11,14 +11,14 @@
 //! and commits whose caller was told that the result is unknown. Until then no turn begins, and no turn that began before
 //! proposes a commit that builds on them.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_odgm::Head;
 use oprc_types::id::FieldKey;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, SetOnce};
 
 use super::transaction::buffered_changes::ITEM_MEMORY_BYTES;
 use super::transaction::write_buffer::{Lookup, WriteBuffer};
@@ -42,8 +42,6 @@ pub(super) struct CommitPipeline {
 #[derive(Default)]
 struct Inner {
     commits: VecDeque<Arc<InFlightCommit>>,
-    /// The commits that store a call's outcome, by invocation id.
-    calls: HashMap<Arc<str>, Arc<InFlightCommit>>,
     /// The last write in flight of each field, with the number of its commit.
     fields: BTreeMap<FieldKey, (Option<Bytes>, u64)>,
     bytes: usize,
@@ -62,18 +60,14 @@ pub(super) struct InFlightCommit {
     invocation: Arc<str>,
     keys: Vec<FieldKey>,
     bytes: usize,
-    /// `Some` once the commit is decided: whether it had the foreseen effect.
-    result: watch::Sender<Option<bool>>,
+    /// Set once the commit is decided: whether it had the foreseen effect.
+    result: SetOnce<bool>,
 }
 
 impl InFlightCommit {
     /// Waits until the commit is decided. Returns whether it had the foreseen effect.
     pub(super) async fn succeeded(&self) -> bool {
-        let mut result = self.result.subscribe();
-        match result.wait_for(Option::is_some).await {
-            Ok(result) => *result == Some(true),
-            Err(_) => false,
-        }
+        *self.result.wait().await
     }
 }
 
@@ -92,7 +86,7 @@ pub(super) struct SpeculativeState {
 impl SpeculativeState {
     /// Whether a commit that this state builds on is known to have failed.
     pub(super) fn is_aborted(&self) -> bool {
-        *self.last.result.borrow() == Some(false) || self.pipeline.inner.lock().aborted
+        self.last.result.get() == Some(&false) || self.pipeline.inner.lock().aborted
     }
 }
 
@@ -123,7 +117,9 @@ impl CommitPipeline {
 
     /// The commit in flight of the call with this invocation id.
     pub(super) fn find_call(&self, invocation: &str) -> Option<Arc<InFlightCommit>> {
-        self.inner.lock().calls.get(invocation).cloned()
+        let inner = self.inner.lock();
+        let mut calls = inner.commits.iter().filter(|_| !invocation.is_empty());
+        calls.rfind(|call| *call.invocation == *invocation).cloned()
     }
 
     /// Adds a commit that was proposed in `term`. `head` is the object after it, or `None` if no turn may build on it.
@@ -149,22 +145,17 @@ impl CommitPipeline {
         };
         let bytes = writes.iter().map(size).sum();
         inner.bytes += bytes;
-        let keys = writes.iter().map(|(key, _)| key.clone()).collect();
+        let keys = writes.into_iter().map(|(key, value)| {
+            inner.fields.insert(key.clone(), (value, number));
+            key
+        });
         let commit = Arc::new(InFlightCommit {
             number,
             invocation: invocation.into(),
-            keys,
+            keys: keys.collect(),
             bytes,
-            result: watch::Sender::new(None),
+            result: SetOnce::new(),
         });
-        for (key, value) in writes {
-            inner.fields.insert(key, (value, number));
-        }
-        if !commit.invocation.is_empty() {
-            inner
-                .calls
-                .insert(commit.invocation.clone(), commit.clone());
-        }
         inner.commits.push_back(commit.clone());
         commit
     }
@@ -180,15 +171,11 @@ impl CommitPipeline {
                 inner.fields.remove(key);
             }
         }
-        let of_call = inner.calls.get(&commit.invocation);
-        if of_call.is_some_and(|other| other.number == commit.number) {
-            inner.calls.remove(&commit.invocation);
-        }
         if inner.commits.is_empty() {
             inner.aborted = false;
         }
         drop(inner);
-        commit.result.send_replace(Some(succeeded));
+        let _ = commit.result.set(succeeded); // a commit is decided only once
         self.decided.notify_one();
     }
 

@@ -23,28 +23,6 @@ use crate::mesh::Mesh;
 /// How often the client checks whether a host that does not respond has been replaced as the leader.
 const LEADER_CHECK_MS: u64 = 100;
 
-/// Sends one operation to one host. [`Mesh`] does just that; the gateway also measures the latency.
-pub trait RequestSender: Send + Sync {
-    /// Sends `op` to `node` and waits for the response until `deadline`.
-    fn send(
-        &self,
-        node: NodeId,
-        op: Op,
-        deadline: Instant,
-    ) -> impl Future<Output = Result<Answer, Problem>> + Send;
-}
-
-impl RequestSender for Mesh {
-    fn send(
-        &self,
-        node: NodeId,
-        op: Op,
-        deadline: Instant,
-    ) -> impl Future<Output = Result<Answer, Problem>> + Send {
-        self.call(node, op, deadline)
-    }
-}
-
 /// An operation and whether it may run twice.
 #[derive(Debug)]
 pub struct ClusterRequest {
@@ -57,23 +35,21 @@ pub struct ClusterRequest {
 /// It is for operations whose host is not known beforehand. Two callers exist: the gateway's `GatewayState`,
 /// which admits each call first, and the host's `ObjectClient`, for objects on other hosts. A part that talks
 /// to one particular host uses [`Mesh::call`].
-pub struct ClusterClient<S = Mesh> {
+pub struct ClusterClient {
     mesh: Mesh,
-    sender: S,
     alive: watch::Receiver<BTreeSet<NodeId>>,
     catalog: CatalogRefresher,
     /// Counts the operations that several hosts can serve, to distribute them.
     round_robin: AtomicUsize,
 }
 
-impl<S: RequestSender> ClusterClient<S> {
-    /// A client that knows the cluster from `mesh` and sends through `sender`.
-    pub fn new(mesh: Mesh, sender: S) -> Self {
+impl ClusterClient {
+    /// A client that knows the cluster from `mesh`.
+    pub fn new(mesh: Mesh) -> Self {
         Self {
             alive: mesh.directory().watch_live_nodes(),
             catalog: CatalogRefresher::new(mesh.clone()),
             mesh,
-            sender,
             round_robin: AtomicUsize::new(0),
         }
     }
@@ -101,32 +77,35 @@ impl<S: RequestSender> ClusterClient<S> {
         loop {
             // The idempotency must be that of the catalog before the attempt. A later one may describe
             // another method.
-            let request = request(&self.directory().catalog());
+            let catalog = self.directory().catalog();
+            let request = request(&catalog);
             let idempotency = request.idempotency;
+            let attempt = first_host.wrapping_add(retries.failures() as usize);
             let route = match redirect.take() {
                 Some(node) => Route::Host {
                     node,
                     group: self.group(target),
                 },
-                None => self.route(target, first_host.wrapping_add(retries.failures() as usize)),
+                None => self.route(target, &catalog, attempt),
             };
+            drop(catalog); // a call that waits must not keep an old catalog in memory
+            let sent = Instant::now();
             let error = match route {
                 Route::UnknownClass if refreshed => {
                     return Err(class_lost_or_unknown(target, &retries));
                 }
                 Route::UnknownClass => {
-                    refreshed = self.catalog.refresh(deadline).await;
+                    refreshed = Box::pin(self.catalog.refresh(deadline)).await;
                     if refreshed {
                         continue;
                     }
                     AttemptError::NoHost
                 }
                 Route::NoHost => AttemptError::NoHost,
-                Route::Host { .. } if Instant::now() >= deadline => {
+                Route::Host { .. } if sent >= deadline => {
                     return Err(retries.final_problem(deadline_passed()));
                 }
                 Route::Host { node, group } => {
-                    let sent = Instant::now();
                     match self.attempt(node, group, request, deadline).await {
                         Ok(answer) => return Ok(answer),
                         Err(problem) => {
@@ -216,7 +195,7 @@ impl<S: RequestSender> ClusterClient<S> {
         {
             return Err(no_host());
         }
-        match self.route(Target::Catalog, index) {
+        match self.route(Target::Catalog, &self.directory().catalog(), index) {
             Route::Host { node, .. } => Ok(node),
             Route::NoHost | Route::UnknownClass => Err(no_host()),
         }
@@ -260,7 +239,7 @@ impl<S: RequestSender> ClusterClient<S> {
         request: ClusterRequest,
         deadline: Instant,
     ) -> Result<Answer, Problem> {
-        let response = pin!(self.sender.send(node, request.op, deadline));
+        let response = pin!(self.mesh.call(node, request.op, deadline));
         let Some(group) = group else {
             return response.await;
         };
@@ -313,20 +292,14 @@ impl<S: RequestSender> ClusterClient<S> {
         self.round_robin.fetch_add(1, Ordering::Relaxed)
     }
 
-    fn route(&self, target: Target<'_>, attempt: usize) -> Route {
-        let directory = self.directory();
-        route(
-            target,
-            &directory.catalog(),
-            &self.alive.borrow(),
-            |group| directory.leader(group),
-            attempt,
-        )
+    fn route(&self, target: Target<'_>, catalog: &CatalogView, attempt: usize) -> Route {
+        let leader = |group| self.directory().leader(group);
+        route(target, catalog, &self.alive.borrow(), leader, attempt)
     }
 
     /// The group whose leader serves `target`.
     fn group(&self, target: Target<'_>) -> Option<u64> {
-        match self.route(target, 0) {
+        match self.route(target, &self.directory().catalog(), 0) {
             Route::Host { group, .. } => group,
             Route::NoHost | Route::UnknownClass => None,
         }

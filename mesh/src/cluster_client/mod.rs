@@ -9,6 +9,6 @@ mod client;
 mod host_selection;
 mod retry;
 
-pub use client::{ClusterClient, ClusterRequest, RequestSender};
+pub use client::{ClusterClient, ClusterRequest};
 pub use host_selection::Target;
-pub use retry::Idempotency;
+pub use retry::{Idempotency, is_retriable};

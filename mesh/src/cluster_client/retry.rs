@@ -234,7 +234,7 @@ fn no_leader(last: &Problem) -> Problem {
 }
 
 /// Whether another attempt is safe and may succeed.
-fn is_retriable(problem: &Problem, idempotency: Idempotency) -> bool {
+pub fn is_retriable(problem: &Problem, idempotency: Idempotency) -> bool {
     match problem.kind() {
         Code::NotLeader | Code::StaleClass => true, // the operation did not run
         Code::Unavailable | Code::NoQuorum => {

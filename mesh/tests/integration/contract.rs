@@ -210,7 +210,7 @@ async fn gateway_learns_catalog_and_leaders() {
 async fn concurrent_waits_for_a_revision_share_one_read() {
     let handler = Arc::new(Host::default());
     let host = host_with(&free_endpoint(), handler.clone()).await;
-    let client = ClusterClient::new(host.clone(), host.clone());
+    let client = ClusterClient::new(host.clone());
     let waits = (0..20).map(|_| client.wait_for_revision(9, Some(NODE), soon(60_000)));
     assert_eq!(join_all(waits).await, [true; 20]);
     assert_eq!(handler.catalog_reads.load(Ordering::SeqCst), 1);

@@ -1,5 +1,6 @@
 //! Calls of methods and functions over REST. The gateway forwards arguments and results as bytes; the host converts them from and to JSON.
 
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -20,8 +21,8 @@ use crate::auth::Permission;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{
-    ConsistencyParam, IdempotencyKey, JSON, JsonText, OCTETS, Octets, Path, Prefer, Query,
-    accepted_form, body_form, bytes, json_text, prefers_async, with_staleness,
+    ConsistencyParam, IdempotencyKey, JSON, JsonText, OCTETS, Octets, Prefer, Query, accepted_form,
+    body_form, bytes, json_text, path, prefers_async, with_staleness,
 };
 use crate::logs;
 use crate::metrics::Protocol;
@@ -59,18 +60,11 @@ impl IntoParams for GuestHeaders {
             ("Oprc-Invocation-Id"), ("Idempotency-Replayed"), ("Location"), ("Preference-Applied")))))]
 pub(crate) async fn method(
     context: Context,
-    Path((class, object, method)): Path<(ClassName, ObjectId, MethodName)>,
     Query(consistency): Query<ConsistencyParam>,
-    headers: HeaderMap,
+    parts: Parts,
     body: Bytes,
 ) -> Result<Response> {
-    let address = MethodAddress {
-        class: &class,
-        object: Some(&object),
-        method: &method,
-    };
-    let payload = payload(&headers, body)?;
-    run(&context, address, &headers, payload, consistency.get()).await
+    serve(&context, &parts, body, consistency.get()).await
 }
 
 /// Call a function
@@ -86,18 +80,46 @@ pub(crate) async fn method(
             ("Oprc-Invocation-Id"), ("Idempotency-Replayed"), ("Oprc-Version"), ("Oprc-Class-Version"), ("Oprc-Stale-Ms"))),
         (status = 202, description = "The asynchronous call is stored durably and will run.", body = InvocationDocument, headers(
             ("Oprc-Invocation-Id"), ("Idempotency-Replayed"), ("Location"), ("Preference-Applied")))))]
-pub(crate) async fn function(
-    context: Context,
-    Path((class, method)): Path<(ClassName, MethodName)>,
-    headers: HeaderMap,
+pub(crate) async fn function(context: Context, parts: Parts, body: Bytes) -> Result<Response> {
+    serve(&context, &parts, body, None).await
+}
+
+/// The class, the object and the method in the path of [`method`] or [`function`], not yet decoded.
+fn segments(path: &str) -> Option<(&str, Option<&str>, &str)> {
+    let (class, rest) = path.strip_prefix("/api/v1/classes/")?.split_once('/')?;
+    if let Some(function) = rest.strip_prefix("functions/") {
+        return Some((class, None, function));
+    }
+    let (object, rest) = rest.strip_prefix("objects/")?.split_once('/')?;
+    Some((class, Some(object), rest.strip_prefix("invoke/")?))
+}
+
+/// The route of [`method`] or [`function`], if `path` matches it. Paths with empty segments are left to the router.
+pub(crate) fn route_of(path: &str) -> Option<&'static str> {
+    match segments(path)? {
+        ("", ..) | (_, Some(""), _) | (.., "") => None,
+        (.., method) if method.contains('/') => None,
+        (_, Some(_), _) => Some("/api/v1/classes/{class}/objects/{id}/invoke/{method}"),
+        (_, None, _) => Some("/api/v1/classes/{class}/functions/{function}"),
+    }
+}
+
+/// Serves a request of [`method`] or [`function`].
+pub(crate) async fn serve(
+    context: &Context,
+    parts: &Parts,
     body: Bytes,
+    consistency: Option<Consistency>,
 ) -> Result<Response> {
+    let (class, object, method) = segments(parts.uri.path()).unwrap_or_default();
+    let (class, object) = (path::parse(class)?, object.map(path::parse).transpose()?);
     let address = MethodAddress {
         class: &class,
-        object: None,
-        method: &method,
+        object: object.as_ref(),
+        method: &path::parse(method)?,
     };
-    run(&context, address, &headers, payload(&headers, body)?, None).await
+    let payload = payload(&parts.headers, body)?;
+    run(context, address, &parts.headers, payload, consistency).await
 }
 
 /// Call a method or function that the body names

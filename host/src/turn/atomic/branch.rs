@@ -189,13 +189,18 @@ impl LocalBranches {
     }
 }
 
+/// An id of a transaction or a branch. The first is random, so that ids differ between hosts and starts. Counting saves a system
+/// call for the others.
+pub(super) fn unique_id() -> u128 {
+    static FIRST: LazyLock<u128> = LazyLock::new(|| Uuid::new_v4().as_u128());
+    static COUNT: AtomicU64 = AtomicU64::new(0);
+    FIRST.wrapping_add(COUNT.fetch_add(1, Ordering::Relaxed).into())
+}
+
 impl LocalBranch {
     fn new(transaction: Transaction, group: u64, state: BranchState) -> Arc<Self> {
-        // The first id is random, so that ids differ between hosts and starts. Counting saves a system call for the others.
-        static NEXT_ID: LazyLock<AtomicU64> =
-            LazyLock::new(|| AtomicU64::new(Uuid::new_v4().as_u64_pair().0));
         Arc::new(Self {
-            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            id: unique_id() as u64,
             group,
             transaction,
             state: Mutex::new(state),

@@ -15,7 +15,7 @@ use prost::Message as _;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::branch::{EntryBudget, LockedObject, check_timers, lost_branch};
+use super::branch::{EntryBudget, LockedObject, check_timers, lost_branch, unique_id};
 use super::transaction_scope::{
     AtomicMethod, RunningTransaction, TransactionScope, Transactions, step_op,
 };
@@ -57,7 +57,7 @@ impl Transactions {
         age: TurnAge,
     ) -> Arc<TransactionScope> {
         let transaction = Transaction {
-            id: Uuid::new_v4().simple().to_string(),
+            id: Uuid::from_u128(unique_id()).simple().to_string(),
             coordinator: snapshot.location.partition.group(),
             node: self.node.0,
             age,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use oprc_types::canary::CallTarget;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
@@ -13,7 +14,7 @@ use oprc_types::wire::{
 use tokio::time::Instant;
 
 use super::branch::{LocalBranch, LockedObject, check_bytes};
-use super::transaction_scope::TransactionScope;
+use super::transaction_scope::{Participant, TransactionScope};
 use crate::metrics::CallSource;
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::{grid_drain, recovery, two_phase};
@@ -41,7 +42,7 @@ pub(crate) async fn run_step(
     let TransactionRequest { transaction, step } = request;
     let result = match step {
         Some(TransactionStep::Call(invoke)) => {
-            TransactionStepResult::Called(call(turns, transaction, invoke, deadline).await?)
+            TransactionStepResult::Called(call(turns, transaction, &invoke, deadline).await?)
         }
         Some(TransactionStep::Prepare(branch)) => {
             // If the caller is lost meanwhile, this host still has to know what it has prepared.
@@ -74,6 +75,17 @@ pub(crate) async fn run_step(
     })
 }
 
+impl Participant for TurnExecutor {
+    fn call<'a>(
+        &'a self,
+        transaction: Transaction,
+        invoke: &'a Invoke,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<CalledInTransaction, Problem>> {
+        Box::pin(call(self, transaction, invoke, deadline))
+    }
+}
+
 /// Runs a call within a transaction. Nothing of it is committed yet.
 ///
 /// # Errors
@@ -81,7 +93,7 @@ pub(crate) async fn run_step(
 pub(crate) async fn call(
     turns: &TurnExecutor,
     transaction: Transaction,
-    invoke: Invoke,
+    invoke: &Invoke,
     deadline: Instant,
 ) -> Result<CalledInTransaction, Problem> {
     let class = ClassName::parse(&invoke.class)?;
@@ -93,7 +105,7 @@ pub(crate) async fn call(
         .await?;
     let call = MethodCall {
         method: &method,
-        invoke: &invoke,
+        invoke,
         source: TurnSource::Caller,
         deadline,
     };

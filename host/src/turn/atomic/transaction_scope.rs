@@ -1,14 +1,16 @@
 //! The state of transactions in memory: that of the host, and that of each run, with the branches that its calls have used.
 
 use std::collections::{BTreeMap, HashSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use oprc_types::error::Problem;
 use oprc_types::id::{NodeId, ObjectId};
 use oprc_types::limits::ATOMIC_OBJECTS_MAX;
 use oprc_types::wire::{
-    Branch, CalledInTransaction, FinishBranch, Op, Transaction, TransactionRequest, TransactionStep,
+    Branch, CalledInTransaction, FinishBranch, Invoke, Op, Transaction, TransactionRequest,
+    TransactionStep,
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -24,7 +26,7 @@ const REQUEST_MAX: Duration = Duration::from_secs(2);
 pub(crate) struct TransactionScope {
     pub(crate) transaction: Transaction,
     used: Mutex<UsedBranches>,
-    pub(super) host: Arc<Transactions>,
+    pub(in crate::turn) host: Arc<Transactions>,
     /// `None` for a call.
     method: Option<AtomicMethod>,
 }
@@ -163,10 +165,23 @@ impl Drop for TransactionScope {
     }
 }
 
+/// Runs the calls of transactions on this host, without a request.
+pub(crate) trait Participant: Send + Sync {
+    /// See [`super::participant::call`].
+    fn call<'a>(
+        &'a self,
+        transaction: Transaction,
+        invoke: &'a Invoke,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<CalledInTransaction, Problem>>;
+}
+
 /// The transactions that this host coordinates or takes part in.
 pub(crate) struct Transactions {
     /// This host.
     pub(super) node: NodeId,
+    /// Set when the host starts. It is weak because it owns this value.
+    pub(crate) participant: OnceLock<Weak<dyn Participant>>,
     pub(super) branches: LocalBranches,
     pub(super) running: Arc<RunningTransactions>,
     pub(super) objects: Arc<ObjectClient>,
@@ -181,6 +196,7 @@ impl Transactions {
     ) -> Arc<Self> {
         Arc::new(Self {
             node,
+            participant: OnceLock::new(),
             branches: LocalBranches::default(),
             running: Arc::default(),
             objects,

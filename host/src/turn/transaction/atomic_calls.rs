@@ -1,15 +1,18 @@
 //! The calls of a run that belongs to the transaction of an atomic method. The called objects stay locked, and nothing is
 //! committed yet. So a call without an answer needs no second attempt: the whole method is retried, or fails.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
+use oprc_mesh::cluster_client::{Idempotency, is_retriable};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::wire::{Answer, Invoke, TransactionResult, TransactionStep, TransactionStepResult};
-use oprc_wasm::CallOutcome;
-use tokio::time::{Instant, sleep};
+use oprc_types::wire::{
+    Answer, CalledInTransaction, Invoke, TransactionResult, TransactionStep, TransactionStepResult,
+};
+use oprc_wasm::{CallOutcome, Callee};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::nested_calls::{OVERLOADED_PAUSE, OutgoingCall, failure, is_visible_to_guest};
-use super::object_client::{ObjectClient, receive_until, unexpected_answer};
+use super::object_client::{ObjectClient, no_answer, receive_until, unexpected_answer};
 use crate::turn::atomic::transaction_scope::{TransactionScope, step_op};
 
 /// Makes a call within the transaction.
@@ -30,39 +33,62 @@ pub(super) async fn call(
         may_yield: true,
         ..invoke
     };
-    let subject = callee.to_string();
     loop {
-        let op = step_op(&scope.transaction, TransactionStep::Call(invoke.clone()));
-        let (client, to) = (client.clone(), callee.clone());
-        let call = async move { client.send(&to.class, to.object.as_ref(), op, until).await };
         scope.await_answer();
-        let answer = receive_until(call, until).await;
+        let answer = attempt(&client, scope, &callee, &invoke, until).await;
         if matches!(&answer, Err(problem) if has_not_run(problem)) {
             scope.add_refused_call();
         }
         let problem = match answer {
-            Ok(Answer::Transaction(TransactionResult {
-                result: Some(TransactionStepResult::Called(called)),
-            })) => {
+            Ok(called) => {
                 scope.add_call(&called)?;
                 let Some(problem) = called.problem else {
                     let payload = called.invoked.and_then(|invoked| invoked.payload);
                     return Ok(CallOutcome::Returned(payload.unwrap_or_default()));
                 };
                 if scope.must_roll_back() {
-                    return Err(rolled_back(&subject, problem));
+                    return Err(rolled_back(&callee.to_string(), problem));
                 }
                 problem
             }
-            Ok(_) => return Err(unexpected_answer()),
             // The transaction has too many objects. A limit of the called method would be part of the answer.
             Err(problem) if problem.kind() == Code::WriteLimit => return Err(problem),
             Err(problem) => problem,
         };
         if !is_overloaded(&problem) || Instant::now() + OVERLOADED_PAUSE >= until {
-            return failure(&subject, problem);
+            return failure(&callee.to_string(), problem);
         }
         sleep(OVERLOADED_PAUSE).await;
+    }
+}
+
+/// Runs the call once. If this host leads the callee, that runs within the caller's poll. A short transaction then never waits
+/// for a thread while it has locked objects, so that few others find them busy.
+async fn attempt(
+    client: &Arc<ObjectClient>,
+    scope: &TransactionScope,
+    callee: &Callee,
+    invoke: &Invoke,
+    until: Instant,
+) -> Result<CalledInTransaction, Problem> {
+    let is_led_here = |object| client.class_led_here(&callee.class, object).is_some();
+    if callee.object.as_ref().is_none_or(is_led_here)
+        && let Some(host) = scope.host.participant.get().and_then(Weak::upgrade)
+    {
+        let call = host.call(scope.transaction.clone(), invoke, until);
+        match timeout_at(until, call).await.map_err(|_| no_answer())? {
+            Err(problem) if is_retriable(&problem, Idempotency::None) => {} // the request finds the new leader
+            called => return called.map_err(|problem| problem.on("invoke", callee.to_string())),
+        }
+    }
+    let op = step_op(&scope.transaction, TransactionStep::Call(invoke.clone()));
+    let (client, to) = (client.clone(), callee.clone());
+    let call = async move { client.send(&to.class, to.object.as_ref(), op, until).await };
+    match receive_until(Box::pin(call), until).await? {
+        Answer::Transaction(TransactionResult {
+            result: Some(TransactionStepResult::Called(called)),
+        }) => Ok(called),
+        _ => Err(unexpected_answer()),
     }
 }
 

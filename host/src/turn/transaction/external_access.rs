@@ -167,14 +167,15 @@ impl ExternalAccess {
             ),
             _ => None,
         };
+        // The futures with requests are large, and boxed so that a local call of a transaction does not copy them.
         Box::pin(async move {
             let outcome = match (plan?, durable, scope) {
-                (plan, Some(durable), _) => durable.run(plan).await,
+                (plan, Some(durable), _) => Box::pin(durable.run(plan)).await,
                 (CallPlan::Reject(problem), ..) => Ok(CallOutcome::Failed(problem)),
                 (CallPlan::Send(outgoing), _, Some(scope)) => {
                     atomic_calls::call(client, outgoing, until, &scope).await
                 }
-                (CallPlan::Send(outgoing), ..) => send(client, outgoing, until).await,
+                (CallPlan::Send(outgoing), ..) => Box::pin(send(client, outgoing, until)).await,
             };
             if let (Some(listed), Ok(outcome)) = (listed, &outcome) {
                 listed.set_state(state_of(outcome));

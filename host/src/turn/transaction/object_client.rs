@@ -61,7 +61,7 @@ impl ObjectClient {
         Self {
             scans: ClassPool::new(SCANS_MAX),
             odgm,
-            cluster: ClusterClient::new(mesh.clone(), mesh.clone()),
+            cluster: ClusterClient::new(mesh.clone()),
             mesh,
             metrics,
             runtime,
@@ -464,9 +464,11 @@ pub(super) async fn receive_until(
     until: Instant,
 ) -> Result<Answer, Problem> {
     let answer = timeout_at(until, receive(request)).await;
-    answer.map_err(|_| {
-        Problem::new(Code::Deadline, "no answer in time").with_execution(Execution::Unknown)
-    })?
+    answer.map_err(|_| no_answer())?
+}
+
+pub(super) fn no_answer() -> Problem {
+    Problem::new(Code::Deadline, "no answer in time").with_execution(Execution::Unknown)
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Implements `oprc:odgm/objects`: committed reads of any object, and nested calls.
 
+use std::future::poll_fn;
+
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::indexes::ObjectQuery;
@@ -117,8 +119,10 @@ impl StoreData {
         self.check_effect()?;
         let deadline = call_deadline(self.deadline);
         // if the turn reaches its deadline meanwhile, the timeout's message names the callee
-        self.pending_callee = Some(callee.to_string());
-        let outcome = self.access.call(&self.call, callee, deadline).await;
+        self.pending_callee = Some(callee.clone());
+        let mut call = self.access.call(&self.call, callee, deadline);
+        let time = &self.execution_time;
+        let outcome = poll_fn(|cx| time.exclude(|| call.as_mut().poll(cx))).await;
         self.pending_callee = None;
         Ok(match outcome? {
             CallOutcome::Returned(payload) => Ok(payload.into()),

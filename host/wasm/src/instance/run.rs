@@ -90,10 +90,11 @@ impl<'p> InstanceRun<'p> {
             (None, Some(Ok(value))) => Ok(value),
             (None, Some(Err(error))) => Err(limit_error_size(to_problem(&error, data), &data.call)),
             (None, None) => {
+                let callee = data.pending_callee.as_ref().map(ToString::to_string);
                 let problem = timeout_problem(
                     &data.call,
                     data.deadline,
-                    data.pending_callee.as_deref(),
+                    callee.as_deref(),
                     data.has_waited(),
                     queued_time(),
                 );

@@ -18,7 +18,7 @@ use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 use super::stdio::{GuestOutput, guest_logger};
-use crate::call::{CallContext, NoAccess, ObjectAccess};
+use crate::call::{CallContext, Callee, NoAccess, ObjectAccess};
 use crate::http::{AsyncRequests, HttpClient, HttpState, OpenRequest, OutgoingRequests};
 use crate::journal::{EventOrder, MonotonicClock, WallClock};
 use crate::limits::{CallPermit, ExecutionTime, MemoryLimiter, TICK, mark_preempted};
@@ -57,7 +57,7 @@ pub(crate) struct StoreData {
     /// The signature of the called method in WIT. `None` in a handler.
     pub(crate) signature: Option<Arc<str>>,
     /// The nested call that the turn waits for.
-    pub(crate) pending_callee: Option<String>,
+    pub(crate) pending_callee: Option<Callee>,
     /// The guest has used a pollable, or a timer of WASI 0.3.
     pub(crate) has_polled: bool,
     pub(crate) execution_time: Arc<ExecutionTime>,

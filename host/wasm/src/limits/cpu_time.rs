@@ -33,6 +33,8 @@ pub(crate) struct ExecutionTime {
     completed: AtomicU64,
     /// The thread's clock at the start of the current poll, in nanoseconds; or [`FIRST_POLL`].
     poll_start: AtomicU64,
+    /// Nanoseconds of the current poll in which nested calls ran.
+    excluded: AtomicU64,
 }
 
 impl ExecutionTime {
@@ -42,16 +44,26 @@ impl ExecutionTime {
             start: Instant::now(),
             completed: AtomicU64::new(0),
             poll_start: AtomicU64::new(FIRST_POLL),
+            excluded: AtomicU64::new(0),
         }
     }
 
     /// Returns the processor time so far, with the current poll. Call it from within a poll.
     pub(crate) fn used(&self) -> Duration {
+        let own = |all: u64| all.saturating_sub(self.excluded.load(Ordering::Relaxed));
         let current = match self.poll_start.load(Ordering::Relaxed) {
-            FIRST_POLL => self.start.elapsed().min(FIRST_POLL_MAX),
-            start => Duration::from_nanos(thread_nanos().saturating_sub(start)),
+            FIRST_POLL => own(nanos(self.start.elapsed())).min(nanos(FIRST_POLL_MAX)),
+            start => own(thread_nanos().saturating_sub(start)),
         };
-        Duration::from_nanos(self.completed.load(Ordering::Relaxed)) + current
+        Duration::from_nanos(self.completed.load(Ordering::Relaxed) + current)
+    }
+
+    /// Runs `work` without counting its time: a callee can run within a poll of its caller, and has its own limit.
+    pub(crate) fn exclude<T>(&self, work: impl FnOnce() -> T) -> T {
+        let (start, output) = (Instant::now(), work());
+        let elapsed = nanos(start.elapsed());
+        self.excluded.fetch_add(elapsed, Ordering::Relaxed);
+        output
     }
 
     /// Checks the processor time so far. Call it from within a poll.
@@ -71,6 +83,7 @@ impl ExecutionTime {
 
     /// Starts a poll other than the first one.
     fn resume(&self) {
+        self.excluded.store(0, Ordering::Relaxed);
         self.poll_start.store(thread_nanos(), Ordering::Relaxed);
     }
 
@@ -115,6 +128,15 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+
+    #[test]
+    fn time_of_a_callee_does_not_count() {
+        let (time, callee) = (ExecutionTime::new(), Duration::from_millis(20));
+        time.resume();
+        let end = thread_nanos() + nanos(callee);
+        time.exclude(|| while thread_nanos() < end {});
+        assert!(time.used() < callee);
+    }
 
     fn far_deadline() -> tokio::time::Instant {
         tokio::time::Instant::now() + Duration::from_mins(10)

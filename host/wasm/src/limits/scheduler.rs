@@ -253,9 +253,11 @@ fn poll_guest<F: Future + Unpin>(
     let outer = QUEUED.replace(queued);
     let polled = Pin::new(run).poll(cx);
     QUEUED.set(outer);
+    // The run can be a nested call within the poll of its caller, which then waits and is not preempted.
+    let is_preempted = IS_PREEMPTED.replace(false);
     match polled {
         Poll::Ready(output) => Slice::Ended(output),
-        Poll::Pending if IS_PREEMPTED.get() => Slice::Preempted,
+        Poll::Pending if is_preempted => Slice::Preempted,
         Poll::Pending => Slice::Waiting,
     }
 }

@@ -47,7 +47,7 @@ fn no_unfinished_work_is_marked() {
     assert_none(&found);
 }
 
-/// The program sets an environment variable before it has threads, and the host loads code that it compiled itself.
+/// The program sets an environment variable before it has threads, a test counts allocations, and the host loads code that it compiled itself.
 #[test]
 fn only_listed_files_may_use_unsafe() {
     let lint = ["unsafe", "_code"].concat();
@@ -57,6 +57,7 @@ fn only_listed_files_may_use_unsafe() {
         .collect();
     let expected = [
         "cli/src/main.rs",
+        "cli/tests/allocations.rs",
         "host/wasm/src/compiler/compiled_cache.rs",
     ];
     assert_eq!(allowed, expected.map(|path| root().join(path)));

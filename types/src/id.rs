@@ -11,6 +11,7 @@ use sha2::{Digest as _, Sha256};
 use crate::limits::{
     CLASS_NAME_BYTES_MAX, CONFIG_NAME_BYTES_MAX, FIELD_KEY_BYTES_MAX, OBJECT_ID_BYTES_MAX, SLOTS,
 };
+use crate::text::SharedText;
 
 /// The text is not a valid identifier. The message says what is allowed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -48,6 +49,16 @@ macro_rules! text_id {
             /// [`IdError`] if it is not valid.
             pub fn parse(text: &str) -> Result<Self, IdError> {
                 if $check(text) { Ok(Self(text.into())) } else { Err(IdError::new($kind, text, $allowed)) }
+            }
+
+            /// Like [`Self::parse`], without a copy.
+            pub fn from_shared(text: &SharedText) -> Result<Self, IdError> {
+                if $check(text) { Ok(Self(text.0.clone())) } else { Err(IdError::new($kind, text, $allowed)) }
+            }
+
+            /// The text for a message, without a copy.
+            pub fn shared(&self) -> SharedText {
+                SharedText(self.0.clone())
             }
 
             /// The text.

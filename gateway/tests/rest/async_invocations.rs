@@ -68,7 +68,11 @@ async fn submitted_call_is_found_by_its_location() {
         let invoke = &submitted(&seen).last().unwrap().invoke;
         assert_eq!(
             (class, object, invocation.as_str()),
-            (&invoke.class, &invoke.object, "k")
+            (
+                &invoke.class.to_string(),
+                &invoke.object.as_deref().map(str::to_owned),
+                "k"
+            )
         );
         assert_eq!(*fingerprint, FINGERPRINT[..]);
     }

@@ -36,7 +36,7 @@ async fn payload_is_forwarded_unchanged() {
         (invoke.form, invoke.result_form),
         (form(PayloadForm::Json), form(PayloadForm::Json))
     );
-    assert_eq!(invoke.invocation, id);
+    assert_eq!(invoke.invocation, id.as_str());
 }
 
 #[tokio::test]

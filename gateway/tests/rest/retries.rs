@@ -71,7 +71,7 @@ async fn method_with_unknown_outcome_is_retried_with_the_same_id() {
     let keyed = server.post(ECHO, "5").header("Idempotency-Key", "mine");
     assert_eq!(text(keyed, 200).await, "5");
     let last = server.host.invocations().pop().unwrap();
-    assert_eq!((last.invocation.as_str(), last.keyed), ("mine", true));
+    assert_eq!((&*last.invocation, last.keyed), ("mine", true));
     server.host.fail_with([unknown(Code::Unavailable)]);
     let request = server
         .request(Method::PUT, "/classes/Counter/objects/alice")

@@ -465,12 +465,12 @@ fn call_of(message: &Message, invocation: String) -> Invoke {
         None => (message.payload.clone(), message.form),
     };
     Invoke {
-        class: message.class.clone(),
-        object: Some(message.object.clone()).filter(|object| !object.is_empty()),
-        method: message.method.clone(),
+        class: message.class.as_str().into(),
+        object: (!message.object.is_empty()).then(|| message.object.as_str().into()),
+        method: message.method.as_str().into(),
         payload,
         form,
-        invocation,
+        invocation: invocation.into(),
         ..Invoke::default()
     }
 }

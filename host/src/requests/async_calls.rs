@@ -111,24 +111,24 @@ fn check(loaded: &LoadedClass, method: &MethodName, invoke: &Invoke) -> Result<(
 fn message(invoke: &Invoke, key: &IdempotencyKey<'_>, class: u64) -> Message {
     let invocation = AsyncInvocation {
         class,
-        invocation: invoke.invocation.clone(),
+        invocation: invoke.invocation.to_string(),
         fingerprint: key.fingerprint().clone(),
         accept: invoke.result_form,
         caller: invoke.caller.clone(),
         headers: invoke.headers.clone(),
         is_from_outside: invoke.is_from_outside,
     };
-    let object = invoke.object.clone().unwrap_or_default();
+    let object = invoke.object.as_deref().unwrap_or("").to_owned();
     Message {
         // invocations of an object share a queue, in order; those of functions have one each and run concurrently
         from_object: if object.is_empty() {
-            invoke.invocation.clone()
+            invoke.invocation.to_string()
         } else {
             String::new()
         },
-        class: invoke.class.clone(),
+        class: invoke.class.to_string(),
         object,
-        method: invoke.method.clone(),
+        method: invoke.method.to_string(),
         payload: invoke.payload.clone(),
         form: invoke.form,
         async_invocation: Some(invocation),

@@ -107,7 +107,7 @@ fn context(
     let invoke = Invoke {
         form: PayloadForm::Raw as i32,
         result_form: PayloadForm::Raw as i32,
-        invocation: request.invocation.clone(),
+        invocation: request.invocation.as_str().into(),
         caller: request.caller.clone(),
         headers: request.context_headers.clone(),
         ..Invoke::default()

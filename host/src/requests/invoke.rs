@@ -37,7 +37,7 @@ pub(crate) async fn invoke(
     );
     // the ids of nested calls are derived from this one
     if invoke.invocation.is_empty() {
-        invoke.invocation = uuid::Uuid::new_v4().to_string();
+        invoke.invocation = uuid::Uuid::new_v4().to_string().into();
     }
     let result = if span.is_none() {
         serve(turns, &invoke, deadline).await
@@ -60,9 +60,7 @@ async fn serve(
     invoke: &Invoke,
     deadline: Instant,
 ) -> Result<Invoked, Problem> {
-    let class = ClassName::parse(&invoke.class)?;
-    let method = MethodName::parse(&invoke.method)?;
-    let object = invoke.object.as_deref().map(ObjectId::parse).transpose()?;
+    let (class, object, method) = invoke.names()?;
     let begun = Instant::now();
     let call = MethodCall {
         method: &method,

@@ -32,7 +32,7 @@ struct CallIds(Mutex<Vec<String>>);
 impl OperationHandler for CallIds {
     fn handle(&self, op: Op, _: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
         if let Op::Invoke(call) = op {
-            self.0.lock().push(call.invocation);
+            self.0.lock().push(call.invocation.to_string());
         }
         ready(Ok(Answer::Invoked(Invoked::default()))).boxed()
     }
@@ -75,7 +75,7 @@ impl Scene {
             class: "A".into(),
             method: "call-all".into(),
             payload: payload.into(),
-            invocation: format!("nested {0:032x}", 7),
+            invocation: format!("nested {0:032x}", 7).into(),
             chain: vec![caller.clone()],
             revision: turns.locator.catalog().class("A").unwrap().revision,
             ..Invoke::default()

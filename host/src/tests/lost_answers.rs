@@ -39,7 +39,7 @@ async fn must_roll_back(code: Code, execution: Execution) -> bool {
         revision: host.turns.locator.catalog().class("A").unwrap().revision,
         ..Invoke::default()
     };
-    let called = participant::call(&host.turns, Transaction::default(), call, soon());
+    let called = participant::call(&host.turns, Transaction::default(), &call, soon());
     let called = called.await.unwrap();
     host.odgm.shutdown().await;
     assert!(called.problem.is_some());

@@ -47,7 +47,7 @@ async fn walkers(turns_max: u32) -> TestHost {
 async fn walk(host: &TestHost, first: String, steps: u64) -> Result<Invoked, Problem> {
     let call = Invoke {
         class: "C".into(),
-        object: Some(first),
+        object: Some(first.into()),
         method: "walk".into(),
         payload: format!("[{steps}]").into(),
         revision: host.revision,

@@ -163,7 +163,7 @@ async fn lost_chain_finishes() {
 async fn prepared_change_is_found_without_reading_other_holds() {
     let host = TestHost::new().await;
     let transaction = Transaction {
-        id: call().invocation,
+        id: call().invocation.to_string(),
         ..Transaction::default()
     };
     let prepared = StoredTurn {

@@ -431,7 +431,7 @@ mod tests {
         assert!(
             IdempotencyKey::of_call(
                 &Invoke {
-                    invocation: String::new(),
+                    invocation: "".into(),
                     ..call
                 },
                 Instant::now()

@@ -15,6 +15,7 @@ use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{MethodName, ObjectId};
 use oprc_types::limits::MAILBOX_CALLS_MAX;
+use oprc_types::text::SharedText;
 use oprc_types::wire::{InvocationState, Invoke, ListedCall, TurnAge, WaitingCaller};
 use parking_lot::Mutex;
 
@@ -332,7 +333,7 @@ impl Drop for MailboxTicket {
 /// Describes a call while it has a slot in a mailbox.
 #[derive(Debug, Default)]
 pub(crate) struct MailboxCall {
-    invocation: String,
+    invocation: SharedText,
     /// `None` for a write.
     method: Option<MethodName>,
     caller: String,
@@ -355,14 +356,16 @@ impl MailboxCall {
             method: Some(method.clone()),
             caller: invoke.caller.clone(),
             sender: invoke.chain.last().cloned().or_else(message_sender),
-            ..Self::of_write(&invoke.invocation)
+            invocation: invoke.invocation.clone(),
+            arrived_ms: now_ms(),
+            has_turn: AtomicBool::new(false),
         }
     }
 
     /// A write of fields that arrives now.
     pub(super) fn of_write(invocation: &str) -> Self {
         Self {
-            invocation: invocation.to_owned(),
+            invocation: invocation.into(),
             arrived_ms: now_ms(),
             ..Self::default()
         }
@@ -377,7 +380,7 @@ impl MailboxCall {
             InvocationState::Pending
         };
         ListedCall {
-            invocation: self.invocation.clone(),
+            invocation: self.invocation.to_string(),
             method: self.method.as_ref().map(ToString::to_string),
             caller: self.caller.clone(),
             sender: self.sender.clone(),

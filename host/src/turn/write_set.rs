@@ -294,7 +294,7 @@ impl WriteSet {
         let invoke = call.invoke;
         let caller = invoke.chain.last().cloned().unwrap_or_default();
         let call = Message {
-            id: invoke.invocation.clone(),
+            id: invoke.invocation.to_string(),
             from_class: caller.class,
             from_object: caller.object.unwrap_or_default(),
             class: snapshot.class.as_str().to_owned(),

@@ -3,6 +3,8 @@
 use bytes::Bytes;
 
 use super::Consistency;
+use crate::id::{ClassName, IdError, MethodName, ObjectId};
+use crate::text::SharedText;
 
 /// The encoding of a payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
@@ -18,14 +20,14 @@ pub enum PayloadForm {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Invoke {
     /// The name of the class.
-    #[prost(string, tag = "1")]
-    pub class: String,
+    #[prost(message, required, tag = "1")]
+    pub class: SharedText,
     /// The id of the object; absent for a function.
-    #[prost(string, optional, tag = "2")]
-    pub object: Option<String>,
+    #[prost(message, optional, tag = "2")]
+    pub object: Option<SharedText>,
     /// The name of the method or function.
-    #[prost(string, tag = "3")]
-    pub method: String,
+    #[prost(message, required, tag = "3")]
+    pub method: SharedText,
     /// The arguments; empty if there are none.
     #[prost(bytes = "bytes", tag = "4")]
     pub payload: Bytes,
@@ -36,8 +38,8 @@ pub struct Invoke {
     #[prost(enumeration = "PayloadForm", tag = "6")]
     pub result_form: i32,
     /// The id of the call, for deduplication and logs.
-    #[prost(string, tag = "7")]
-    pub invocation: String,
+    #[prost(message, required, tag = "7")]
+    pub invocation: SharedText,
     /// The caller that the gateway authenticated; empty if credentials are not required.
     #[prost(string, tag = "8")]
     pub caller: String,
@@ -81,6 +83,16 @@ pub struct Invoke {
     /// when it runs. A trap or an exceeded limit is the outcome of such an asynchronous call, and causes no retry.
     #[prost(bool, tag = "21")]
     pub is_from_outside: bool,
+}
+
+impl Invoke {
+    /// The names of the callee. They are checked, because the call can come from another process, but not copied.
+    pub fn names(&self) -> Result<(ClassName, Option<ObjectId>, MethodName), IdError> {
+        let class = ClassName::from_shared(&self.class)?;
+        let method = MethodName::from_shared(&self.method)?;
+        let object = self.object.as_ref().map(ObjectId::from_shared);
+        Ok((class, object.transpose()?, method))
+    }
 }
 
 /// When a turn began. An earlier one is older.

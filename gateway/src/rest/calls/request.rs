@@ -136,13 +136,13 @@ impl InvocationRequest<'_> {
         revision: u64,
     ) -> Invoke {
         Invoke {
-            class: self.address.class.as_str().to_owned(),
-            object: self.address.object.map(|object| object.as_str().to_owned()),
-            method: method.as_str().to_owned(),
+            class: self.address.class.shared(),
+            object: self.address.object.map(ObjectId::shared),
+            method: method.shared(),
             payload: self.payload.clone(),
             form: self.form as i32,
             result_form: self.accept as i32,
-            invocation: self.id.invocation.clone(),
+            invocation: self.id.invocation.as_str().into(),
             keyed: self.id.from_client,
             caller: self.context.caller.name().to_owned(),
             headers: self.headers.clone(),

@@ -159,7 +159,7 @@ impl FakeHost {
         invoked.stale_ms = stale(invoke.consistency());
         invoked.version = invoke.object.as_ref().map(|_| 7);
         invoked.class_version = Some(3);
-        match invoke.method.as_str() {
+        match &*invoke.method {
             "echo" => {}
             "reset" => invoked.payload = None,
             "hang" => self.hang_permits.acquire().await.unwrap().forget(),
@@ -266,7 +266,7 @@ impl FakeHost {
             std::future::pending::<()>().await; // there are no further lines
         }
         let last_call = self.invocations().pop().unwrap_or_default();
-        Answer::Logs(log_page(&read.class, last_call.invocation))
+        Answer::Logs(log_page(&read.class, last_call.invocation.to_string()))
     }
 
     fn status(&self) -> NodeStatus {

@@ -231,8 +231,8 @@ fn decision(
     let groups = awaiting.iter().map(|branch| branch.group).collect();
     let record = TransactionRecord::Committed(CommittedTransaction { groups });
     let invoke = Invoke {
-        class: snapshot.class.as_str().to_owned(),
-        object: Some(snapshot.object.as_str().to_owned()),
+        class: snapshot.class.shared(),
+        object: Some(snapshot.object.shared()),
         ..Invoke::default()
     };
     let object = ObjectId::parse(&transaction.id)?;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use oprc_types::canary::CallTarget;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, MethodName, ObjectId};
+use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{
     CalledInTransaction, Empty, Invoke, Invoked, Transaction, TransactionRequest,
     TransactionResult, TransactionStep, TransactionStepResult,
@@ -96,9 +96,7 @@ pub(crate) async fn call(
     invoke: &Invoke,
     deadline: Instant,
 ) -> Result<CalledInTransaction, Problem> {
-    let class = ClassName::parse(&invoke.class)?;
-    let method = MethodName::parse(&invoke.method)?;
-    let object = invoke.object.as_deref().map(ObjectId::parse).transpose()?;
+    let (class, object, method) = invoke.names()?;
     turns
         .classes
         .wait_for_class(&class, invoke.revision, deadline)

@@ -106,9 +106,9 @@ impl LockRecord {
         // The chain names a caller that waits.
         let sending_class = call.calling_class.clone().filter(|_| call.chain.is_empty());
         let invoke = Invoke {
-            class: call.class.as_str().to_owned(),
-            object: Some(object.as_str().to_owned()),
-            method: call.method.as_str().to_owned(),
+            class: call.class.shared(),
+            object: Some(object.shared()),
+            method: call.method.shared(),
             payload: call.payload.clone(),
             form: call.form as i32,
             result_form: call.accept as i32,

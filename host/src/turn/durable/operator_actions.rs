@@ -43,7 +43,7 @@ pub(crate) fn status(
     Ok(ObjectLockStatus {
         object: key.object.as_str().to_owned(),
         delivers_message: call.source().delivery().is_some(),
-        method: call.invoke.method,
+        method: call.invoke.method.to_string(),
         invocation: held.invocation.clone(),
         caller: call.invoke.caller,
         calling: call.invoke.chain.into_iter().next_back(),

@@ -78,7 +78,7 @@ async fn attempt(
         let call = host.call(scope.transaction.clone(), invoke, until);
         match timeout_at(until, call).await.map_err(|_| no_answer())? {
             Err(problem) if is_retriable(&problem, Idempotency::None) => {} // the request finds the new leader
-            called => return called.map_err(|problem| problem.on("invoke", callee.to_string())),
+            answer => return answer.map_err(|problem| problem.on("invoke", callee.to_string())),
         }
     }
     let op = step_op(&scope.transaction, TransactionStep::Call(invoke.clone()));
@@ -86,8 +86,8 @@ async fn attempt(
     let call = async move { client.send(&to.class, to.object.as_ref(), op, until).await };
     match receive_until(Box::pin(call), until).await? {
         Answer::Transaction(TransactionResult {
-            result: Some(TransactionStepResult::Called(called)),
-        }) => Ok(called),
+            result: Some(TransactionStepResult::Called(answer)),
+        }) => Ok(answer),
         _ => Err(unexpected_answer()),
     }
 }

@@ -236,9 +236,9 @@ fn callable_since(versions: &[Arc<Class>], begun_ms: u64) -> &[Arc<Class>] {
 fn cancellation(invoke: &Invoke) -> CancelCall {
     let key = IdempotencyKey::of_call(invoke, Instant::now());
     CancelCall {
-        class: invoke.class.clone(),
-        object: invoke.object.clone().unwrap_or_default(),
-        invocation: invoke.invocation.clone(),
+        class: invoke.class.to_string(),
+        object: invoke.object.as_deref().unwrap_or("").to_owned(),
+        invocation: invoke.invocation.to_string(),
         fingerprint: key.map(|key| key.fingerprint().clone()).unwrap_or_default(),
         revision: invoke.revision,
     }

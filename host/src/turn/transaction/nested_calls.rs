@@ -15,6 +15,7 @@ use oprc_types::catalog::{CatalogView, Class, ClassUse};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::limits::KIB;
+use oprc_types::text::SharedText;
 use oprc_types::wire::{Answer, Invoke, Invoked, Op, PayloadForm, WaitingCaller};
 use oprc_wasm::{CallContext, CallOutcome, Callee, call_deadline};
 use tokio::time::{Instant, sleep};
@@ -184,9 +185,9 @@ impl CallingRun<'_> {
             is_trusted || [TRACEPARENT, TRACESTATE].contains(&header.name.as_str())
         });
         let invoke = Invoke {
-            class: callee.class.as_str().to_owned(),
-            object: callee.object.as_ref().map(|id| id.as_str().to_owned()),
-            method: callee.method.as_str().to_owned(),
+            class: callee.class.shared(),
+            object: callee.object.as_ref().map(ObjectId::shared),
+            method: callee.method.shared(),
             payload: callee.payload.clone(),
             form: payload_form(&callee.payload) as i32,
             result_form: PayloadForm::Raw as i32,
@@ -220,7 +221,7 @@ impl CallingRun<'_> {
     }
 
     /// The call's id. It is the same if the run is repeated, unless the run has a [`CallContext::run_id`].
-    fn invocation(&self) -> String {
+    fn invocation(&self) -> SharedText {
         let call = self.call;
         nested_id(&[
             call.class.as_str().as_bytes(),
@@ -234,8 +235,8 @@ impl CallingRun<'_> {
 }
 
 /// An id that depends on these parts. A client cannot choose it, because a client's key has no space.
-fn nested_id(parts: &[&[u8]]) -> String {
-    format!("{NESTED_ID_PREFIX}{:032x}", short_hash(parts))
+fn nested_id(parts: &[&[u8]]) -> SharedText {
+    format!("{NESTED_ID_PREFIX}{:032x}", short_hash(parts)).into()
 }
 
 /// Identifies the arguments of a function, and by its id those of the functions that wait for it. Headers are left out, because

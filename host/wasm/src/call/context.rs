@@ -10,6 +10,7 @@ use oprc_types::egress::EgressPolicy;
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, MethodName};
 use oprc_types::limits::{LIMIT_SETTINGS, NESTED_CALL_MS_MAX};
+use oprc_types::text::SharedText;
 use oprc_types::wire::{Header, PayloadForm, TurnAge, WaitingCaller};
 use tokio::time::Instant;
 
@@ -43,7 +44,7 @@ pub struct CallContext {
     /// The encoding of a `list<u8>` result.
     pub accept: PayloadForm,
     /// The id of the invocation.
-    pub invocation: String,
+    pub invocation: SharedText,
     /// A random id, if this run must not share the ids of its effects with other runs of the invocation.
     pub run_id: Option<String>,
     /// The authenticated caller. Empty without one.
@@ -102,7 +103,7 @@ impl CallContext {
             payload: Bytes::new(),
             form: PayloadForm::Json,
             accept: PayloadForm::Json,
-            invocation: String::new(),
+            invocation: SharedText::default(),
             run_id: None,
             caller: String::new(),
             headers: Vec::new(),

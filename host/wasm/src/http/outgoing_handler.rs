@@ -121,7 +121,7 @@ impl OutgoingRequests {
             let bytes = host.to_string().len() + invocation.len();
             let log = &self.call.log;
             if log.admit_to_process_log(class.as_str(), bytes) {
-                tracing::warn!(%class, %host, port, invocation, "rejected a request to an origin that the manifest does not allow");
+                tracing::warn!(%class, %host, port, invocation = &**invocation, "rejected a request to an origin that the manifest does not allow");
             }
             return Err(Error::HttpRequestDenied);
         }

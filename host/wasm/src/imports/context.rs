@@ -23,7 +23,7 @@ impl context::Host for StoreData {
     }
 
     fn invocation_id(&mut self) -> wasmtime::Result<String> {
-        Ok(self.call.invocation.clone())
+        Ok(self.call.invocation.to_string())
     }
 
     fn method(&mut self) -> wasmtime::Result<String> {

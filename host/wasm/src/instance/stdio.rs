@@ -40,7 +40,7 @@ pub(crate) fn guest_logger(call: &CallContext, access: &dyn ObjectAccess) -> Gue
             .map(|(_, id)| id.to_string())
             .unwrap_or_default(),
         method: call.method.to_string(),
-        invocation: call.invocation.clone(),
+        invocation: call.invocation.to_string(),
         trace_id: call.log.span.trace_id().unwrap_or_default(),
     };
     GuestLogger {

@@ -32,7 +32,7 @@ const PARTITION_MARK: [u8; 8] = [u8::MAX; 8];
 pub(super) type Snapshot = SnapshotOf<TypeConfig, SnapshotData>;
 
 /// The records of a snapshot, as openraft passes them on.
-pub(super) enum SnapshotData {
+pub(crate) enum SnapshotData {
     /// The state of this host's replica.
     Local(StateView),
     /// The state of another replica, received into generations that are not active yet.
@@ -260,7 +260,7 @@ impl Page {
 }
 
 /// Builds one snapshot.
-pub(super) struct SnapshotBuilder {
+pub(crate) struct SnapshotBuilder {
     group: Arc<GroupState>,
     data: Option<StateView>,
     /// The writes that must be flushed first; `None` if a checkpoint has done so.

@@ -31,6 +31,7 @@ use crate::storage::records::{
     AppliedRecord, CommitBatch, CommitRecord, LogIdRecord, LogPartitions, PartitionCommits,
     SharedCommits, SharedOperation,
 };
+use crate::storage::state_machine_io::put_writes;
 use crate::storage::{GroupState, Store, put_generation};
 
 /// An open data directory, deleted when it is dropped.
@@ -247,7 +248,7 @@ fn apply_entry(
     let mut messages = MessageTransaction::new(group, group.space().group, index, 0);
     let (writes, replies) = apply_batch(group, &mut messages, &entry, 1, index).unwrap();
     let mut batch = WriteBatch::default();
-    group.put(&mut batch, &writes);
+    put_writes(group, &mut batch, &writes);
     crate::idempotency::put_outcomes(group, &mut batch, &writes).unwrap();
     let mut events = crate::events::EventWriter::open(group).unwrap();
     events.append(group, &mut batch, events_after, &writes);

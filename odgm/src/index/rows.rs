@@ -61,23 +61,17 @@ pub(crate) fn write_index_rows<'a>(
         }
     }
     for index in touched {
-        let old_values = before.map(|_| old.row(&index.definition));
-        let new_values = after.map(|_| new.row(&index.definition));
-        if old_values == new_values {
-            continue;
+        let old = before.map(|_| old.row(&index.definition));
+        let new = after.map(|_| new.row(&index.definition));
+        if old != new {
+            writes.push(StateWrite::IndexRow {
+                class,
+                index: index.number,
+                object,
+                old,
+                new,
+            });
         }
-        writes.extend(old_values.map(|values| StateWrite::DeleteIndexRow {
-            class,
-            index: index.number,
-            values,
-            object,
-        }));
-        writes.extend(new_values.map(|values| StateWrite::SetIndexRow {
-            class,
-            index: index.number,
-            values,
-            object,
-        }));
     }
     Ok(())
 }

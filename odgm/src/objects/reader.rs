@@ -19,7 +19,7 @@ use crate::idempotency::read_outcome;
 use crate::messaging::apply::{ReadyKey, TimerTotals};
 use crate::messaging::keys as message_keys;
 use crate::storage::database_snapshot::DatabaseSnapshot;
-use crate::storage::group_state::{GroupState, decode};
+use crate::storage::group_state::GroupState;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::read_meter;
 use crate::storage::read_meter::LOOKUP_BYTES;
@@ -205,13 +205,8 @@ impl Reader {
         object: &ObjectId,
         name: &str,
     ) -> Result<Option<u64>, OdgmError> {
-        let key =
-            self.space()
-                .message_record(&message_keys::timer_name(class, object.as_str(), name));
-        let at = self
-            .get(&key)?
-            .map(|bytes| decode::<ReadyKey>(&bytes, "the name of a timer"))
-            .transpose()?;
+        let key = message_keys::timer_name(class, object.as_str(), name);
+        let at: Option<ReadyKey> = self.scan_source().get(&self.space().message_record(&key))?;
         Ok(at.map(|at| at.at_ms))
     }
 
@@ -220,13 +215,9 @@ impl Reader {
     /// # Errors
     /// The database cannot be read.
     pub fn timer_totals(&self, class: u64, object: &str) -> Result<TimerTotals, OdgmError> {
-        let key = self
-            .space()
-            .message_record(&message_keys::timer_totals(class, object));
-        let totals = self
-            .get(&key)?
-            .map(|bytes| decode(&bytes, "the number of an object's timers"));
-        Ok(totals.transpose()?.unwrap_or_default())
+        let key = message_keys::timer_totals(class, object);
+        let totals = self.scan_source().get(&self.space().message_record(&key))?;
+        Ok(totals.unwrap_or_default())
     }
 
     /// Returns a page of the object's fields in key order, and whether more follow.

@@ -27,8 +27,12 @@ use crate::catalog::records::CatalogChange;
 use crate::error::OdgmError;
 use crate::recovery::replica_verifier::{BegunVerification, ReplicaVerifier};
 use crate::storage::failure_latch::Poison;
-use crate::storage::records::{SharedEntry, VerificationRecord, VerifyReplicas};
+use crate::storage::records::{AppliedRecord, VerificationRecord, VerifyReplicas};
+use crate::storage::state_machine_io::put_catalog;
 use crate::storage::{GroupState, PartitionStates};
+
+/// Room for the writes of a few dozen small commits, so that their batch does not grow in steps.
+const USUAL_BATCH_BYTES: usize = 8 * 1024;
 
 /// What a group replicates.
 #[derive(Clone)]
@@ -46,6 +50,8 @@ pub(crate) struct EntryApplier {
     poison: Poison,
     applied: Option<LogId>,
     membership: StoredMembership,
+    /// The stored form of the two. It is kept because most entries change only its position.
+    record: AppliedRecord,
     /// The term of the last applied entry. A new leader serves requests from its first applied entry on.
     applied_term: watch::Sender<u64>,
     /// Notified when an entry has left garbage.
@@ -77,6 +83,7 @@ impl EntryApplier {
             kind,
             poison: poison.clone(),
             applied: last_applied,
+            record: log_codec::applied_record(None, &membership),
             membership,
             applied_term: watch::Sender::new(0),
             garbage: garbage.clone(),
@@ -131,15 +138,19 @@ impl EntryApplier {
     }
 
     fn apply_entry(&mut self, entry: &RaftEntry) -> Result<Reply, OdgmError> {
-        let mut batch = WriteBatch::default();
+        let mut batch = WriteBatch::with_capacity_bytes(USUAL_BATCH_BYTES);
         let reply = match &entry.payload {
             EntryPayload::Blank | EntryPayload::Normal(Command::Noop) => Reply::None,
             EntryPayload::Membership(members) => {
                 self.membership = StoredMembership::new(Some(entry.log_id), members.clone());
+                self.record = log_codec::applied_record(None, &self.membership);
                 Reply::None
             }
             EntryPayload::Normal(Command::Shared(shared)) => {
-                self.apply_shared(&mut batch, &*shared.decoded()?, &entry.log_id)?
+                let absent = || OdgmError::corrupt("an entry", "the catalog has no partitions");
+                let log = self.shared.as_mut().ok_or_else(absent)?;
+                let shared = shared.decoded()?;
+                log.apply(&mut batch, &shared, &entry.log_id, &self.membership)?
             }
             EntryPayload::Normal(Command::Catalog(change)) => {
                 return self.apply_catalog(batch, change, entry.log_id);
@@ -156,10 +167,8 @@ impl EntryApplier {
     /// for it.
     fn write(&mut self, batch: WriteBatch, at: LogId) -> Result<(), OdgmError> {
         debug_assert!(self.applied < Some(at), "entry {at} was applied before");
-        self.group.write(
-            batch,
-            &log_codec::applied_record(Some(&at), &self.membership),
-        )?;
+        self.record.last_applied = Some(log_codec::log_id_record(&at));
+        self.group.write(batch, &self.record)?;
         self.group.db().counters.entries.increment();
         self.applied = Some(at);
         if let Some(shared) = &mut self.shared
@@ -171,17 +180,6 @@ impl EntryApplier {
         self.applied_term
             .send_if_modified(|applied| std::mem::replace(applied, term) != term);
         Ok(())
-    }
-
-    fn apply_shared(
-        &mut self,
-        batch: &mut WriteBatch,
-        entry: &SharedEntry,
-        at: &LogId,
-    ) -> Result<Reply, OdgmError> {
-        let absent = || OdgmError::corrupt(format!("entry {at}"), "the catalog has no partitions");
-        let shared = self.shared.as_mut().ok_or_else(absent)?;
-        shared.apply(batch, entry, at, &self.membership)
     }
 
     fn apply_verification(
@@ -233,7 +231,7 @@ impl EntryApplier {
         if let Some(record) = outcome.audit_record {
             AuditLog(&self.group).append(&mut batch, record)?;
         }
-        self.group.put_catalog(&mut batch, &outcome.writes);
+        put_catalog(&self.group, &mut batch, &outcome.writes);
         self.write(batch, at)?;
         // Published only after it is stored, because readers of the catalog may act on it at once.
         catalog.apply(outcome.writes);
@@ -319,6 +317,7 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
         self.group.db().counters.snapshots_installed.increment();
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
+        self.record = log_codec::applied_record(None, &self.membership);
         self.is_snapshot_built.store(true, Ordering::Release);
         self.garbage.notify_one(); // A snapshot contains the sender's garbage.
         self.publish_partitions();

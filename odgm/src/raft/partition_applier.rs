@@ -21,6 +21,7 @@ use crate::purge::records::PurgeClass;
 use crate::state_machine::{AppliedBatch, BatchApplier, EntryNumbers, StateWrite};
 use crate::storage::GroupState;
 use crate::storage::records::CommitBatch;
+use crate::storage::state_machine_io::put_writes;
 
 /// The state of a partition, as log entries change it.
 pub(super) struct PartitionApplier {
@@ -67,10 +68,10 @@ impl PartitionApplier {
             .iter()
             .filter(|reply| matches!(reply, CommitReply::Committed(_)));
         state.commit_rate().add(committed.count() as u64);
-        state.put(batch, writes);
+        put_writes(state, batch, writes);
         put_outcomes(state, batch, writes)?;
         self.events.append(state, batch, sequences_after, writes);
-        self.wakeups = Messages(&state).put(batch, messages);
+        self.wakeups = Messages(state).put(batch, messages);
         if writes
             .iter()
             .any(|write| matches!(write, StateWrite::Object(object) if object.orphan().is_some()))
@@ -87,10 +88,10 @@ impl PartitionApplier {
         at: &LogId,
     ) -> Result<MessageReply, OdgmError> {
         self.is_changed = true;
-        let state = self.state.clone();
-        let mut messages = begin_messages(&state, at, command.now_ms);
+        let state = &self.state;
+        let mut messages = begin_messages(state, at, command.now_ms);
         let reply = apply_command(&mut messages, command, at.leader_id.term)?;
-        self.wakeups = Messages(&state).put(batch, messages);
+        self.wakeups = Messages(state).put(batch, messages);
         Ok(reply)
     }
 
@@ -101,8 +102,8 @@ impl PartitionApplier {
         at: &LogId,
     ) -> Result<(), OdgmError> {
         self.is_changed = true;
-        let state = self.state.clone();
-        let mut messages = begin_messages(&state, at, 0);
+        let state = &self.state;
+        let mut messages = begin_messages(state, at, 0);
         purge_timers(&mut messages, purge.class, &purge.timers)?;
         purge_schedules(&mut messages, purge.class)?;
         for object in &purge.held {
@@ -114,8 +115,8 @@ impl PartitionApplier {
                 settle_purged(&mut messages, message)?;
             }
         }
-        crate::purge::put_purge(&state, batch, purge)?;
-        self.wakeups = Messages(&state).put(batch, messages);
+        crate::purge::put_purge(state, batch, purge)?;
+        self.wakeups = Messages(state).put(batch, messages);
         Ok(())
     }
 
@@ -160,11 +161,8 @@ pub(super) fn begin_commits<'s, 'a>(
 
 /// Begins the changes that the entry `at` makes to the partition's messages.
 fn begin_messages<'s>(state: &'s GroupState, at: &LogId, now_ms: u64) -> MessageTransaction<'s> {
-    let EntryNumbers {
-        position,
-        sequences_after,
-    } = numbers(at);
+    let position = numbers(at).position;
     let mut messages = MessageTransaction::new(state, state.space().group, position, now_ms);
-    messages.sequences_after = sequences_after;
+    messages.sequences_after = numbers(at).sequences_after;
     messages
 }

@@ -20,7 +20,7 @@ use crate::messaging::apply::MessageReply;
 use crate::state_machine::apply_cross_partition;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::records::{
-    AppliedRecord, CommitBatch, LogPartitions, NO_LOG, NumberRecord, SharedCommits, SharedEntry,
+    AppliedRecord, LogPartitions, NO_LOG, NumberRecord, SharedCommits, SharedEntry,
     SharedOperation, SplitLog,
 };
 use crate::storage::{FIRST_GENERATION, GroupState, PartitionStates, StateView, put_generation};
@@ -105,43 +105,30 @@ impl SharedLog {
         at: &LogId,
         membership: &StoredMembership,
     ) -> Result<Reply, OdgmError> {
-        let unknown = || {
-            OdgmError::corrupt(
-                format!("entry {at}"),
-                "this build does not know the operation",
-            )
-        };
-        Ok(match entry.operation.as_ref().ok_or_else(unknown)? {
-            SharedOperation::Commits(commits) => {
-                Reply::Commits(self.apply_commits(batch, commits, at)?)
-            }
+        let unknown = || OdgmError::corrupt(format!("entry {at}"), "unknown operation");
+        match entry.operation.as_ref().ok_or_else(unknown)? {
+            SharedOperation::Commits(commits) => return self.apply_commits(batch, commits, at),
             SharedOperation::Messages(messages) => {
-                Reply::Messages(match self.partitions.get_mut(&messages.partition) {
+                let reply = match self.partitions.get_mut(&messages.partition) {
                     Some(partition) => partition.apply_messages(batch, &messages.command, at)?,
                     None => MessageReply::StaleTerm,
-                })
+                };
+                return Ok(Reply::Messages(reply));
             }
             SharedOperation::Purge(purge) => {
                 if let Some(partition) = self.partitions.get_mut(&purge.partition) {
                     partition.apply_purge(batch, &purge.purge, at)?;
                 }
-                Reply::None
             }
             SharedOperation::Indexes(indexes) => {
                 if let Some(partition) = self.partitions.get_mut(&indexes.partition) {
                     partition.apply_index_change(batch, &indexes.change, at)?;
                 }
-                Reply::None
             }
-            SharedOperation::AddPartitions(added) => {
-                self.add_partitions(batch, added)?;
-                Reply::None
-            }
-            SharedOperation::Split(split) => {
-                self.split(batch, split, at, membership);
-                Reply::None
-            }
-        })
+            SharedOperation::AddPartitions(added) => self.add_partitions(batch, added)?,
+            SharedOperation::Split(split) => self.split(batch, split, at, membership),
+        }
+        Ok(Reply::None)
     }
 
     fn apply_commits(
@@ -149,7 +136,7 @@ impl SharedLog {
         batch: &mut WriteBatch,
         commits: &SharedCommits,
         at: &LogId,
-    ) -> Result<Vec<CommitReply>, OdgmError> {
+    ) -> Result<Reply, OdgmError> {
         let states: Vec<Option<Arc<GroupState>>> = commits
             .partitions
             .iter()
@@ -168,16 +155,16 @@ impl SharedLog {
                 self.log.db().counters.cross_partition.increment();
             }
         }
-        let mut replies = Vec::new();
+        let mut replies = Vec::with_capacity(2 * batches.len());
         for (begun, commits) in batches.into_iter().zip(&commits.partitions) {
             match (self.partitions.get_mut(&commits.partition), begun) {
                 (Some(partition), Some(begun)) => {
                     replies.extend(partition.put_commits(batch, begun.finish()?, at)?);
                 }
-                _ => replies.extend(reject_moved(&commits.batch, at)),
+                _ => replies.extend(commits.batch.commits.iter().map(|_| moved_reply(at))),
             }
         }
-        Ok(replies)
+        Ok(Reply::Commits(replies))
     }
 
     /// Adds the first partitions. A repeated entry has no effect.
@@ -346,10 +333,6 @@ fn moved_reply(at: &LogId) -> CommitReply {
     CommitReply::Rejected(Rejection::Term {
         current: at.leader_id.term + 1,
     })
-}
-
-fn reject_moved(batch: &CommitBatch, at: &LogId) -> impl Iterator<Item = CommitReply> {
-    std::iter::repeat_n(moved_reply(at), batch.commits.len())
 }
 
 /// Whether there are numbers, in order and each of them once.

@@ -263,10 +263,10 @@ async fn each_damaged_record_changes_the_checksum_unless_it_is_local() {
             .unwrap()
     };
     let applied = replica.dir.group(LOG).space().applied_state();
-    let keys = [vec![applied], keys(0), keys(1)].concat();
+    let keys = [vec![applied.clone()], keys(0), keys(1)].concat();
     let mut local = 0;
     for key in &keys {
-        let (_, parsed) = StateKey::parse(key).unwrap();
+        let parsed = StateKey::parse(key).map(|(_, parsed)| parsed);
         let value = replica.group.db().get(key).unwrap().unwrap().to_vec();
         let damaged = match value.split_last() {
             Some((last, rest)) => [rest, &[last ^ 1]].concat(),
@@ -274,9 +274,9 @@ async fn each_damaged_record_changes_the_checksum_unless_it_is_local() {
         };
         replica.put(key, &damaged);
         let is_local = match &parsed {
-            StateKey::AppliedState | StateKey::Orphan { .. } => true,
-            StateKey::Field { object, .. } => object == "deleted",
-            _ => false,
+            Some(StateKey::Orphan { .. }) => true,
+            Some(StateKey::Field { object, .. }) => object == "deleted",
+            _ => *key == applied,
         };
         assert_eq!(replica.checksum().await == before, is_local, "{parsed:?}");
         replica.put(key, &value);

@@ -15,18 +15,13 @@ use crate::objects::apply::EntryObject;
 pub(crate) enum StateWrite<'a> {
     /// Stores an object as the last commit of the entry has left it.
     Object(EntryObject<'a>),
-    /// Adds an object with these values to an index.
-    SetIndexRow {
+    /// Moves an object in an index, from the row with the `old` values to the one with the `new` values.
+    IndexRow {
         class: u64,
         index: u64,
-        values: Vec<u8>,
         object: &'a str,
-    },
-    DeleteIndexRow {
-        class: u64,
-        index: u64,
-        values: Vec<u8>,
-        object: &'a str,
+        old: Option<Vec<u8>>,
+        new: Option<Vec<u8>>,
     },
     SetClassRevision {
         class: u64,

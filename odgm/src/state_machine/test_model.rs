@@ -241,21 +241,16 @@ impl Model {
                     }
                 }
                 StateWrite::AppendEvent(event) => self.events.push(event),
-                StateWrite::SetIndexRow {
+                StateWrite::IndexRow {
                     index,
-                    values,
                     object,
+                    old,
+                    new,
                     ..
                 } => {
-                    assert!(self.index_rows.insert((index, values, object.to_owned())));
-                }
-                StateWrite::DeleteIndexRow {
-                    index,
-                    values,
-                    object,
-                    ..
-                } => {
-                    assert!(self.index_rows.remove(&(index, values, object.to_owned())));
+                    let row = |values| (index, values, object.to_owned());
+                    assert!(old.is_none_or(|old| self.index_rows.remove(&row(old))));
+                    assert!(new.is_none_or(|new| self.index_rows.insert(row(new))));
                 }
                 StateWrite::SetClassRevision { class, revision } => {
                     self.revisions.insert(class, revision);

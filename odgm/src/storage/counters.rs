@@ -52,12 +52,14 @@ impl StateCounters {
 }
 
 /// Counts the operations of a batch. The binding stops at the deletion of a range, which is rare.
-impl rocksdb::WriteBatchIterator for &StateCounters {
-    fn put(&mut self, _: &[u8], _: &[u8]) {
+impl rocksdb::WriteBatchIteratorCf for &StateCounters {
+    fn put_cf(&mut self, _: u32, _: &[u8], _: &[u8]) {
         self.puts.increment();
     }
 
-    fn delete(&mut self, _: &[u8]) {
+    fn merge_cf(&mut self, _: u32, _: &[u8], _: &[u8]) {}
+
+    fn delete_cf(&mut self, _: u32, _: &[u8]) {
         self.deletes.increment();
     }
 }

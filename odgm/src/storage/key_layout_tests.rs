@@ -12,8 +12,6 @@ use crate::storage::state_key::StateKey;
 fn any_key() -> impl Strategy<Value = StateKey> {
     let class = 1..EXPIRING_RECORDS;
     prop_oneof![
-        Just(StateKey::AppliedState),
-        any::<u64>().prop_map(|class| StateKey::ClassRevision { class }),
         (any::<u64>(), ".{0,8}", any::<u64>()).prop_map(|(class, object, field_generation)| {
             StateKey::Orphan {
                 class,
@@ -21,7 +19,6 @@ fn any_key() -> impl Strategy<Value = StateKey> {
                 field_generation,
             }
         }),
-        Just(StateKey::Retention),
         (any::<u64>(), ".{0,8}", ".{0,8}").prop_map(|(class, object, invocation)| {
             StateKey::StoredOutcome {
                 class,
@@ -31,41 +28,10 @@ fn any_key() -> impl Strategy<Value = StateKey> {
         }),
         any::<(u64, u64)>().prop_map(|(at_ms, class)| StateKey::OutcomeExpiry { at_ms, class }),
         any::<u64>().prop_map(|seq| StateKey::Event { seq }),
-        Just(StateKey::EventLogBounds),
         proptest::collection::vec(any::<u8>(), 0..8).prop_map(|name| StateKey::Catalog { name }),
-        (
-            prop_oneof![Just(4_u8), 7..=11_u8],
-            proptest::collection::vec(any::<u8>(), 0..8)
-        )
-            .prop_map(|(kind, rest)| StateKey::Message {
-                suffix: [vec![kind], rest].concat()
-            }),
         (any::<u64>(), ".{0,8}").prop_map(|(class, object)| StateKey::ObjectLock { class, object }),
-        (any::<u64>(), ".{0,8}", any::<u64>()).prop_map(|(class, object, number)| {
-            StateKey::TurnInputs {
-                class,
-                object,
-                number,
-            }
-        }),
-        any::<u64>().prop_map(|class| StateKey::ClassUsage { class }),
-        Just(StateKey::Verification),
         Just(StateKey::Quarantine),
         Just(StateKey::InstalledSnapshot),
-        any::<u64>().prop_map(|number| StateKey::AuditRecord { number }),
-        Just(StateKey::AuditLogBounds),
-        Just(StateKey::LogPartitions),
-        any::<u64>().prop_map(|class| StateKey::Indexes { class }),
-        (
-            any::<u64>(),
-            any::<u64>(),
-            proptest::collection::vec(any::<u8>(), 0..8)
-        )
-            .prop_map(|(class, index, values)| StateKey::IndexRow {
-                class,
-                index,
-                values
-            }),
         (class.clone(), any::<String>())
             .prop_map(|(class, object)| StateKey::Head { class, object }),
         (class, any::<String>(), any::<u64>(), any::<String>()).prop_map(
@@ -81,14 +47,11 @@ fn any_key() -> impl Strategy<Value = StateKey> {
 
 fn build(space: KeySpace, key: &StateKey) -> Vec<u8> {
     match key {
-        StateKey::AppliedState => space.applied_state(),
-        StateKey::ClassRevision { class } => space.class_revision(*class),
         StateKey::Orphan {
             class,
             object,
             field_generation,
         } => space.orphan(*class, object, *field_generation),
-        StateKey::Retention => space.retention(),
         StateKey::StoredOutcome {
             class,
             object,
@@ -96,28 +59,10 @@ fn build(space: KeySpace, key: &StateKey) -> Vec<u8> {
         } => space.stored_outcome(*class, object, invocation),
         StateKey::OutcomeExpiry { at_ms, class } => space.outcome_expiry(*at_ms, *class),
         StateKey::Event { seq } => space.event(*seq),
-        StateKey::EventLogBounds => space.event_log_bounds(),
         StateKey::Catalog { name } => [space.catalog_prefix(), name.clone()].concat(),
-        StateKey::Message { suffix } => space.message_record(suffix),
         StateKey::ObjectLock { class, object } => space.object_lock(*class, object),
-        StateKey::TurnInputs {
-            class,
-            object,
-            number,
-        } => space.turn_inputs(*class, object, *number),
-        StateKey::ClassUsage { class } => space.class_usage(*class),
-        StateKey::Verification => space.verification(),
         StateKey::Quarantine => space.quarantine(),
         StateKey::InstalledSnapshot => space.installed_snapshot(),
-        StateKey::AuditRecord { number } => space.audit_record(*number),
-        StateKey::AuditLogBounds => space.audit_log_bounds(),
-        StateKey::LogPartitions => space.log_partitions(),
-        StateKey::Indexes { class } => space.class_indexes(*class),
-        StateKey::IndexRow {
-            class,
-            index,
-            values,
-        } => [space.index_rows_prefix(*class, *index), values.clone()].concat(),
         StateKey::Head { class, object } => space.head(*class, object),
         StateKey::Field {
             class,

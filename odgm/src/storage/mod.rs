@@ -38,7 +38,7 @@ pub(crate) mod state_db;
 #[cfg(test)]
 mod state_db_tests;
 pub(crate) mod state_key;
-mod state_machine_io;
+pub(crate) mod state_machine_io;
 mod store;
 mod usage_index;
 

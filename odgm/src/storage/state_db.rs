@@ -175,7 +175,7 @@ impl StateDb {
     /// Writes a batch atomically. It becomes durable with the next flush. A failure poisons the node.
     pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), OdgmError> {
         self.poison.check()?;
-        batch.iterate(&mut &self.counters);
+        batch.iterate_cf(&mut &self.counters);
         self.write_without_blocking_tasks(batch).map_err(|error| {
             self.poison
                 .latch(&OdgmError::database("write the state")(error))

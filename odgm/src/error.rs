@@ -159,10 +159,6 @@ impl OdgmError {
         }
     }
 
-    #[allow(
-        clippy::needless_pass_by_value,
-        reason = "callers pass errors and new strings"
-    )]
     pub(crate) fn corrupt(what: impl Into<String>, detail: impl Display) -> Self {
         Self::Corrupt {
             what: what.into(),
@@ -170,10 +166,6 @@ impl OdgmError {
         }
     }
 
-    #[allow(
-        clippy::needless_pass_by_value,
-        reason = "callers pass errors and new strings"
-    )]
     pub(crate) fn raft(operation: &'static str, group: u64, detail: impl Display) -> Self {
         Self::Raft {
             operation,
@@ -197,4 +189,22 @@ impl From<OdgmError> for io::Error {
     fn from(error: OdgmError) -> Self {
         io::Error::other(error.to_string())
     }
+}
+
+/// For the replies between replicas, which carry a failure as text.
+impl From<OdgmError> for String {
+    fn from(error: OdgmError) -> Self {
+        error.to_string()
+    }
+}
+
+/// Runs work that waits for the disk on a blocking thread. A panic becomes an error.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, OdgmError> {
+    let result = tokio::task::spawn_blocking(work).await;
+    result.map_err(|error| OdgmError::Database {
+        operation: "finish work on the storage",
+        source: error.into(),
+    })
 }

@@ -6,12 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use oprc_mesh::DatagramReceiver;
 use oprc_types::catalog::{CatalogView, Founding, NodeState, PartitionInfo};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{
-    BackupRequest, BackupResult, BackupStep, BackupStepResult, BegunVerifications, Empty,
-    Leadership, PeerRequest, PeerResponse, QuarantinedReplica, ReplicaStatus, StalledReplica,
-    TrustedReplica, Verification,
+    BackupRequest, BackupResult, BegunVerifications, Leadership, PeerRequest, PeerResponse,
+    QuarantinedReplica, ReplicaStatus, StalledReplica, TrustedReplica, Verification,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -29,8 +28,9 @@ use crate::partition::handle::Partition;
 use crate::partition::leadership::HostLeaderships;
 use crate::partition::local_partitions::LocalPartitions;
 use crate::raft::{Group, GroupContext, RpcReceiver};
-use crate::recovery::backup::{HostBackup, read_entries};
+use crate::recovery::backup::HostBackup;
 use crate::recovery::replica_verification::begin_verification;
+use crate::recovery::verification_state::last_verification;
 use crate::storage::log_writer::LogStats;
 
 /// The Object Data Grid Manager of a host: its partitions and its copy of the catalog.
@@ -41,9 +41,7 @@ pub struct Odgm {
     pub(crate) partitions: Arc<LocalPartitions>,
     pub(crate) leadership: Arc<HostLeaderships>,
     pub(crate) peer_requests: PeerRequests,
-    pub(crate) backup: HostBackup,
-    /// The pauses for marks of the archive, which must not replace a backup.
-    pub(crate) marks: HostBackup,
+    pub(crate) backup: Arc<HostBackup>,
     pub(crate) bootstrap: Bootstrap,
     pub(crate) is_ready: AtomicBool,
     pub(crate) stalled: watch::Sender<Vec<StalledReplica>>,
@@ -288,7 +286,7 @@ impl Odgm {
             .into_iter()
             .filter(|group| group.is_leader());
         // If the database cannot be read, the host reports that by other means.
-        let records = led.filter_map(|group| group.state().last_verification().ok().flatten());
+        let records = led.filter_map(|group| last_verification(group.state()).ok().flatten());
         records.map(|record| record.result).collect()
     }
 
@@ -324,49 +322,8 @@ impl Odgm {
     /// `unavailable` if the backup must begin again; `not-found` for a state that this host does not keep; `conflict` for
     /// entries that it does not have.
     pub async fn back_up(&self, request: BackupRequest) -> Result<BackupResult, Problem> {
-        let number = request.backup;
-        let expire = |backup: &HostBackup| {
-            self.tasks
-                .spawn(backup.clone().expire(number, self.stop.clone()))
-        };
-        let result = match request.step {
-            Some(BackupStep::Pause(_)) => {
-                self.backup.pause(number, self.running_groups()).await;
-                expire(&self.backup);
-                BackupStepResult::Paused(Empty {})
-            }
-            Some(BackupStep::KeepStates(_)) => {
-                let kept = self.backup.keep_states(number).await?;
-                expire(&self.backup);
-                BackupStepResult::Kept(kept)
-            }
-            Some(BackupStep::ReadPiece(read)) => {
-                BackupStepResult::Piece(self.backup.read_piece(number, read).await?)
-            }
-            Some(BackupStep::PauseForMark(_)) => {
-                self.marks.pause(number, self.running_groups()).await;
-                expire(&self.marks);
-                BackupStepResult::Paused(Empty {})
-            }
-            Some(BackupStep::Mark(_)) => BackupStepResult::Kept(self.marks.mark(number).await?),
-            Some(BackupStep::ReadEntries(read)) => {
-                BackupStepResult::Entries(read_entries(self.running_groups(), read).await?)
-            }
-            Some(BackupStep::PinEntries(pin)) => {
-                self.context.rpc.archive_pin().set(&pin.archived);
-                BackupStepResult::Pinned(Empty {})
-            }
-            None => {
-                let unknown = Problem::new(
-                    Code::Invalid,
-                    "this host does not know this step of a backup",
-                );
-                return Err(unknown.with_execution(Execution::NotRun));
-            }
-        };
-        Ok(BackupResult {
-            result: Some(result),
-        })
+        let result = Some(self.backup.step(request, self.running_groups()).await?);
+        Ok(BackupResult { result })
     }
 
     /// The groups on this host that have not halted.

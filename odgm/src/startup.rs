@@ -38,7 +38,7 @@ use crate::raft::{
     Group, GroupContext, GroupKind, RaftRpc, checkpoint, finish_destroying_replicas,
 };
 use crate::recovery::backup::HostBackup;
-use crate::recovery::replica_verification::ReplicaVerification;
+use crate::recovery::replica_verification;
 use crate::storage::cluster_identity::ClusterIdentity;
 use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::{CheckpointLimits, LogWriter};
@@ -143,6 +143,8 @@ impl OpenedDataDir {
             leadership.clone(),
             tasks.clone(),
         )?);
+        let backup = HostBackup::new(context.rpc.clone(), shared_catalog.clone());
+        tasks.spawn(backup.clone().expire(stop.clone()));
         let odgm = Odgm {
             peer_requests: PeerRequests {
                 identity: identity.clone(),
@@ -152,8 +154,7 @@ impl OpenedDataDir {
                 rpc: context.rpc.clone(),
                 last_foreign_host: AtomicU64::new(0),
             },
-            backup: HostBackup::new(context.rpc.clone(), shared_catalog.clone()),
-            marks: HostBackup::new(context.rpc.clone(), shared_catalog.clone()),
+            backup,
             is_ready: AtomicBool::new(false),
             stalled: watch::Sender::default(),
             bootstrap: Bootstrap {
@@ -329,12 +330,12 @@ fn spawn_wrong_clock_handover(odgm: &Odgm) {
 
 /// Looks for replicas that differ from the others, and for those that do not catch up.
 fn spawn_replica_checks(odgm: &Odgm, peers: &PeerClient, verify_interval: Duration) {
-    let verification = ReplicaVerification {
-        groups: list_groups(odgm),
-        peers: peers.clone(),
-        interval: verify_interval,
-    };
-    odgm.tasks.spawn(verification.run(odgm.stop.clone()));
+    odgm.tasks.spawn(replica_verification::run(
+        list_groups(odgm),
+        peers.clone(),
+        verify_interval,
+        odgm.stop.clone(),
+    ));
     odgm.tasks.spawn(monitor_stalls(
         list_groups(odgm),
         odgm.stalled.clone(),

@@ -26,6 +26,7 @@ use crate::catalog::audit_log::AuditLog;
 use crate::catalog::records::CatalogChange;
 use crate::error::OdgmError;
 use crate::recovery::replica_verifier::{BegunVerification, ReplicaVerifier};
+use crate::recovery::verification_state::{last_verification, put_verification};
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::{AppliedRecord, VerificationRecord, VerifyReplicas};
 use crate::storage::state_machine_io::put_catalog;
@@ -199,17 +200,14 @@ impl EntryApplier {
         };
         let equal_at = match result.result() {
             VerificationResult::Equal => result.index,
-            _ => self
-                .group
-                .last_verification()?
-                .map_or(0, |last| last.equal_at),
+            _ => last_verification(&self.group)?.map_or(0, |last| last.equal_at),
         };
         let record = VerificationRecord {
             result: result.clone(),
             ended_at: at.index,
             equal_at,
         };
-        self.group.put_verification(&mut batch, &record);
+        put_verification(&self.group, &mut batch, &record);
         self.write(batch, at)?;
         self.verifier.end(result);
         Ok(Reply::None)

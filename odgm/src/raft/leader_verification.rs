@@ -5,13 +5,13 @@ use std::sync::Arc;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use oprc_mesh::Priority;
 use oprc_types::id::NodeId;
+use oprc_types::wire::ChecksumRead;
 
 use super::group::Group;
 use super::rpc_client::Destination;
 use super::snapshot::{Snapshot, SnapshotData};
 use super::snapshot_sender::{self, SnapshotReceiverGuard};
 use crate::error::OdgmError;
-use crate::recovery::replica_verifier::{BegunVerification, ChecksumState};
 
 impl Group {
     /// Fails if this replica is quarantined, because its state differed from that of most others.
@@ -25,41 +25,13 @@ impl Group {
         }
     }
 
-    /// The latest verification, if its result is not recorded yet.
-    pub(crate) fn unfinished_verification(&self) -> Option<BegunVerification> {
-        self.verifier().unfinished()
-    }
-
-    /// The index of the entry that began the latest verification since the start.
-    pub(crate) fn latest_verification(&self) -> Option<u64> {
-        self.verifier().latest()
-    }
-
-    /// Demands a verification of the state as it is now. The leader begins it when there are few others. Returns the
-    /// least index that the entry which begins it can have.
-    pub(crate) fn demand_verification(&self) -> u64 {
-        self.verifier().demand(self.last_index())
-    }
-
-    /// Whether a verification was demanded, and none has begun since.
-    pub(crate) fn is_verification_demanded(&self) -> bool {
-        self.verifier().is_demanded()
-    }
-
     /// The checksum of this replica's state after the entry `index`.
-    pub(crate) fn checksum_after(&self, index: u64) -> ChecksumState {
-        match self
-            .verifier()
-            .checksum_after(index, self.status().applied_index)
-        {
-            // A halted replica applies no further entry.
-            ChecksumState::Unapplied { .. } | ChecksumState::Pending
-                if self.poison().is_halted() =>
-            {
-                ChecksumState::Absent
-            }
-            state => state,
-        }
+    pub(crate) fn checksum_after(&self, index: u64) -> ChecksumRead {
+        let applied = self.status().applied_index;
+        let mut read = self.verifier().checksum_after(index, applied);
+        // A halted replica applies no further entry.
+        read.is_pending &= !self.poison().is_halted();
+        read
     }
 
     /// Whether the state is being sent to `to`.
@@ -86,9 +58,8 @@ impl Group {
             return Err(snapshot_sender::SPLITTING.to_owned());
         }
         let view = self.state().view();
-        let meta = view.meta().map_err(|error| error.to_string())?;
         let snapshot = Snapshot {
-            meta,
+            meta: view.meta()?,
             snapshot: SnapshotData::Local(view),
         };
         let vote = self.raft().server_metrics().borrow_watched().vote;
@@ -98,15 +69,8 @@ impl Group {
             priority: Priority::Bulk,
         };
         let senders = self.rpc().snapshot_senders();
-        snapshot_sender::send(
-            self.rpc().client(),
-            senders,
-            destination,
-            vote,
-            snapshot,
-            receiver,
-        )
-        .await?;
+        let client = self.rpc().client();
+        snapshot_sender::send(client, senders, destination, vote, snapshot, receiver).await?;
         // Its next reply would say so too, but an idle group may hibernate before.
         self.peers().end_quarantine(to.0);
         Ok(())

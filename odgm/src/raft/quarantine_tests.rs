@@ -1,11 +1,12 @@
 //! A quarantined replica acknowledges entries for the others, but applies and serves nothing until it has another state.
 
 use super::*;
+use crate::recovery::verification_state::begin_quarantine;
 
 /// Quarantines the replica on a host, as if its state had differed after entry 1.
 fn quarantine(host: &Host) {
     let state = host.group.state();
-    assert!(state.begin_quarantine(state.space(), 1).unwrap());
+    assert!(begin_quarantine(state, state.space(), 1).unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,7 +12,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::entry_applier::{EntryApplier, GroupKind};
 use super::log_codec::{self, log_id};
-use super::rpc_messages::Pair;
 use super::snapshot::{Snapshot, SnapshotData, SnapshotTarget};
 use super::snapshot_receiver::SnapshotReceiver;
 use super::types::{Command, Membership, RaftEntry, Reply};
@@ -239,12 +238,8 @@ pub(super) async fn receive(
         let records = view.read(after.as_deref(), piece_bytes).unwrap();
         let Some(last) = records.last() else { break };
         after = Some(last.key.clone());
-        let pairs = records.into_iter().map(|record| Pair {
-            key: record.key.into(),
-            value: record.value.into(),
-        });
         target = receiver
-            .store(target, pairs.collect())
+            .store(target, records)
             .await
             .map_err(|error| error.to_string())?;
     }

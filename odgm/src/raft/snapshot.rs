@@ -5,21 +5,22 @@
 //! view of the database.
 //!
 //! The snapshot of a shared log contains the states of its partitions, which are in other key spaces. Their keys begin
-//! with [`PARTITION_MARK`] and the number of the partition, so that they follow those of the log itself.
+//! with [`PARTITION_MARK`] and the number of the partition, so that they follow those of the log itself. No key contains the
+//! generation, which differs between replicas.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
 use openraft::storage::RaftSnapshotBuilder;
 use openraft::type_config::alias::SnapshotOf;
-use prost::Message;
-use rocksdb::WriteBatch;
 
 use super::log_codec;
+use super::rpc_messages::Pair;
 use super::types::{SnapshotMeta, TypeConfig};
-use crate::error::OdgmError;
+use crate::error::{OdgmError, blocking};
 use crate::storage::key_layout::KeySpace;
 use crate::storage::records::{AppliedRecord, GenerationRecord, LogPartitions};
 use crate::storage::{FIRST_GENERATION, GroupState, StateDb, StateView};
@@ -70,29 +71,10 @@ pub(crate) fn split_key(key: &[u8]) -> (Option<u64>, &[u8]) {
     }
 }
 
-/// A part of a state: the records in one key space.
-struct StatePart {
-    space: KeySpace,
-    /// The beginning of the keys in the snapshot.
-    key_prefix: Vec<u8>,
-}
-
-/// A record of the state database. Its key lacks group and generation, because the generation differs between
-/// replicas. See [`split_key`] for shared logs.
-pub(crate) struct Record {
-    pub(crate) key: Vec<u8>,
-    pub(crate) value: Vec<u8>,
-}
-
 impl StateView {
     /// Whether the replica with this state is quarantined now, so that no other replica may get it.
     pub(super) fn is_quarantined(&self) -> Result<bool, OdgmError> {
         Ok(self.view.db().get(&self.space.quarantine())?.is_some())
-    }
-
-    /// See [`oprc_types::wire::ReplicaChecksum::is_independent`].
-    pub(crate) fn is_independent(&self) -> Result<bool, OdgmError> {
-        GroupState::is_independent_in(&self.view, self.space)
     }
 
     /// The last applied entry and the membership.
@@ -102,59 +84,7 @@ impl StateView {
 
     /// The same as openraft's metadata.
     pub(super) fn meta(&self) -> Result<SnapshotMeta, OdgmError> {
-        let (last_log_id, last_membership) = log_codec::applied(&self.applied()?);
-        Ok(SnapshotMeta {
-            last_log_id,
-            last_membership,
-        })
-    }
-
-    /// The parts of the state: that of the group itself, followed by the partitions of a shared log.
-    fn parts(&self) -> Result<Vec<StatePart>, OdgmError> {
-        let own = StatePart {
-            space: self.space,
-            key_prefix: Vec::new(),
-        };
-        let Some(partitions) = self.record::<LogPartitions>(&self.space.log_partitions())? else {
-            return Ok(vec![own]);
-        };
-        if self.generation(self.space.group)? != self.space.generation {
-            return Err(OdgmError::raft(
-                "read a snapshot",
-                self.space.group,
-                "another one has replaced it",
-            ));
-        }
-        let part = |number: &u64| -> Result<StatePart, OdgmError> {
-            let space = KeySpace {
-                group: *number,
-                generation: self.generation(*number)?,
-            };
-            Ok(StatePart {
-                space,
-                key_prefix: [PARTITION_MARK, number.to_be_bytes()].concat(),
-            })
-        };
-        std::iter::once(Ok(own))
-            .chain(partitions.numbers.iter().map(part))
-            .collect()
-    }
-
-    /// The current generation of a group or partition.
-    fn generation(&self, group: u64) -> Result<u64, OdgmError> {
-        let current: Option<GenerationRecord> =
-            self.record(&KeySpace::generation_pointer(group))?;
-        Ok(current.map_or(FIRST_GENERATION, |current| current.generation))
-    }
-
-    fn record<R: Message + Default>(&self, key: &[u8]) -> Result<Option<R>, OdgmError> {
-        let stored = self
-            .view
-            .view()
-            .get_pinned(key)
-            .map_err(OdgmError::database("read a snapshot"))?;
-        let decoded = stored.map(|bytes| R::decode(&*bytes)).transpose();
-        decoded.map_err(|error| OdgmError::corrupt("a record of a shared log", error))
+        Ok(snapshot_meta(&self.applied()?))
     }
 
     /// Reads records in key order, from the first one after `after`. Stops before the total exceeds
@@ -164,60 +94,72 @@ impl StateView {
         &self,
         after: Option<&[u8]>,
         bytes_max: usize,
-    ) -> Result<Vec<Record>, OdgmError> {
-        let mut page = Page {
-            records: Vec::new(),
-            total: 0,
-            bytes_max,
-        };
-        // Parts before that of `after` are read completely.
-        let (last_partition, mut after) = match after.map(split_key) {
-            Some((partition, key)) => (partition, Some(key)),
-            None => (None, None),
-        };
-        let is_left = |part: &StatePart| {
-            last_partition
-                .is_none_or(|last| !part.key_prefix.is_empty() && part.space.group >= last)
-        };
-        for part in self.parts()?.into_iter().filter(is_left) {
-            if !self.read_part(&part, after.take(), &mut page)? {
-                break;
-            }
-        }
-        Ok(page.records)
+    ) -> Result<Vec<Pair>, OdgmError> {
+        let mut total = 0;
+        self.read_while(after.unwrap_or_default(), |_, bytes| {
+            total += bytes;
+            total == bytes || total <= bytes_max
+        })
     }
 
-    /// Adds the records of one part to a page. Returns whether all of them had room.
-    fn read_part(
+    /// Like [`Self::read`], but stops at the first record that `fits` refuses by its key and size. The first record follows the
+    /// empty key.
+    pub(crate) fn read_while(
         &self,
-        part: &StatePart,
-        after: Option<&[u8]>,
-        page: &mut Page,
-    ) -> Result<bool, OdgmError> {
-        let prefix = part.space.prefix();
+        after: &[u8],
+        mut fits: impl FnMut(&[u8], usize) -> bool,
+    ) -> Result<Vec<Pair>, OdgmError> {
         let source = self.view.source();
-        let horizon = source.horizon(part.space)?;
-        let applied = part.space.applied_state();
-        let after = [&prefix, after.unwrap_or_default()].concat();
-        // A scan reads one column family. The expiring records have the highest keys.
-        let expiring = part.space.expiring_prefix();
-        for family in [
-            source.range(prefix.clone()..expiring.clone()),
-            source.prefix(expiring),
-        ] {
-            let mut stored = family.after(&after).uncached();
-            while let Some((key, value)) = stored.next_record()? {
-                if key == applied || horizon.has_passed(key, value) {
-                    continue;
-                }
-                let key = [&part.key_prefix, &key[prefix.len()..]].concat();
-                let value = value.to_vec();
-                if !page.add(Record { key, value }) {
-                    return Ok(false);
+        let (last_partition, mut after) = split_key(after);
+        let mut records = Vec::new();
+        for (partition, space) in self.spaces()?.range(last_partition..) {
+            let mark = partition.map(|number| [PARTITION_MARK, number.to_be_bytes()].concat());
+            let mark = mark.unwrap_or_default();
+            let prefix = space.prefix();
+            let applied = space.applied_state();
+            // Only the first key space was read in part.
+            let last = [&prefix[..], std::mem::take(&mut after)].concat();
+            let horizon = source.horizon(*space)?;
+            // A scan reads one column family. The expiring records have the highest keys.
+            let expiring = space.expiring_prefix();
+            let lasting = source.range(prefix.clone()..expiring.clone());
+            for family in [lasting, source.prefix(expiring)] {
+                let mut stored = family.after(&last).uncached();
+                while let Some((key, value)) = stored.next_record()? {
+                    if key == applied || horizon.has_passed(key, value) {
+                        continue;
+                    }
+                    let key = Bytes::from([&mark, &key[prefix.len()..]].concat());
+                    if !fits(&key, key.len() + value.len()) {
+                        return Ok(records);
+                    }
+                    let value = Bytes::copy_from_slice(value);
+                    records.push(Pair { key, value });
                 }
             }
         }
-        Ok(true)
+        Ok(records)
+    }
+
+    /// The key spaces of the state: that of the group itself under `None`, followed by those of its partitions.
+    fn spaces(&self) -> Result<BTreeMap<Option<u64>, KeySpace>, OdgmError> {
+        let source = self.view.source();
+        let current_space = |group| -> Result<KeySpace, OdgmError> {
+            let current = source.get::<GenerationRecord>(&KeySpace::generation_pointer(group))?;
+            let generation = current.map_or(FIRST_GENERATION, |current| current.generation);
+            Ok(KeySpace { group, generation })
+        };
+        let mut spaces = BTreeMap::from([(None, self.space)]);
+        if let Some(partitions) = source.get::<LogPartitions>(&self.space.log_partitions())? {
+            if current_space(self.space.group)? != self.space {
+                let detail = "another one has replaced it";
+                return Err(OdgmError::raft("read a snapshot", self.space.group, detail));
+            }
+            for number in partitions.numbers {
+                spaces.insert(Some(number), current_space(number)?);
+            }
+        }
+        Ok(spaces)
     }
 
     /// Copies all records except for the last applied entry into another generation, of this or another
@@ -230,39 +172,24 @@ impl StateView {
                 return Ok(());
             };
             after = Some(last.key.clone());
-            let mut batch = WriteBatch::default();
-            for record in &records {
-                let key = [&to.prefix(), record.key.as_slice()].concat();
-                batch.put_cf(target.family_of(&key), key, &record.value);
-            }
-            target.write(batch)?;
+            target.ingest(to, records.iter().map(|pair| (&*pair.key, &*pair.value)))?;
         }
     }
 }
 
-/// Records that are read at once.
-struct Page {
-    records: Vec<Record>,
-    total: usize,
-    bytes_max: usize,
-}
-
-impl Page {
-    /// Adds a record if there is room; the first one always fits.
-    fn add(&mut self, record: Record) -> bool {
-        self.total += record.key.len() + record.value.len();
-        let fits = self.total <= self.bytes_max || self.records.is_empty();
-        if fits {
-            self.records.push(record);
-        }
-        fits
+/// The metadata of a snapshot that ends with this entry.
+pub(super) fn snapshot_meta(end: &AppliedRecord) -> SnapshotMeta {
+    let (last_log_id, last_membership) = log_codec::applied(end);
+    SnapshotMeta {
+        last_log_id,
+        last_membership,
     }
 }
 
 /// Builds one snapshot.
 pub(crate) struct SnapshotBuilder {
     group: Arc<GroupState>,
-    data: Option<StateView>,
+    data: StateView,
     /// The writes that must be flushed first; `None` if a checkpoint has done so.
     flush_through: Option<u64>,
     /// Set when the first snapshot is built: from then on the group offers snapshots.
@@ -277,7 +204,7 @@ impl SnapshotBuilder {
         };
         Self {
             group: group.clone(),
-            data: Some(data),
+            data,
             flush_through,
             is_built: is_built.clone(),
         }
@@ -288,17 +215,12 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        let data = self
-            .data
-            .take()
-            .ok_or_else(|| io::Error::other("a snapshot builder builds once"))?;
+        let data = self.data.clone();
         let meta = data.meta()?;
         // openraft purges the log up to the returned snapshot, so the state must be durable before
         if let Some(sequence) = self.flush_through {
             let db = self.group.db().clone();
-            tokio::task::spawn_blocking(move || db.flush_through(sequence))
-                .await
-                .map_err(io::Error::other)??;
+            blocking(move || db.flush_through(sequence)).await??;
         }
         self.group.db().counters.snapshots_built.increment();
         self.is_built.store(true, Ordering::Release);

@@ -7,6 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use oprc_telemetry::metrics::Counter;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -15,9 +16,10 @@ use tokio::time::Instant;
 use super::log_codec;
 use super::log_pins::LogPins;
 use super::rpc_client::{Destination, PendingRequest, RpcClient};
-use super::rpc_messages::{Body, Chunk, Pair, Stored};
-use super::snapshot::{Record, Snapshot, SnapshotData};
+use super::rpc_messages::{Body, Chunk, Pair};
+use super::snapshot::{Snapshot, SnapshotData};
 use super::types::RaftVote;
+use crate::error::blocking;
 use crate::storage::StateView;
 
 /// The approximate size of a piece.
@@ -102,58 +104,65 @@ pub(super) async fn send(
     snapshot: Snapshot,
     _receiver: SnapshotReceiverGuard,
 ) -> Result<RaftVote, String> {
-    let view = match snapshot.snapshot {
-        SnapshotData::Local(view) => view,
-        SnapshotData::Received(_) => {
-            return Err("a snapshot cannot be sent before it is installed".to_owned());
-        }
-        SnapshotData::Withheld => return Err(SPLITTING.to_owned()),
+    // A received snapshot is installed, and never sent on.
+    let SnapshotData::Local(view) = snapshot.snapshot else {
+        return Err(SPLITTING.to_owned());
     };
     check_state(&view)?;
     // Before the wait: the replica needs the entries after the view.
     let _pin = senders.log_pins.pin(to.group);
-    let _slot = senders
-        .slots
-        .acquire()
-        .await
-        .map_err(|error| error.to_string())?;
+    let _slot = senders.slots.acquire().await; // The semaphore is never closed.
     tracing::info!(group = to.group, target = %format_args!("{:016x}", to.node), "sending a snapshot");
-    let mut transfer = SnapshotTransfer {
-        rpc,
-        to,
-        vote,
-        number: rpc.next_number(),
-        next_piece: 0,
-        in_flight: VecDeque::new(),
-    };
+    let transfer = rpc.next_number();
     let start = Instant::now();
-    let mut after = None;
+    let mut in_flight = VecDeque::new();
+    let mut bytes_in_flight = 0;
     let mut sent_bytes = 0;
-    loop {
-        let records = read(&view, after.clone()).await?;
-        let Some(last) = records.last() else { break };
-        after = Some(last.key.clone());
-        sent_bytes += size(&records);
-        transfer.send(records, None);
-        transfer.wait_until(has_room).await?;
+    let mut after: Option<Bytes> = None;
+    let mut replica_vote = None;
+    for piece in 0.. {
+        let state = view.clone();
+        let records = blocking(move || state.read(after.as_deref(), PIECE_BYTES)).await??;
+        after = records.last().map(|last| last.key.clone());
+        let is_last = records.is_empty();
+        // A verification may have ended meanwhile. Without the last piece, the replica installs nothing.
+        check_state(&view)?;
+        let size = |pair: &Pair| pair.key.len() + pair.value.len();
+        let bytes: usize = records.iter().map(size).sum();
+        sent_bytes += bytes;
+        bytes_in_flight += bytes;
+        let chunk = Chunk {
+            vote: log_codec::vote_record(&vote),
+            transfer,
+            piece,
+            records,
+            end: is_last.then(|| view.applied()).transpose()?,
+        };
+        let transfer_time = Duration::from_secs((bytes_in_flight / BYTES_PER_SECOND_MIN) as u64);
+        in_flight.push_back(PieceInFlight {
+            request: rpc.request(to, Body::Chunk(chunk)),
+            bytes,
+            deadline: Instant::now() + PIECE_TIMEOUT + transfer_time,
+        });
+        while (is_last || !has_room(in_flight.len(), bytes_in_flight))
+            && let Some(mut oldest) = in_flight.pop_front()
+        {
+            bytes_in_flight -= oldest.bytes;
+            match oldest.request.reply(oldest.deadline).await? {
+                Body::Stored(stored) => replica_vote = stored.vote,
+                other => return Err(format!("unexpected reply to a snapshot: {other:?}")),
+            }
+        }
+        if is_last {
+            break;
+        }
         let earliest = Duration::from_millis((sent_bytes * 1000 / BYTES_PER_SECOND_MAX) as u64);
         tokio::time::sleep_until(start + earliest).await;
     }
-    // A verification may have ended meanwhile. Without the last piece, the replica installs nothing.
-    check_state(&view)?;
-    transfer.send(Vec::new(), Some(&view));
-    let stored = transfer.wait_until(|pieces, _| pieces == 0).await?;
-    let vote = stored
-        .and_then(|stored| stored.vote)
-        .ok_or("the replica did not return its vote")?;
+    let vote = replica_vote.ok_or("the replica did not return its vote")?;
     senders.sent.increment();
     tracing::info!(group = to.group, bytes = sent_bytes, took = ?start.elapsed(), "a snapshot was installed");
     Ok(log_codec::vote(vote))
-}
-
-fn size(records: &[Record]) -> usize {
-    let size = |record: &Record| record.key.len() + record.value.len();
-    records.iter().map(size).sum()
 }
 
 /// Whether another piece may follow this many without a reply, which have this size together.
@@ -163,88 +172,16 @@ fn has_room(pieces: usize, bytes: usize) -> bool {
 
 /// Fails if the state must not spread to other replicas.
 fn check_state(view: &StateView) -> Result<(), String> {
-    if view.is_quarantined().map_err(|error| error.to_string())? {
+    if view.is_quarantined()? {
         return Err("the state of this replica differs from that of most others".to_owned());
     }
     Ok(())
-}
-
-async fn read(view: &StateView, after: Option<Vec<u8>>) -> Result<Vec<Record>, String> {
-    let view = view.clone();
-    let read = move || view.read(after.as_deref(), PIECE_BYTES);
-    let records = tokio::task::spawn_blocking(read)
-        .await
-        .map_err(|error| error.to_string())?;
-    records.map_err(|error| error.to_string())
-}
-
-/// A transfer in progress.
-struct SnapshotTransfer<'r> {
-    rpc: &'r Arc<RpcClient>,
-    to: Destination,
-    vote: RaftVote,
-    /// Distinguishes the pieces of this transfer from those of others.
-    number: u64,
-    next_piece: u64,
-    in_flight: VecDeque<PieceInFlight>,
 }
 
 struct PieceInFlight {
     request: PendingRequest,
     bytes: usize,
     deadline: Instant,
-}
-
-impl SnapshotTransfer<'_> {
-    /// Sends the next piece. `end` is set for the last one.
-    fn send(&mut self, records: Vec<Record>, end: Option<&StateView>) {
-        let bytes = size(&records);
-        let transfer_s = (self.bytes_in_flight() + bytes) / BYTES_PER_SECOND_MIN;
-        let records = records.into_iter().map(|Record { key, value }| Pair {
-            key: key.into(),
-            value: value.into(),
-        });
-        let chunk = Chunk {
-            vote: log_codec::vote_record(&self.vote),
-            transfer: self.number,
-            piece: self.next_piece,
-            records: records.collect(),
-            end: end.and_then(|view| view.applied().ok()),
-        };
-        self.next_piece += 1;
-        let request = self.rpc.request(self.to, Body::Chunk(chunk));
-        self.in_flight.push_back(PieceInFlight {
-            request,
-            bytes,
-            deadline: Instant::now() + PIECE_TIMEOUT + Duration::from_secs(transfer_s as u64),
-        });
-    }
-
-    fn bytes_in_flight(&self) -> usize {
-        self.in_flight.iter().map(|piece| piece.bytes).sum()
-    }
-
-    /// Waits until `is_done` holds for the number and the size of the pieces without a reply. Returns the last reply.
-    async fn wait_until(
-        &mut self,
-        is_done: fn(usize, usize) -> bool,
-    ) -> Result<Option<Stored>, String> {
-        let mut last = None;
-        while !is_done(self.in_flight.len(), self.bytes_in_flight()) {
-            let Some(mut piece) = self.in_flight.pop_front() else {
-                break;
-            };
-            match piece.request.reply(piece.deadline).await? {
-                Body::Stored(stored) => last = Some(stored),
-                other => {
-                    return Err(format!(
-                        "unexpected reply to a piece of a snapshot: {other:?}"
-                    ));
-                }
-            }
-        }
-        Ok(last)
-    }
 }
 
 #[cfg(test)]

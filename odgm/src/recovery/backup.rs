@@ -3,9 +3,9 @@
 //! Partitions call each other and exchange messages, so their states fit together only if they are of one time. Therefore
 //! no host commits while they are taken:
 //! 1. Each host [pauses](HostBackup::pause).
-//! 2. When all have paused, each one [keeps its states](HostBackup::keep_states), and commits again.
+//! 2. When all have paused, each one [keeps its states](HostBackup::end_pause), and commits again.
 //!
-//! A [mark](HostBackup::mark) of the archive takes the same steps, but keeps nothing. `docs/design/backup.md` says why they are
+//! A mark of the archive takes the same steps, but keeps nothing. `docs/design/backup.md` says why they are
 //! enough.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,21 +15,23 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use oprc_types::catalog::{CLUSTER_VERSION, PartitionInfo};
 use oprc_types::clock::now_ms;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::Digest;
 use oprc_types::wire::{
-    EntriesRead, KeptCatalog, KeptState, KeptStates, ReadEntries, ReadPiece, StatePiece,
+    BackupRequest, BackupStep, BackupStepResult, Empty, KeptCatalog, KeptState, KeptStates,
+    ReadPiece, StatePiece,
 };
 use parking_lot::Mutex;
 use prost::Message as _;
-use tokio::sync::OwnedRwLockWriteGuard;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::sync::{Notify, OwnedRwLockWriteGuard};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::catalog::records::CatalogItem;
 use crate::catalog::{CATALOG_GROUP, CatalogContent, SharedCatalog};
+use crate::error::blocking;
 use crate::raft::{Group, RaftRpc};
-use crate::storage::{GroupState, StateView};
+use crate::storage::StateView;
 
 /// Longest pause. A gateway that is lost in between cannot end it.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -38,117 +40,188 @@ const IDLE_MAX: Duration = Duration::from_mins(5);
 
 const OTHER_LEADER: &str = "a log may have another leader since the pause";
 
+/// The states of a backup, by log.
+type States = BTreeMap<u64, StateView>;
+
 /// This host's part of a backup. There is one at a time, and the next one replaces it.
-#[derive(Clone)]
 pub(crate) struct HostBackup {
     rpc: Arc<RaftRpc>,
     catalog: Arc<SharedCatalog>,
-    current: Arc<Mutex<Option<Backup>>>,
-}
-
-struct Backup {
-    number: u64,
-    expires_at: Instant,
-    stage: Stage,
-}
-
-enum Stage {
-    Paused(Pause),
-    /// The states by log.
-    Kept(BTreeMap<u64, StateView>),
+    backup_pause: Slot<Pause>,
+    /// The pause for a mark of the archive, which must not replace that of a backup.
+    mark_pause: Slot<Pause>,
+    kept: Slot<States>,
 }
 
 /// No entry is proposed on this host while this exists.
 struct Pause {
-    led: Vec<LedLog>,
+    /// The logs that this host leads, with their terms.
+    led: Vec<(Arc<Group>, u64)>,
     _proposals: OwnedRwLockWriteGuard<()>,
 }
 
-/// A log that this host leads.
-struct LedLog {
-    group: Arc<Group>,
-    term: u64,
+/// Holds a value for the next step of a backup, for a limited time: the client may be lost.
+struct Slot<T> {
+    held: Mutex<Option<Held<T>>>,
+    filled: Notify,
 }
 
-impl HostBackup {
-    pub(crate) fn new(rpc: Arc<RaftRpc>, catalog: Arc<SharedCatalog>) -> Self {
+struct Held<T> {
+    backup: u64,
+    until: Instant,
+    value: T,
+}
+
+impl<T> Slot<T> {
+    fn new() -> Self {
         Self {
-            rpc,
-            catalog,
-            current: Arc::default(),
+            held: Mutex::new(None),
+            filled: Notify::new(),
         }
     }
 
-    /// Begins a backup: commits nothing until [`Self::keep_states`]. The caller must run [`Self::expire`].
-    pub(crate) async fn pause(&self, number: u64, groups: Vec<Arc<Group>>) {
-        *self.current.lock() = None; // Its pause would keep this one from beginning.
+    fn fill(&self, backup: u64, time: Duration, value: T) {
+        *self.held.lock() = Some(Held {
+            backup,
+            until: Instant::now() + time,
+            value,
+        });
+        self.filled.notify_one();
+    }
+
+    /// Drops each value when its time is over, and the last one when `stop` is cancelled.
+    async fn expire(&self, stop: &CancellationToken) {
+        while !stop.is_cancelled() {
+            let now = Instant::now();
+            self.held.lock().take_if(|held| held.until <= now);
+            let until = self.held.lock().as_ref().map(|held| held.until);
+            let wait = timeout_at(until.unwrap_or(now + IDLE_MAX), self.filled.notified());
+            stop.run_until_cancelled(wait).await;
+        }
+        *self.held.lock() = None;
+    }
+}
+
+impl HostBackup {
+    /// The caller must run [`Self::expire`].
+    pub(crate) fn new(rpc: Arc<RaftRpc>, catalog: Arc<SharedCatalog>) -> Arc<Self> {
+        Arc::new(Self {
+            rpc,
+            catalog,
+            backup_pause: Slot::new(),
+            mark_pause: Slot::new(),
+            kept: Slot::new(),
+        })
+    }
+
+    /// Ends pauses and backups that no client uses any longer, and all of them when `stop` is cancelled.
+    pub(crate) async fn expire(self: Arc<Self>, stop: CancellationToken) {
+        tokio::join!(
+            self.backup_pause.expire(&stop),
+            self.mark_pause.expire(&stop),
+            self.kept.expire(&stop)
+        );
+    }
+
+    /// See [`crate::Odgm::back_up`]. `groups` are those that run on this host.
+    pub(crate) async fn step(
+        &self,
+        request: BackupRequest,
+        groups: Vec<Arc<Group>>,
+    ) -> Result<BackupStepResult, Problem> {
+        let number = request.backup;
+        let unknown = || Problem::not_run(Code::Invalid, "this step of a backup is unknown");
+        Ok(match request.step.ok_or_else(unknown)? {
+            BackupStep::Pause(_) => {
+                *self.kept.held.lock() = None;
+                self.pause(&self.backup_pause, number, groups).await
+            }
+            BackupStep::KeepStates(_) => {
+                let (kept, states) = self.end_pause(&self.backup_pause, number).await?;
+                self.kept.fill(number, IDLE_MAX, states);
+                BackupStepResult::Kept(kept)
+            }
+            BackupStep::ReadPiece(read) => {
+                BackupStepResult::Piece(self.read_piece(number, read).await?)
+            }
+            BackupStep::PauseForMark(_) => self.pause(&self.mark_pause, number, groups).await,
+            BackupStep::Mark(_) => {
+                BackupStepResult::Kept(self.end_pause(&self.mark_pause, number).await?.0)
+            }
+            BackupStep::ReadEntries(read) => {
+                let group = groups.into_iter().find(|group| group.id() == read.log);
+                let group =
+                    group.ok_or_else(|| unavailable("this host has no replica of the log"))?;
+                BackupStepResult::Entries(blocking(move || group.read_for_archive(&read)).await??)
+            }
+            BackupStep::PinEntries(pin) => {
+                self.rpc.archive_pin().set(&pin.archived);
+                BackupStepResult::Pinned(Empty {})
+            }
+        })
+    }
+
+    /// Commits nothing until [`Self::end_pause`].
+    async fn pause(
+        &self,
+        slot: &Slot<Pause>,
+        number: u64,
+        groups: Vec<Arc<Group>>,
+    ) -> BackupStepResult {
+        *slot.held.lock() = None; // The last pause would keep this one from beginning.
         let proposals = self.rpc.pause_proposals().await;
         let lead = |group: Arc<Group>| {
             let term = group.watch_leader().status().leading_term?;
-            Some(LedLog { group, term })
+            Some((group, term))
         };
         let pause = Pause {
             led: groups.into_iter().filter_map(lead).collect(),
             _proposals: proposals,
         };
-        let expires_at = Instant::now() + PAUSE_MAX;
-        *self.current.lock() = Some(Backup {
-            number,
-            expires_at,
-            stage: Stage::Paused(pause),
-        });
+        slot.fill(number, PAUSE_MAX, pause);
+        BackupStepResult::Paused(Empty {})
     }
 
-    /// Keeps the states of the logs that this host has led since the pause, which ends. The caller must run
-    /// [`Self::expire`].
+    /// Takes the states of the logs that this host has led since the pause, which ends.
     ///
     /// # Errors
     /// The pause has ended already; this host no longer leads one of the logs; a log is being split.
-    pub(crate) async fn keep_states(&self, number: u64) -> Result<KeptStates, Problem> {
-        let (states, views) = self.end_pause(number).await?;
-        *self.current.lock() = Some(Backup {
-            number,
-            expires_at: Instant::now() + IDLE_MAX,
-            stage: Stage::Kept(views),
-        });
-        Ok(states)
-    }
-
-    /// Like [`Self::keep_states`], but only reports the states.
-    pub(crate) async fn mark(&self, number: u64) -> Result<KeptStates, Problem> {
-        Ok(self.end_pause(number).await?.0)
-    }
-
     async fn end_pause(
         &self,
+        slot: &Slot<Pause>,
         number: u64,
-    ) -> Result<(KeptStates, BTreeMap<u64, StateView>), Problem> {
+    ) -> Result<(KeptStates, States), Problem> {
         let ended = || unavailable("the host has not paused, or the pause took too long");
-        let pause = self.take_pause(number).ok_or_else(ended)?;
-        let confirmed = timeout(
-            PAUSE_MAX,
-            try_join_all(pause.led.iter().map(LedLog::confirm_leadership)),
-        );
-        confirmed.await.map_err(|_| ended())??;
-        let states = pause
-            .led
-            .iter()
-            .map(LedLog::state)
-            .collect::<Result<Vec<_>, _>>()?;
+        let held = slot.held.lock().take_if(|held| held.backup == number);
+        let pause = held.ok_or_else(ended)?.value;
+        // No other host may have committed to these logs until now.
+        let groups = pause.led.iter().map(|(group, _)| group);
+        let confirmed = try_join_all(groups.map(|group| group.confirm_leadership()));
+        let confirmed = timeout(PAUSE_MAX, confirmed).await.map_err(|_| ended())?;
+        confirmed.map_err(|_| unavailable(OTHER_LEADER))?;
+        let mut logs = Vec::new();
+        let mut states = States::new();
+        for (group, term) in &pause.led {
+            let view = group.state().view();
+            let last = view.applied()?.last_applied.unwrap_or_default();
+            if last.term != *term {
+                return Err(unavailable(OTHER_LEADER));
+            }
+            logs.push(KeptState {
+                log: group.id(),
+                term: last.term,
+                index: last.index,
+            });
+            states.insert(group.id(), view);
+        }
         // Within the pause, so that backups and marks have the order of their times.
         let time_ms = now_ms();
-        let catalog = states.iter().find(|(kept, _)| kept.log == CATALOG_GROUP);
-        let catalog = catalog.map(|(_, view)| self.catalog_in(view)).transpose()?;
+        let catalog = states.get(&CATALOG_GROUP).map(|view| self.catalog_in(view));
         drop(pause);
         let catalog = catalog
-            .map(|content| kept_catalog(&content, time_ms))
+            .map(|content| kept_catalog(&content?, time_ms))
             .transpose()?;
-        let logs = states.iter().map(|(kept, _)| *kept).collect();
-        let views = states
-            .into_iter()
-            .map(|(kept, view)| (kept.log, view))
-            .collect();
-        Ok((KeptStates { logs, catalog }, views))
+        Ok((KeptStates { logs, catalog }, states))
     }
 
     /// The catalog that this state contains. It comes from memory: decoding a large one would take longer than a step may.
@@ -166,107 +239,30 @@ impl HostBackup {
     ///
     /// # Errors
     /// `not-found` if this host does not keep the state; `unavailable` if the database cannot be read.
-    pub(crate) async fn read_piece(
-        &self,
-        number: u64,
-        read: ReadPiece,
-    ) -> Result<StatePiece, Problem> {
-        let absent = || {
-            Problem::new(
-                Code::NotFound,
-                "the backup was replaced by another one, or has expired",
-            )
+    async fn read_piece(&self, number: u64, read: ReadPiece) -> Result<StatePiece, Problem> {
+        let Some(view) = self.kept_state(number, read.log) else {
+            let detail = "the backup was replaced by another one, or has expired";
+            return Err(Problem::new(Code::NotFound, detail));
         };
-        let view = self.kept_state(number, read.log).ok_or_else(absent)?;
-        let encode = move || -> Result<StatePiece, Problem> {
+        blocking(move || {
             let piece = view.read_backup_piece(&read.after)?;
-            let last_key = piece.last_key();
             let mut records = piece.encode_to_vec();
             if read.known == Digest::of(&records).as_bytes()[..] {
                 records.clear();
             }
             Ok(StatePiece {
                 records: records.into(),
-                last_key,
+                last_key: piece.last_key(),
             })
-        };
-        let piece = tokio::task::spawn_blocking(encode).await;
-        piece.map_err(|error| {
-            Problem::new(Code::Internal, format!("reading a backup failed: {error}"))
-        })?
-    }
-
-    /// Ends the backup when no client uses it any longer, or when `stop` is cancelled.
-    pub(crate) async fn expire(self, number: u64, stop: CancellationToken) {
-        while let Some(at) = self.expires_at(number).filter(|at| *at > Instant::now()) {
-            if stop.run_until_cancelled(sleep_until(at)).await.is_none() {
-                break;
-            }
-        }
-        drop(
-            self.current
-                .lock()
-                .take_if(|backup| backup.number == number),
-        );
-    }
-
-    fn expires_at(&self, number: u64) -> Option<Instant> {
-        let current = self.current.lock();
-        current
-            .as_ref()
-            .filter(|backup| backup.number == number)
-            .map(|backup| backup.expires_at)
-    }
-
-    fn take_pause(&self, number: u64) -> Option<Pause> {
-        match self
-            .current
-            .lock()
-            .take_if(|backup| backup.number == number)?
-            .stage
-        {
-            Stage::Paused(pause) => Some(pause),
-            Stage::Kept(_) => None,
-        }
+        })
+        .await?
     }
 
     fn kept_state(&self, number: u64, log: u64) -> Option<StateView> {
-        let mut current = self.current.lock();
-        let backup = current.as_mut().filter(|backup| backup.number == number)?;
-        let Stage::Kept(states) = &backup.stage else {
-            return None;
-        };
-        let state = states.get(&log)?.clone();
-        backup.expires_at = Instant::now() + IDLE_MAX;
-        Some(state)
-    }
-}
-
-impl LedLog {
-    /// Makes sure that no other host has committed to the log until now.
-    async fn confirm_leadership(&self) -> Result<(), Problem> {
-        let confirmed = self.group.confirm_leadership().await;
-        confirmed.map_err(|_| unavailable(OTHER_LEADER))
-    }
-
-    /// The state of the log.
-    fn state(&self) -> Result<(KeptState, StateView), Problem> {
-        let view = self.group.state().view();
-        let last = GroupState::applied_in(&view.view, view.space)?
-            .last_applied
-            .unwrap_or_default();
-        if last.term != self.term {
-            return Err(unavailable(OTHER_LEADER));
-        }
-        let log = self.group.id();
-        Ok((
-            KeptState {
-                log,
-                term: last.term,
-                index: last.index,
-            },
-            view,
-        ))
+        let mut held = self.kept.held.lock();
+        let held = held.as_mut().filter(|held| held.backup == number)?;
+        held.until = Instant::now() + IDLE_MAX;
+        held.value.get(&log).cloned()
     }
 }
 
@@ -292,21 +288,6 @@ fn kept_catalog(content: &CatalogContent, time_ms: u64) -> Result<KeptCatalog, P
     })
 }
 
-/// Reads committed entries for the archive, from one of these groups.
-///
-/// # Errors
-/// Those of [`Group::read_for_archive`]; `unavailable` if the log is not among them.
-pub(crate) async fn read_entries(
-    groups: Vec<Arc<Group>>,
-    read: ReadEntries,
-) -> Result<EntriesRead, Problem> {
-    let group = groups.into_iter().find(|group| group.id() == read.log);
-    let group = group.ok_or_else(|| unavailable("this host has no replica of the log"))?;
-    let entries = tokio::task::spawn_blocking(move || group.read_for_archive(&read)).await;
-    entries
-        .map_err(|error| Problem::new(Code::Internal, format!("reading a log failed: {error}")))?
-}
-
 fn unavailable(detail: &str) -> Problem {
-    Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun)
+    Problem::not_run(Code::Unavailable, detail)
 }

@@ -9,7 +9,6 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::OdgmError;
 use crate::raft::rpc_messages::Pair;
-use crate::raft::snapshot::Record;
 use crate::storage::StateView;
 
 /// The average size of a piece beyond [`PIECE_BYTES_MIN`].
@@ -18,8 +17,6 @@ const PIECE_BYTES: u64 = 512 * 1024;
 const PIECE_BYTES_MIN: usize = 128 * 1024;
 /// A piece ends at the latest with the record that reaches this size.
 const PIECE_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// Size of the records that are read at once.
-const READ_BYTES: usize = 128 * 1024;
 
 /// Records of a state in key order. They are in backups: tags never change.
 #[derive(Clone, PartialEq, Message)]
@@ -41,30 +38,16 @@ impl BackupPiece {
 impl StateView {
     /// Reads the piece that begins after the key `after`, or the first one if that is empty. Blocks.
     pub(crate) fn read_backup_piece(&self, after: &[u8]) -> Result<BackupPiece, OdgmError> {
-        let mut piece = BackupPiece::default();
-        let mut bytes = 0;
-        let mut last_key = Bytes::copy_from_slice(after);
-        loop {
-            let after = (!last_key.is_empty()).then_some(&*last_key);
-            let records = self.read(after, READ_BYTES)?;
-            if records.is_empty() {
-                return Ok(piece);
-            }
-            for Record { key, value } in records {
-                let record_bytes = key.len() + value.len();
-                bytes += record_bytes;
-                let is_last = bytes >= PIECE_BYTES_MAX
-                    || (bytes >= PIECE_BYTES_MIN && ends_piece(&key, record_bytes));
-                piece.records.push(Pair {
-                    key: key.into(),
-                    value: value.into(),
-                });
-                if is_last {
-                    return Ok(piece);
-                }
-            }
-            last_key = piece.last_key();
-        }
+        let mut total = 0;
+        let mut is_complete = false;
+        let records = self.read_while(after, |key, bytes| {
+            let fits = !is_complete;
+            total += bytes;
+            is_complete =
+                total >= PIECE_BYTES_MAX || (total >= PIECE_BYTES_MIN && ends_piece(key, bytes));
+            fits
+        })?;
+        Ok(BackupPiece { records })
     }
 }
 

@@ -8,6 +8,7 @@ use oprc_types::id::NodeId;
 use oprc_types::wire::{PeerOperation, SendState};
 use tokio::time::{Instant, timeout};
 
+use super::verification_state::end_quarantine;
 use crate::cluster::peers::peer_client::PeerClient;
 use crate::raft::Group;
 
@@ -24,7 +25,7 @@ pub(super) async fn repair(group: &Arc<Group>, peers: &PeerClient) {
             "no other replica is left to repair this one with: it serves the state that it has"
         );
         // A failed write has poisoned the host.
-        let _ = group.state().end_quarantine();
+        let _ = end_quarantine(group.state());
     } else if group.is_leader() {
         hand_over(group, me).await;
     } else if let Some(leader) = group.leader().map(NodeId) {
@@ -57,7 +58,7 @@ pub(super) fn end_quarantine_of_last_replica(group: &Group, me: NodeId) {
             "an operator trusts this quarantined replica: it serves again"
         );
         // A failed write has poisoned the host.
-        let _ = group.state().end_quarantine();
+        let _ = end_quarantine(group.state());
     }
 }
 

@@ -1,4 +1,4 @@
-//! This replica's part in the verification of its group (see `crate::maintenance`).
+//! This replica's part in the verification of its group (see [`super::replica_verification`]).
 //!
 //! When an entry begins a verification, the replica computes the checksum of its state after this entry. When another
 //! entry records the result, the replica compares its checksum with the right one. If they differ, it is
@@ -13,12 +13,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use oprc_types::wire::Verification;
+use oprc_types::wire::{ChecksumRead, Verification};
 use parking_lot::Mutex;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use super::state_checksum;
+use super::verification_state::{begin_quarantine, is_independent};
 use crate::storage::GroupState;
 use crate::storage::key_layout::KeySpace;
 
@@ -46,39 +47,13 @@ struct OwnChecksum {
     begun: BegunVerification,
     /// The generation that the state belongs to.
     space: KeySpace,
-    checksum: ChecksumState,
+    checksum: ChecksumRead,
     /// The checksum of the right state, when it is known.
     right: Option<u64>,
     /// The result of the verification is recorded.
     is_ended: bool,
     /// Cancels the computation if another verification begins.
     _computation: DropGuard,
-}
-
-/// How far a replica is with the checksum after an entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ChecksumState {
-    /// The entry is not applied yet. `applied` is the last one that is.
-    Unapplied { applied: u64 },
-    /// The checksum is not computed yet.
-    Pending,
-    Computed {
-        checksum: u64,
-        /// See [`oprc_types::wire::ReplicaChecksum::is_independent`].
-        is_independent: bool,
-    },
-    /// The replica will not have it.
-    Absent,
-}
-
-impl OwnChecksum {
-    /// Whether the state is known to be wrong.
-    fn differs(&self) -> bool {
-        match (self.checksum, self.right) {
-            (ChecksumState::Computed { checksum, .. }, Some(right)) => checksum != right,
-            _ => false,
-        }
-    }
 }
 
 impl ReplicaVerifier {
@@ -99,7 +74,7 @@ impl ReplicaVerifier {
         *self.latest.lock() = Some(OwnChecksum {
             begun,
             space: view.space,
-            checksum: ChecksumState::Pending,
+            checksum: pending(None),
             right: None,
             is_ended: false,
             _computation: computation.clone().drop_guard(),
@@ -107,66 +82,57 @@ impl ReplicaVerifier {
         let verifier = self.clone();
         self.tasks.spawn(async move {
             // If the database cannot be read, there will be no checksum either.
-            let is_independent = view.is_independent().unwrap_or(false);
-            match state_checksum::compute(view, computation).await {
-                Ok(Some(checksum)) => {
-                    verifier.finish(
-                        begun,
-                        ChecksumState::Computed {
-                            checksum,
-                            is_independent,
-                        },
-                    );
-                }
-                Ok(None) => {} // cancelled
-                Err(error) => {
-                    tracing::error!(%error, "cannot compute the checksum of a replica");
-                    verifier.finish(begun, ChecksumState::Absent);
-                }
+            let is_independent = is_independent(&view).unwrap_or(false);
+            let checksum = state_checksum::compute(view, computation).await;
+            if let Err(error) = &checksum {
+                tracing::error!(%error, "cannot compute the checksum of a replica");
             }
+            verifier.update(begun.index, |own| {
+                own.checksum.checksum = checksum.ok().flatten();
+                own.checksum.is_independent = is_independent;
+                own.checksum.is_pending = false;
+            });
         });
-    }
-
-    /// Records the checksum that was computed.
-    fn finish(&self, begun: BegunVerification, checksum: ChecksumState) {
-        let mut latest = self.latest.lock();
-        let Some(own) = latest.as_mut().filter(|own| own.begun == begun) else {
-            return;
-        };
-        own.checksum = checksum;
-        self.quarantine_if_different(own);
     }
 
     /// Records the result of a verification.
     pub(crate) fn end(&self, result: &Verification) {
-        let mut latest = self.latest.lock();
-        let Some(own) = latest
-            .as_mut()
-            .filter(|own| own.begun.index == result.index)
-        else {
-            return;
-        };
-        own.right = result.right_checksum();
-        own.is_ended = true;
-        self.quarantine_if_different(own);
+        self.update(result.index, |own| {
+            own.right = result.right_checksum();
+            own.is_ended = true;
+        });
     }
 
-    fn quarantine_if_different(&self, own: &OwnChecksum) {
+    /// Adds to what is known of the verification after the entry `index`, unless another one has begun. Quarantines the replica
+    /// as soon as its own checksum and the right one are known and differ. Either can be known first.
+    fn update(&self, index: u64, change: impl FnOnce(&mut OwnChecksum)) {
+        let mut latest = self.latest.lock();
+        let Some(own) = latest.as_mut().filter(|own| own.begun.index == index) else {
+            return;
+        };
+        change(own);
+        let both = own.checksum.checksum.zip(own.right);
+        let differs = both.is_some_and(|(own, right)| own != right);
         // A failed write has poisoned the host.
-        if own.differs()
-            && self
-                .state
-                .begin_quarantine(own.space, own.begun.index)
-                .unwrap_or(false)
-        {
+        if differs && begin_quarantine(&self.state, own.space, index).unwrap_or(false) {
             tracing::error!(
                 group = own.space.group,
-                index = own.begun.index,
+                index,
                 "the state of this replica differs from that of most others: it serves no requests until it is rebuilt"
             );
             let db = self.state.db().clone();
-            let flush = tokio::task::spawn_blocking(move || db.flush_through(db.sequence()));
-            self.tasks.spawn(flush);
+            let flush = move || db.flush_through(db.sequence());
+            self.tasks.spawn_blocking(flush);
+        }
+    }
+
+    /// The checksum of this replica's state after the entry `index`. `applied` is the last applied entry.
+    pub(crate) fn checksum_after(&self, index: u64, applied: u64) -> ChecksumRead {
+        match &*self.latest.lock() {
+            Some(own) if own.begun.index == index => own.checksum,
+            // A quarantined replica applies no further entry.
+            _ if applied < index && self.state.quarantined_at().is_none() => pending(Some(applied)),
+            _ => ChecksumRead::default(),
         }
     }
 
@@ -182,18 +148,6 @@ impl ReplicaVerifier {
     /// The index of the entry that began the latest verification.
     pub(crate) fn latest(&self) -> Option<u64> {
         self.latest.lock().as_ref().map(|own| own.begun.index)
-    }
-
-    /// The checksum of this replica's state after the entry `index`. `applied` is the last applied entry.
-    pub(crate) fn checksum_after(&self, index: u64, applied: u64) -> ChecksumState {
-        match &*self.latest.lock() {
-            Some(own) if own.begun.index == index => own.checksum,
-            // A quarantined replica applies no further entry.
-            _ if applied < index && self.state.quarantined_at().is_none() => {
-                ChecksumState::Unapplied { applied }
-            }
-            _ => ChecksumState::Absent,
-        }
     }
 
     /// Demands a verification that begins after the entry `last`, which is the last one in the log. Returns the least
@@ -222,6 +176,15 @@ impl ReplicaVerifier {
         self.stop.cancel();
         self.tasks.close();
         self.tasks.wait().await;
+    }
+}
+
+/// A checksum that is yet to come: it is being computed, or the replica has only applied the entries up to `applied_index`.
+pub(super) fn pending(applied_index: Option<u64>) -> ChecksumRead {
+    ChecksumRead {
+        is_pending: true,
+        applied_index,
+        ..ChecksumRead::default()
     }
 }
 

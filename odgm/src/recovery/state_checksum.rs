@@ -4,17 +4,18 @@
 //! time: marks of orphaned fields, and fields that do not belong to the current generation of their object. The last
 //! applied entry, the mark of a quarantine and the position of an installed snapshot are left out too.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use prost::Message as _;
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::commit::Head;
-use crate::error::OdgmError;
-use crate::raft::snapshot::{Record, split_key};
+use crate::error::{OdgmError, blocking};
+use crate::raft::rpc_messages::Pair;
+use crate::raft::snapshot::split_key;
 use crate::storage::StateView;
 use crate::storage::state_key::StateKey;
 
@@ -38,64 +39,27 @@ pub(crate) async fn compute(
     let Some(_permit) = stop.run_until_cancelled(PERMITS.acquire()).await else {
         return Ok(None);
     };
-    let start = Instant::now();
-    let group = view.space.group;
-    let mut scan = Scan {
-        view,
-        after: None,
-        read_bytes: 0,
-        checksum: StateChecksum::default(),
-    };
-    loop {
-        let scanned = tokio::task::spawn_blocking(move || scan.next_piece()).await;
-        scan = match scanned
-            .map_err(|error| OdgmError::raft("compute the checksum", group, error))??
-        {
-            ScanStep::More(next) => next,
-            ScanStep::Done(checksum) => return Ok(Some(checksum)),
-        };
-        let earliest =
-            Duration::from_millis((scan.read_bytes * 1000 / BYTES_PER_SECOND_MAX) as u64);
-        if stop
-            .run_until_cancelled(tokio::time::sleep_until(start + earliest))
-            .await
-            .is_none()
-        {
-            return Ok(None);
+    blocking(move || {
+        let start = Instant::now();
+        let mut checksum = StateChecksum::default();
+        let mut after: Option<Bytes> = None;
+        let mut read_bytes = 0;
+        while !stop.is_cancelled() {
+            let records = view.read(after.as_deref(), PIECE_BYTES)?;
+            if records.is_empty() {
+                return Ok(Some(checksum.hash.digest()));
+            }
+            for record in records {
+                read_bytes += record.key.len() + record.value.len();
+                checksum.add(&record);
+                after = Some(record.key);
+            }
+            let earliest = Duration::from_millis((read_bytes * 1000 / BYTES_PER_SECOND_MAX) as u64);
+            std::thread::sleep(earliest.saturating_sub(start.elapsed()));
         }
-    }
-}
-
-/// A computation in progress.
-struct Scan {
-    view: StateView,
-    /// The last key that was read.
-    after: Option<Vec<u8>>,
-    read_bytes: usize,
-    checksum: StateChecksum,
-}
-
-enum ScanStep {
-    More(Scan),
-    Done(u64),
-}
-
-impl Scan {
-    /// Reads and adds the next piece. Blocks.
-    fn next_piece(mut self) -> Result<ScanStep, OdgmError> {
-        let mut records = self.view.read(self.after.as_deref(), PIECE_BYTES)?;
-        for record in &records {
-            self.read_bytes += record.key.len() + record.value.len();
-            self.checksum.add(record);
-        }
-        match records.pop() {
-            Some(last) => Ok(ScanStep::More(Self {
-                after: Some(last.key),
-                ..self
-            })),
-            None => Ok(ScanStep::Done(self.checksum.hash.digest())),
-        }
-    }
+        Ok(None)
+    })
+    .await?
 }
 
 /// The checksum of the records so far, in key order.
@@ -110,7 +74,7 @@ struct StateChecksum {
 
 impl StateChecksum {
     /// Adds a record, unless it is local to the replica.
-    fn add(&mut self, record: &Record) {
+    fn add(&mut self, record: &Pair) {
         let (partition, key) = split_key(&record.key);
         if partition != self.partition {
             self.partition = partition;

@@ -5,97 +5,70 @@
 
 use prost::Message as _;
 use rocksdb::WriteBatch;
-use tokio::sync::watch;
 
 use crate::error::OdgmError;
-use crate::storage::database_snapshot::DatabaseSnapshot;
-use crate::storage::group_state::{GroupState, decode, get};
 use crate::storage::key_layout::KeySpace;
 use crate::storage::records::{NumberRecord, VerificationRecord};
+use crate::storage::{GroupState, StateView};
 
-const LAST_VERIFICATION: &str = "the last verification";
+/// The last verification that has ended.
+pub(crate) fn last_verification(
+    state: &GroupState,
+) -> Result<Option<VerificationRecord>, OdgmError> {
+    state.db().newest().get(&state.space().verification())
+}
 
-impl GroupState {
-    /// The last verification that has ended.
-    pub(crate) fn last_verification(&self) -> Result<Option<VerificationRecord>, OdgmError> {
-        get(&self.db, &self.space().verification(), LAST_VERIFICATION)
-    }
+/// Adds the result of a verification to the batch of its entry.
+pub(crate) fn put_verification(
+    state: &GroupState,
+    batch: &mut WriteBatch,
+    record: &VerificationRecord,
+) {
+    batch.put(state.space().verification(), record.encode_to_vec());
+}
 
-    /// Adds the result of a verification to the batch of its entry.
-    pub(crate) fn put_verification(&self, batch: &mut WriteBatch, record: &VerificationRecord) {
-        batch.put(self.space().verification(), record.encode_to_vec());
-    }
+/// See [`oprc_types::wire::ReplicaChecksum::is_independent`].
+pub(super) fn is_independent(state: &StateView) -> Result<bool, OdgmError> {
+    let source = state.view.source();
+    let last: Option<VerificationRecord> = source.get(&state.space.verification())?;
+    let installed: Option<NumberRecord> = source.get(&state.space.installed_snapshot())?;
+    Ok(last.map_or(0, |last| last.equal_at) > installed.map_or(0, |installed| installed.value))
+}
 
-    /// See [`oprc_types::wire::ReplicaChecksum::is_independent`].
-    pub(crate) fn is_independent_in(
-        snapshot: &DatabaseSnapshot,
-        space: KeySpace,
-    ) -> Result<bool, OdgmError> {
-        let read = |key| {
-            snapshot
-                .view()
-                .get_pinned(key)
-                .map_err(OdgmError::database("read the state"))
-        };
-        let last: Option<VerificationRecord> = read(space.verification())?
-            .map(|bytes| decode(&bytes, LAST_VERIFICATION))
-            .transpose()?;
-        let installed: Option<NumberRecord> = read(space.installed_snapshot())?
-            .map(|bytes| decode(&bytes, "a snapshot's end"))
-            .transpose()?;
-        Ok(last.map_or(0, |last| last.equal_at) > installed.map_or(0, |installed| installed.value))
-    }
-
-    /// Follows the quarantine: the index of the entry after which the state differed, or `None`.
-    pub(crate) fn watch_quarantine(&self) -> watch::Receiver<Option<u64>> {
-        self.quarantine.subscribe()
-    }
-
-    /// The index of the entry after which the state differed, if the replica is quarantined.
-    pub(crate) fn quarantined_at(&self) -> Option<u64> {
-        *self.quarantine.borrow()
-    }
-
-    /// Quarantines the replica, because the state in `space` differed after the entry `index`. The mark becomes
-    /// durable with the next flush. Returns `false` if the replica is quarantined already, or if a snapshot has
-    /// replaced the state.
-    pub(crate) fn begin_quarantine(&self, space: KeySpace, index: u64) -> Result<bool, OdgmError> {
-        let has_begun = self.quarantine.send_if_modified(|quarantine| {
-            // `activate` changes the generation first, and then reads the mark of the new one.
-            let begins = quarantine.is_none() && self.space() == space;
-            if begins {
-                *quarantine = Some(index);
-            }
-            begins
-        });
-        if has_begun {
-            let mut batch = WriteBatch::default();
-            batch.put(
-                space.quarantine(),
-                NumberRecord { value: index }.encode_to_vec(),
-            );
-            self.db.write(batch)?;
-            self.db.counters.quarantines.increment();
+/// Quarantines the replica, because the state in `space` differed after the entry `index`. The mark becomes
+/// durable with the next flush. Returns `false` if the replica is quarantined already, or if a snapshot has
+/// replaced the state.
+pub(crate) fn begin_quarantine(
+    state: &GroupState,
+    space: KeySpace,
+    index: u64,
+) -> Result<bool, OdgmError> {
+    let has_begun = state.quarantine.send_if_modified(|quarantine| {
+        // `activate` changes the generation first, and then reads the mark of the new one.
+        let begins = quarantine.is_none() && state.space() == space;
+        if begins {
+            *quarantine = Some(index);
         }
-        Ok(has_begun)
-    }
-
-    /// Ends the quarantine without another state.
-    pub(crate) fn end_quarantine(&self) -> Result<(), OdgmError> {
+        begins
+    });
+    if has_begun {
         let mut batch = WriteBatch::default();
-        batch.delete(self.space().quarantine());
-        self.db.write(batch)?;
-        self.load_quarantine()
+        batch.put(
+            space.quarantine(),
+            NumberRecord { value: index }.encode_to_vec(),
+        );
+        state.db().write(batch)?;
+        state.db().counters.quarantines.increment();
     }
+    Ok(has_begun)
+}
 
-    /// Reads the mark of the current generation.
-    pub(crate) fn load_quarantine(&self) -> Result<(), OdgmError> {
-        let mark: Option<NumberRecord> = get(&self.db, &self.space().quarantine(), "a quarantine")?;
-        let mark = mark.map(|mark| mark.value);
-        self.quarantine
-            .send_if_modified(|quarantine| std::mem::replace(quarantine, mark) != mark);
-        Ok(())
-    }
+/// Ends the quarantine without another state.
+pub(super) fn end_quarantine(state: &GroupState) -> Result<(), OdgmError> {
+    let mut batch = WriteBatch::default();
+    batch.delete(state.space().quarantine());
+    state.db().write(batch)?;
+    state.load_quarantine()
 }
 
 #[cfg(test)]
@@ -103,21 +76,19 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use rocksdb::WriteBatch;
 
+    use super::*;
     use crate::storage::records::{AppliedRecord, LogIdRecord, VerificationRecord};
-    use crate::storage::{DatabaseSnapshot, GroupState};
     use crate::testing::TestDataDir;
 
     #[test]
     fn replica_is_independent_from_an_equal_verification_until_it_gets_a_snapshot() {
         let dir = TestDataDir::new();
         let group = dir.group(1);
-        let is_independent = || {
-            GroupState::is_independent_in(&DatabaseSnapshot::take(group.db()), group.space())
-                .unwrap()
-        };
+        let is_independent = || is_independent(&group.view()).unwrap();
         let record_equal_at = |equal_at| {
             let mut batch = WriteBatch::default();
-            group.put_verification(
+            put_verification(
+                &group,
                 &mut batch,
                 &VerificationRecord {
                     equal_at,
@@ -148,9 +119,9 @@ mod tests {
     fn quarantine_outlasts_a_crash_and_ends_with_another_state() {
         let dir = TestDataDir::new();
         let group = dir.group(1);
-        assert!(group.begin_quarantine(group.space(), 5).unwrap());
+        assert!(begin_quarantine(&group, group.space(), 5).unwrap());
         assert!(
-            !group.begin_quarantine(group.space(), 6).unwrap(),
+            !begin_quarantine(&group, group.space(), 6).unwrap(),
             "it is quarantined already"
         );
         dir.store
@@ -174,7 +145,7 @@ mod tests {
             .unwrap();
         assert_eq!(group.quarantined_at(), None);
         assert!(
-            !group.begin_quarantine(replaced, 5).unwrap(),
+            !begin_quarantine(&group, replaced, 5).unwrap(),
             "that state was replaced"
         );
         drop(group);

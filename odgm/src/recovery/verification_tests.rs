@@ -17,6 +17,7 @@ use rocksdb::WriteBatch;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::verification_state::begin_quarantine;
 use crate::commit::{Change, Commit, CommitReply};
 use crate::config::{JoinConfig, OdgmConfig};
 use crate::node::Odgm;
@@ -357,7 +358,7 @@ async fn only_replica_of_a_group_ends_its_quarantine() {
     );
     let partition = odgm.partitions()[0].clone();
     let state = partition.raft().state().clone();
-    assert!(state.begin_quarantine(state.space(), 5).unwrap());
+    assert!(begin_quarantine(&state, state.space(), 5).unwrap());
     until("the replica serves again", || {
         state.quarantined_at().is_none() && partition.leader_term().is_ok()
     })
@@ -431,7 +432,7 @@ async fn quarantined_replica_serves_again_if_the_trusted_one_is_lost_and_an_oper
     cluster.network.isolate(lost.node_id());
     for host in &rest {
         let state = host.partition(group).unwrap().raft().state().clone();
-        assert!(state.begin_quarantine(state.space(), 5).unwrap());
+        assert!(begin_quarantine(&state, state.space(), 5).unwrap());
     }
     let end = Instant::now() + TIMEOUT;
     while rest

@@ -89,6 +89,25 @@ impl GroupState {
         Ok(state)
     }
 
+    /// Follows the quarantine: the index of the entry after which the state differed, or `None`.
+    pub(crate) fn watch_quarantine(&self) -> watch::Receiver<Option<u64>> {
+        self.quarantine.subscribe()
+    }
+
+    /// The index of the entry after which the state differed, if the replica is quarantined.
+    pub(crate) fn quarantined_at(&self) -> Option<u64> {
+        *self.quarantine.borrow()
+    }
+
+    /// Reads the mark of a quarantine in the current generation.
+    pub(crate) fn load_quarantine(&self) -> Result<(), OdgmError> {
+        let mark: Option<NumberRecord> = self.db.newest().get(&self.space().quarantine())?;
+        let mark = mark.map(|mark| mark.value);
+        self.quarantine
+            .send_if_modified(|quarantine| std::mem::replace(quarantine, mark) != mark);
+        Ok(())
+    }
+
     pub(crate) fn db(&self) -> &Arc<StateDb> {
         &self.db
     }

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use oprc_types::catalog::NodeState;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::catalog::{Node, NodeState};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{
-    BootstrapVote, ChecksumRead, LeaveGroup, PeerOperation, PeerRequest, PeerResponse, PeerResult,
-    ReadChecksum, SendState,
+    LeaveGroup, PeerOperation, PeerRequest, PeerResponse, PeerResult, SendState,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -19,7 +18,6 @@ use crate::partition::group_command::run_command;
 use crate::partition::local_partitions::LocalPartitions;
 use crate::partition::problems::{not_leader, read_failed};
 use crate::raft::{Command, Group, RaftRpc};
-use crate::recovery::replica_verifier::ChecksumState;
 use crate::storage::cluster_identity::ClusterIdentity;
 
 /// The parts of the host that handle requests.
@@ -47,23 +45,15 @@ impl PeerRequests {
         self.check_cluster(&request)?;
         self.check_removed(request.from)?;
         self.check_rollback(&request)?;
-        let unknown = || {
-            Problem::new(
-                Code::Invalid,
-                "this host does not know this kind of request",
-            )
-            .with_execution(Execution::NotRun)
-        };
+        let unknown = || Problem::not_run(Code::Invalid, "this host does not know this request");
         let result = match request.operation.ok_or_else(unknown)? {
             PeerOperation::Hello(_) => PeerResult::Greeting(self.identity.greeting()),
-            PeerOperation::Pledge(BootstrapVote {
-                attempt,
-                withdraw: false,
-            }) => PeerResult::Greeting(self.identity.pledge(request.from, attempt)?),
-            PeerOperation::Pledge(BootstrapVote {
-                attempt,
-                withdraw: true,
-            }) => PeerResult::Greeting(self.identity.withdraw_pledge(request.from, attempt)?),
+            PeerOperation::Pledge(vote) if vote.withdraw => {
+                PeerResult::Greeting(self.identity.withdraw_pledge(request.from, vote.attempt)?)
+            }
+            PeerOperation::Pledge(vote) => {
+                PeerResult::Greeting(self.identity.pledge(request.from, vote.attempt)?)
+            }
             PeerOperation::Propose(propose) => {
                 PeerResult::Proposed(self.catalog.run_for_peer(&propose, deadline).await?)
             }
@@ -73,7 +63,9 @@ impl PeerRequests {
             PeerOperation::Leave(leave) => {
                 PeerResult::Leave(self.leave_group(request.from, leave, deadline).await?)
             }
-            PeerOperation::ReadChecksum(read) => PeerResult::Checksum(self.read_checksum(read)?),
+            PeerOperation::ReadChecksum(read) => {
+                PeerResult::Checksum(self.group(read.group)?.checksum_after(read.index))
+            }
             PeerOperation::SendState(send) => {
                 PeerResult::Sending(self.send_state(NodeId(request.from), send).await?)
             }
@@ -98,7 +90,7 @@ impl PeerRequests {
         if self.last_foreign_host.swap(request.from, Ordering::Relaxed) != request.from {
             tracing::warn!(%detail, "rejected a host of another cluster");
         }
-        let denied = Problem::new(Code::Denied, detail).with_execution(Execution::NotRun);
+        let denied = Problem::not_run(Code::Denied, detail);
         Err(denied
             .hint("give each cluster its own --cluster name, or start with an empty data directory to join"))
     }
@@ -107,14 +99,11 @@ impl PeerRequests {
     /// receives the catalog.
     fn check_removed(&self, node: u64) -> Result<(), Problem> {
         let view = self.catalog.view();
-        if view
-            .node(NodeId(node))
-            .is_none_or(|node| node.state() != NodeState::Removed)
-        {
+        if view.node(NodeId(node)).map(Node::state) != Some(NodeState::Removed) {
             return Ok(());
         }
         let detail = format!("host {} was removed from this cluster", NodeId(node));
-        let removed = Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun);
+        let removed = Problem::not_run(Code::Conflict, detail);
         Err(removed.hint("start it with an empty data directory, so that it joins as a new host"))
     }
 
@@ -147,29 +136,6 @@ impl PeerRequests {
         self.partitions.group(group).ok_or_else(|| not_leader(None))
     }
 
-    fn read_checksum(&self, read: ReadChecksum) -> Result<ChecksumRead, Problem> {
-        Ok(match self.group(read.group)?.checksum_after(read.index) {
-            ChecksumState::Unapplied { applied } => ChecksumRead {
-                is_pending: true,
-                applied_index: Some(applied),
-                ..ChecksumRead::default()
-            },
-            ChecksumState::Pending => ChecksumRead {
-                is_pending: true,
-                ..ChecksumRead::default()
-            },
-            ChecksumState::Computed {
-                checksum,
-                is_independent,
-            } => ChecksumRead {
-                checksum: Some(checksum),
-                is_independent,
-                ..ChecksumRead::default()
-            },
-            ChecksumState::Absent => ChecksumRead::default(),
-        })
-    }
-
     /// Begins to send the state of a group to `node`, if this host leads the group.
     async fn send_state(&self, node: NodeId, send: SendState) -> Result<SendState, Problem> {
         let group = self.group(send.group)?;
@@ -194,14 +160,8 @@ impl PeerRequests {
         leave: LeaveGroup,
         deadline: Instant,
     ) -> Result<LeaveGroup, Problem> {
-        let group = self
-            .partitions
-            .group(leave.group)
-            .ok_or_else(|| not_leader(None))?;
-        let late = || {
-            Problem::new(Code::NoQuorum, "the leadership was not confirmed in time")
-                .with_execution(Execution::NotRun)
-        };
+        let group = self.group(leave.group)?;
+        let late = || Problem::not_run(Code::NoQuorum, "the leadership was not confirmed in time");
         let confirmed = timeout_at(deadline, group.confirm_leadership()).await;
         confirmed
             .map_err(|_| late())?
@@ -218,7 +178,7 @@ impl PeerRequests {
                 NodeId(node),
                 leave.group
             );
-            return Err(Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun));
+            return Err(Problem::not_run(Code::Conflict, detail));
         }
         Ok(leave)
     }

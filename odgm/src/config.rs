@@ -16,6 +16,17 @@ pub enum JoinConfig {
     Join,
 }
 
+impl JoinConfig {
+    /// The number of hosts that found the cluster together; 0 if this host is not among them.
+    pub(crate) fn founders(self) -> u32 {
+        match self {
+            Self::Alone => 1,
+            Self::Expect(hosts) => hosts.max(1),
+            Self::Join => 0,
+        }
+    }
+}
+
 /// Settings of [`crate::Odgm::open`].
 #[derive(Debug, Clone)]
 pub struct OdgmConfig {

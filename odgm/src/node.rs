@@ -20,9 +20,9 @@ use tokio_util::task::TaskTracker;
 use crate::catalog::CATALOG_GROUP;
 use crate::catalog::client::Catalog;
 use crate::cluster::bootstrap::{Bootstrap, join_cluster, wait_for_rejection};
-use crate::cluster::leadership_drain::{LedGroup, drain};
+use crate::cluster::leadership_drain::{drain, led_groups};
 use crate::cluster::peers::peer_requests::PeerRequests;
-use crate::error::OdgmError;
+use crate::error::{OdgmError, blocking};
 use crate::messaging::relay::while_leading;
 use crate::partition::handle::Partition;
 use crate::partition::leadership::HostLeaderships;
@@ -50,27 +50,6 @@ pub struct Odgm {
     /// Cancelled when the host hands over its groups for good.
     pub(crate) drains: CancellationToken,
     pub(crate) stop: CancellationToken,
-}
-
-/// All groups on this host.
-pub(crate) fn led_groups(
-    catalog_group: &Arc<Group>,
-    partitions: &LocalPartitions,
-) -> Vec<LedGroup> {
-    let catalog = LedGroup {
-        group: catalog_group.clone(),
-        partition: None,
-    };
-    // One partition of each log: it can pause the log.
-    let mut by_log = BTreeMap::new();
-    for partition in partitions.all() {
-        by_log.entry(partition.raft().id()).or_insert(partition);
-    }
-    let led = |partition: Arc<Partition>| LedGroup {
-        group: partition.raft().clone(),
-        partition: Some(partition),
-    };
-    by_log.into_values().map(led).chain([catalog]).collect()
 }
 
 impl Odgm {
@@ -117,9 +96,7 @@ impl Odgm {
                 return Ok(());
             }
             tokio::select! {
-                changed = leadership.changed() => {
-                    changed.map_err(|error| OdgmError::raft("lead the log", CATALOG_GROUP, error))?;
-                }
+                Ok(()) = leadership.changed() => {}
                 Ok(()) = halted.changed() => {}
                 _ = poisoned.wait_for(Option::is_some) => return self.context.poison.check(),
             }
@@ -166,13 +143,8 @@ impl Odgm {
             view.node(me)
                 .is_some_and(|node| node.state() == NodeState::Removed)
         };
-        let removed_in_catalog = async {
-            if views.wait_for(is_removed).await.is_err() {
-                std::future::pending::<()>().await;
-            }
-        };
         tokio::select! {
-            () = removed_in_catalog => "this host was removed from its cluster".to_owned(),
+            true = async { views.wait_for(is_removed).await.is_ok() } => "this host was removed from its cluster".to_owned(),
             reason = wait_for_rejection(&self.bootstrap) => reason,
         }
     }
@@ -250,18 +222,9 @@ impl Odgm {
 
     /// The error of a partition whose group has halted on this host.
     pub fn halted(&self, group: u64) -> Option<Problem> {
-        let log = self
-            .catalog
-            .view()
-            .partition(group)
-            .map_or(group, |info| info.log);
-        let reason = self
-            .context
-            .poison
-            .watch_halted()
-            .borrow()
-            .get(&log)
-            .cloned()?;
+        let view = self.catalog.view();
+        let log = view.partition(group).map_or(group, |info| info.log);
+        let reason = self.halted_groups().remove(&log)?;
         Some(Problem::from(OdgmError::Halted { group, reason }).with_execution(Execution::NotRun))
     }
 
@@ -275,16 +238,15 @@ impl Odgm {
         &self,
         trusted: Option<TrustedReplica>,
     ) -> Result<BegunVerifications, Problem> {
-        let items = begin_verification(self.running_groups(), trusted, self.node_id()).await?;
+        let items =
+            begin_verification(self.partitions.running_groups(), trusted, self.node_id()).await?;
         Ok(BegunVerifications { items })
     }
 
     /// The last verification of each group that this host leads, the catalog's included.
     pub fn verifications(&self) -> Vec<Verification> {
-        let led = self
-            .running_groups()
-            .into_iter()
-            .filter(|group| group.is_leader());
+        let groups = self.partitions.running_groups();
+        let led = groups.iter().filter(|group| group.is_leader());
         // If the database cannot be read, the host reports that by other means.
         let records = led.filter_map(|group| last_verification(group.state()).ok().flatten());
         records.map(|record| record.result).collect()
@@ -300,10 +262,8 @@ impl Odgm {
                 index,
             })
         };
-        self.running_groups()
-            .into_iter()
-            .filter_map(quarantined)
-            .collect()
+        let groups = self.partitions.running_groups();
+        groups.into_iter().filter_map(quarantined).collect()
     }
 
     /// Follows the replicas that do not catch up, in the groups that this host leads.
@@ -322,16 +282,11 @@ impl Odgm {
     /// `unavailable` if the backup must begin again; `not-found` for a state that this host does not keep; `conflict` for
     /// entries that it does not have.
     pub async fn back_up(&self, request: BackupRequest) -> Result<BackupResult, Problem> {
-        let result = Some(self.backup.step(request, self.running_groups()).await?);
+        let mut groups = self.partitions.running_groups();
+        // A new log has nothing to back up before it gets its partitions.
+        groups.retain(|group| group.id() == CATALOG_GROUP || !group.partitions().is_empty());
+        let result = Some(self.backup.step(request, groups).await?);
         Ok(BackupResult { result })
-    }
-
-    /// The groups on this host that have not halted.
-    fn running_groups(&self) -> Vec<Arc<Group>> {
-        let groups = led_groups(&self.catalog_group, &self.partitions)
-            .into_iter()
-            .map(|led| led.group);
-        groups.filter(|group| !group.poison().is_halted()).collect()
     }
 
     /// Statistics of the log since the start.
@@ -359,7 +314,7 @@ impl Odgm {
     /// Returns how many groups this host still leads.
     pub async fn drain(&self) -> usize {
         self.drains.cancel();
-        let led = led_groups(&self.catalog_group, &self.partitions);
+        let led = led_groups(&self.partitions);
         drain(led, self.context.rpc.peers(), self.node_id()).await
     }
 
@@ -374,16 +329,12 @@ impl Odgm {
         self.tasks.wait().await;
         let state = self.context.store.state.clone();
         let writer = self.context.writer.clone();
-        let flushed = tokio::task::spawn_blocking(move || {
+        let flushed = blocking(move || {
             writer.stop();
             state.flush_through(state.sequence())
         });
-        match flushed.await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                tracing::error!(%error, "cannot flush the state; the next start will replay it from the log");
-            }
-            Err(error) => tracing::error!(%error, "the shutdown has panicked"),
+        if let Err(error) = flushed.await.flatten() {
+            tracing::error!(%error, "cannot flush the state; the next start will replay it from the log");
         }
     }
 }

@@ -3,10 +3,8 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::time::Duration;
 
 use oprc_mesh::PeerNetwork;
-use oprc_types::catalog::CatalogView;
 use oprc_types::id::NodeId;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -15,7 +13,7 @@ use tokio_util::task::TaskTracker;
 use crate::catalog::client::Catalog;
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
 use crate::cluster::bootstrap::Bootstrap;
-use crate::cluster::controller::{ManagedGroup, PlanConfig, Reconciler, ReconcilerSignals};
+use crate::cluster::controller::{PlanConfig, Reconciler};
 use crate::cluster::load_monitor::LoadMonitor;
 use crate::cluster::peers::no_peers::NoPeers;
 use crate::cluster::peers::peer_client::PeerClient;
@@ -23,13 +21,13 @@ use crate::cluster::peers::peer_requests::PeerRequests;
 use crate::cluster::shared_logs::manage_logs;
 use crate::cluster::stall_monitor::monitor_stalls;
 use crate::cluster::wrong_clock_handover;
-use crate::config::{JoinConfig, OdgmConfig};
-use crate::error::OdgmError;
+use crate::config::OdgmConfig;
+use crate::error::{OdgmError, blocking};
 use crate::index::maintain_indexes;
 use crate::messaging::relay::{
     RelayContext, fire_timers, relay_messages, run_schedules, while_leading,
 };
-use crate::node::{Odgm, led_groups};
+use crate::node::Odgm;
 use crate::objects::garbage_collector;
 use crate::partition::leadership::HostLeaderships;
 use crate::partition::local_partitions::LocalPartitions;
@@ -43,9 +41,6 @@ use crate::storage::cluster_identity::ClusterIdentity;
 use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::{CheckpointLimits, LogWriter};
 use crate::storage::{Store, compaction};
-
-/// Pause before the next attempt to delete data that other hosts may still need.
-const LEFTOVERS_RETRY_MS: u64 = 2_000;
 
 /// An opened data directory. It tells the host's id, which the mesh needs before the host can start.
 pub struct OpenedDataDir {
@@ -61,13 +56,15 @@ impl Odgm {
     /// The directory cannot be written, another process uses it, a database is missing, or another version
     /// has written it.
     pub async fn prepare(config: OdgmConfig) -> Result<OpenedDataDir, OdgmError> {
-        let poison = Poison::new();
-        let store = Arc::new(open_store(config.clone(), poison.clone()).await?);
-        Ok(OpenedDataDir {
-            config,
-            store,
-            poison,
+        blocking(move || {
+            let poison = Poison::new();
+            Ok(OpenedDataDir {
+                store: Arc::new(Store::open(&config, &poison)?),
+                config,
+                poison,
+            })
         })
+        .await?
     }
 
     /// Starts a host without a mesh. A new one founds a cluster with itself as the only host. Returns when it
@@ -77,20 +74,13 @@ impl Odgm {
     /// Those of [`Self::prepare`] and [`Self::ready`].
     pub async fn open(config: OdgmConfig) -> Result<Arc<Self>, OdgmError> {
         let opened = Self::prepare(config).await?;
-        let odgm = opened.start(Arc::new(NoPeers::new())).await?;
+        let odgm = opened.start(Arc::new(NoPeers::default())).await?;
         if let Err(error) = odgm.ready().await {
             odgm.shutdown().await;
             return Err(error);
         }
         Ok(odgm)
     }
-}
-
-async fn open_store(config: OdgmConfig, poison: Poison) -> Result<Store, OdgmError> {
-    let path = config.data_dir.clone();
-    let open = move || Store::open(&config, &poison);
-    let opened = tokio::task::spawn_blocking(open).await;
-    opened.map_err(|error| OdgmError::io("open", &path)(std::io::Error::other(error)))?
 }
 
 impl OpenedDataDir {
@@ -105,13 +95,9 @@ impl OpenedDataDir {
     /// # Errors
     /// Storage fails, or stored data cannot be read.
     pub async fn start(self, peers: Arc<dyn PeerNetwork>) -> Result<Arc<Odgm>, OdgmError> {
-        let context = self.group_context(&peers)?;
+        let context = self.group_context(peers.clone())?;
         let Self { config, poison, .. } = self;
-        let expect = match config.joining {
-            JoinConfig::Alone => 1,
-            JoinConfig::Expect(hosts) => hosts.max(1),
-            JoinConfig::Join => 0,
-        };
+        let expect = config.joining.founders();
         finish_destroying_replicas(&context).await?;
         let identity = Arc::new(ClusterIdentity::open(&context.store, expect)?);
         context.rpc.set_cluster(identity.cluster());
@@ -140,6 +126,7 @@ impl OpenedDataDir {
         let partitions = Arc::new(LocalPartitions::new(
             context.clone(),
             shared_catalog.clone(),
+            catalog_group.clone(),
             leadership.clone(),
             tasks.clone(),
         )?);
@@ -159,15 +146,11 @@ impl OpenedDataDir {
             stalled: watch::Sender::default(),
             bootstrap: Bootstrap {
                 identity,
-                peers: client.clone(),
+                peers: client,
                 catalog: catalog.clone(),
                 catalog_group: catalog_group.clone(),
                 rpc: context.rpc.clone(),
-                zone: config.zone,
-                is_alone: config.joining == JoinConfig::Alone,
-                expect,
-                replicas: config.replicas,
-                logs: config.logs,
+                config,
             },
             context,
             catalog,
@@ -178,25 +161,18 @@ impl OpenedDataDir {
             drains: stop.child_token(),
             stop,
         };
-        let plan = PlanConfig {
-            replace_after: config.replace_after,
-            moves_max: config.moves_max,
-        };
-        spawn_reconciler(&odgm, &shared_catalog, &*peers, plan);
         spawn_storage_tasks(&odgm);
-        spawn_relays(&odgm, &shared_catalog, client.clone());
-        spawn_wrong_clock_handover(&odgm);
-        let split_log_bytes = config.split_logs.then_some(config.split_log_bytes);
-        spawn_load_monitor(&odgm, &*peers, split_log_bytes);
-        spawn_replica_checks(&odgm, &client, config.verify_interval);
-        spawn_catalog_followers(&odgm, &shared_catalog, client);
+        spawn_cluster_tasks(&odgm);
+        spawn_relays(&odgm);
         Ok(Arc::new(odgm))
     }
 
-    pub(crate) fn group_context(
-        &self,
-        peers: &Arc<dyn PeerNetwork>,
-    ) -> Result<GroupContext, OdgmError> {
+    /// The storage of a host that does not run, for restores and recoveries.
+    pub(crate) fn offline(self) -> Result<GroupContext, OdgmError> {
+        self.group_context(Arc::new(NoPeers::default()))
+    }
+
+    fn group_context(&self, peers: Arc<dyn PeerNetwork>) -> Result<GroupContext, OdgmError> {
         let due = CheckpointLimits {
             bytes: self.config.checkpoint_bytes,
             entries: self.config.checkpoint_entries,
@@ -206,45 +182,10 @@ impl OpenedDataDir {
             store: self.store.clone(),
             writer: LogWriter::start(self.store.log.clone(), self.poison.clone(), due)?,
             poison: self.poison.clone(),
-            rpc: RaftRpc::new(peers.clone()),
+            rpc: RaftRpc::new(peers),
             garbage: Arc::default(),
         })
     }
-}
-
-/// Returns a function that lists the running groups on this host: the catalog's, followed by those of all
-/// partitions that have not halted.
-fn list_groups(odgm: &Odgm) -> impl Fn() -> Vec<Arc<Group>> + Clone + Send + 'static {
-    let partitions = odgm.partitions.clone();
-    let catalog_group = odgm.catalog_group.clone();
-    move || {
-        let mut groups = vec![catalog_group.clone()];
-        groups.extend(partitions.groups());
-        groups.retain(|group| !group.poison().is_halted());
-        groups
-    }
-}
-
-fn spawn_reconciler(
-    odgm: &Odgm,
-    shared_catalog: &SharedCatalog,
-    peers: &dyn PeerNetwork,
-    config: PlanConfig,
-) {
-    let list_groups = list_groups(odgm);
-    let groups = move || {
-        list_groups()
-            .into_iter()
-            .map(|group| group as Arc<dyn ManagedGroup>)
-            .collect()
-    };
-    let reconciler = Reconciler::new(odgm.node_id(), odgm.catalog.clone(), groups, config);
-    let signals = ReconcilerSignals {
-        catalog: shared_catalog.watch(),
-        nodes: peers.watch_live_nodes(),
-        leadership: odgm.leadership.changed(),
-    };
-    odgm.tasks.spawn(reconciler.run(signals, odgm.stop.clone()));
 }
 
 /// Follows the leader of the catalog, and counts its changes.
@@ -265,103 +206,76 @@ fn spawn_catalog_leadership(
     tasks.spawn(leadership.clone().follow_log(catalog_group.watch_leader()));
 }
 
-/// Keeps the partitions and the logs of this host in line with the catalog.
-fn spawn_catalog_followers(odgm: &Odgm, shared_catalog: &Arc<SharedCatalog>, client: PeerClient) {
-    let follow = follow_catalog(
-        odgm.partitions.clone(),
-        shared_catalog.watch(),
-        client,
-        odgm.stop.clone(),
-    );
-    odgm.tasks.spawn(follow);
-    odgm.tasks.spawn(manage_logs(
-        odgm.partitions.clone(),
-        shared_catalog.clone(),
-        odgm.stop.clone(),
-    ));
-}
-
 /// Starts checkpoints, compactions, garbage collection, measurements of the disk, and the exchange of Raft messages.
 fn spawn_storage_tasks(odgm: &Odgm) {
-    let context = &odgm.context;
-    let state = context.store.state.clone();
-    odgm.tasks
-        .spawn(compaction::run(state.clone(), odgm.stop.clone()));
-    let database = state.clone();
-    let stop = odgm.stop.clone();
-    odgm.tasks
-        .spawn(async move { database.disk.watch(&stop).await });
-    let checkpoints = checkpoint::run(
-        state,
-        context.writer.clone(),
-        list_groups(odgm),
-        odgm.stop.clone(),
-    );
-    odgm.tasks.spawn(checkpoints);
-    odgm.tasks.spawn(context.rpc.clone().run(odgm.stop.clone()));
-    let partitions = odgm.partitions.clone();
-    let states = move || {
-        partitions
-            .all()
-            .iter()
-            .map(|partition| partition.state().clone())
-            .collect()
-    };
-    odgm.tasks.spawn(garbage_collector::run(
+    let Odgm { tasks, context, .. } = odgm;
+    let stop = || odgm.stop.clone();
+    let state = || context.store.state.clone();
+    tasks.spawn(compaction::run(state(), stop()));
+    let (database, stopped) = (state(), stop());
+    tasks.spawn(async move { database.disk.watch(&stopped).await });
+    let writer = context.writer.clone();
+    tasks.spawn(checkpoint::run(state(), writer, list_groups(odgm), stop()));
+    tasks.spawn(context.rpc.clone().run(stop()));
+    let local = odgm.partitions.clone();
+    let states = move || local.all().iter().map(|one| one.state().clone()).collect();
+    tasks.spawn(garbage_collector::run(
         context.garbage.clone(),
         states,
-        odgm.stop.clone(),
+        stop(),
     ));
 }
 
-/// Hands over all groups while the clock of this host is wrong.
-fn spawn_wrong_clock_handover(odgm: &Odgm) {
-    let catalog_group = odgm.catalog_group.clone();
-    let partitions = odgm.partitions.clone();
-    let groups = move || led_groups(&catalog_group, &partitions);
-    let guard = wrong_clock_handover::run(
-        odgm.context.rpc.clone(),
-        odgm.node_id(),
-        groups,
-        odgm.drains.clone(),
-    );
-    odgm.tasks.spawn(guard);
-}
+/// Starts the tasks that keep partitions, logs, members and leaders in line with the catalog, and those that look for
+/// replicas which differ or do not catch up.
+fn spawn_cluster_tasks(odgm: &Odgm) {
+    let Odgm { tasks, context, .. } = odgm;
+    let Bootstrap { config, peers, .. } = &odgm.bootstrap;
+    let stop = || odgm.stop.clone();
+    let local = || odgm.partitions.clone();
+    let groups = || list_groups(odgm);
+    let live_hosts = context.rpc.peers().watch_live_nodes();
 
-/// Looks for replicas that differ from the others, and for those that do not catch up.
-fn spawn_replica_checks(odgm: &Odgm, peers: &PeerClient, verify_interval: Duration) {
-    odgm.tasks.spawn(replica_verification::run(
-        list_groups(odgm),
-        peers.clone(),
-        verify_interval,
-        odgm.stop.clone(),
-    ));
-    odgm.tasks.spawn(monitor_stalls(
-        list_groups(odgm),
-        odgm.stalled.clone(),
-        odgm.stop.clone(),
-    ));
-}
-
-fn spawn_load_monitor(odgm: &Odgm, peers: &dyn PeerNetwork, split_log_bytes: Option<u64>) {
+    let plan = PlanConfig {
+        replace_after: config.replace_after,
+        moves_max: config.moves_max,
+    };
+    let reconciler = Reconciler::new(context.node, odgm.catalog.clone(), plan);
+    let reconcile = reconciler.run(groups(), live_hosts.clone(), odgm.leadership.changed());
+    tasks.spawn(stop().run_until_cancelled_owned(reconcile));
+    tasks.spawn(local().follow_catalog(peers.clone(), stop()));
+    let manage = manage_logs(local(), odgm.catalog.shared.clone());
+    tasks.spawn(stop().run_until_cancelled_owned(manage));
     let monitor = LoadMonitor {
         me: odgm.node_id(),
         partitions: odgm.partitions.clone(),
         catalog: odgm.catalog.clone(),
         rpc: odgm.context.rpc.clone(),
-        live_hosts: peers.watch_live_nodes(),
-        split_log_bytes,
+        live_hosts,
+        split_log_bytes: config.split_logs.then_some(config.split_log_bytes),
     };
-    odgm.tasks.spawn(monitor.run(odgm.stop.clone()));
+    tasks.spawn(monitor.run(stop()));
+
+    let hand_over = wrong_clock_handover::run(context.rpc.clone(), context.node, local());
+    tasks.spawn(odgm.drains.clone().run_until_cancelled_owned(hand_over));
+    let verify = replica_verification::run(groups(), peers.clone(), config.verify_interval, stop());
+    tasks.spawn(verify);
+    tasks.spawn(stop().run_until_cancelled_owned(monitor_stalls(groups(), odgm.stalled.clone())));
+}
+
+/// Returns a function that lists the running groups on this host.
+fn list_groups(odgm: &Odgm) -> impl Fn() -> Vec<Arc<Group>> + use<> {
+    let local = odgm.partitions.clone();
+    move || local.running_groups()
 }
 
 /// Delivers messages, fires timers, runs schedules, purges classes and builds indexes in the partitions that this host leads.
-fn spawn_relays(odgm: &Odgm, shared_catalog: &Arc<SharedCatalog>, peers: PeerClient) {
+fn spawn_relays(odgm: &Odgm) {
     let partitions = odgm.partitions.clone();
     let context = Arc::new(RelayContext {
-        peers,
+        peers: odgm.bootstrap.peers.clone(),
         partitions: partitions.clone(),
-        catalog: shared_catalog.clone(),
+        catalog: odgm.catalog.shared.clone(),
     });
     let find_partition = move |group| partitions.get(group);
     let task = move |partition: Arc<_>, _| {
@@ -383,36 +297,4 @@ fn spawn_relays(odgm: &Odgm, shared_catalog: &Arc<SharedCatalog>, peers: PeerCli
         task,
         odgm.stop.clone(),
     ));
-}
-
-/// Starts and stops partitions as the catalog changes, and deletes data that no host needs.
-async fn follow_catalog(
-    partitions: Arc<LocalPartitions>,
-    mut views: watch::Receiver<Arc<CatalogView>>,
-    peers: PeerClient,
-    stop: CancellationToken,
-) {
-    loop {
-        views.mark_unchanged();
-        let reconciled = partitions.reconcile().await;
-        let Some(deleted) = stop
-            .run_until_cancelled(partitions.delete_leftovers(&peers))
-            .await
-        else {
-            return;
-        };
-        let must_retry = match reconciled.and(deleted) {
-            Ok(has_leftovers) => has_leftovers,
-            Err(error) => {
-                tracing::error!(%error, "cannot start or stop partitions as the catalog demands; retrying");
-                true
-            }
-        };
-        tokio::select! {
-            changed = views.changed() => if changed.is_err() { return },
-            () = partitions.changed() => {}
-            () = tokio::time::sleep(Duration::from_millis(LEFTOVERS_RETRY_MS)), if must_retry => {}
-            () = stop.cancelled() => return,
-        }
-    }
 }

@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::partition::handle::Partition;
+use crate::partition::local_partitions::LocalPartitions;
 use crate::raft::{Group, Members};
 
 /// Time for the transfer of a group, after its tasks. If this host still leads it then, it will elect a new leader.
@@ -31,19 +32,21 @@ pub(crate) struct LedGroup {
     pub(crate) partition: Option<Arc<Partition>>,
 }
 
+/// All groups on this host, each log with one of its partitions, which can pause it.
+pub(crate) fn led_groups(local: &LocalPartitions) -> Vec<LedGroup> {
+    let led = |group: Arc<Group>| LedGroup {
+        partition: local.partitions_of(&group).pop(),
+        group,
+    };
+    local.all_groups().into_iter().map(led).collect()
+}
+
 /// Transfers all groups that this host (`me`) leads and that have other voters. Returns how many it still leads.
 pub(crate) async fn drain(led: Vec<LedGroup>, peers: &Arc<dyn PeerNetwork>, me: NodeId) -> usize {
     let slots = Semaphore::new(CONCURRENT_MAX);
-    let transfers: Vec<_> = led
-        .iter()
-        .filter(|led| led.group.is_leader())
-        .map(|led| transfer(led, peers, me, &slots))
-        .collect();
-    join_all(transfers)
-        .await
-        .into_iter()
-        .filter(|transferred| !transferred)
-        .count()
+    let led = led.iter().filter(|led| led.group.is_leader());
+    let transferred = join_all(led.map(|led| transfer(led, peers, me, &slots))).await;
+    transferred.into_iter().filter(|is_done| !is_done).count()
 }
 
 /// Transfers one group. Returns `false` if this host still leads it and another host could.
@@ -74,18 +77,10 @@ async fn transfer(
     };
     let mut tried = BTreeSet::new();
     while group.is_leader() && Instant::now() < deadline {
-        let alive = peers.watch_live_nodes().borrow().clone();
-        let alive = alive
-            .into_iter()
-            .filter(|node| group.may_lead(node.0))
-            .collect();
-        let Some(to) = successor(
-            &group.members(),
-            &group.responsive_progress(),
-            &alive,
-            me,
-            &tried,
-        ) else {
+        let mut alive = peers.watch_live_nodes().borrow().clone();
+        alive.retain(|node| group.may_lead(node.0));
+        let progress = group.responsive_progress();
+        let Some(to) = successor(&group.members(), &progress, &alive, me, &tried) else {
             if tried.is_empty() {
                 return false;
             }
@@ -112,7 +107,7 @@ async fn wait_until_quorum_is_lost(group: &Group) {
     }
 }
 
-async fn wait_until_not_leading(group: &Group) {
+pub(super) async fn wait_until_not_leading(group: &Group) {
     let mut leader = group.watch_leader();
     while group.is_leader() && leader.changed().await {}
 }

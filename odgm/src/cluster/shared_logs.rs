@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use oprc_types::catalog::{CatalogView, PartitionInfo};
 use tokio::time::{Instant, sleep, timeout};
-use tokio_util::sync::CancellationToken;
 
 use crate::catalog::SharedCatalog;
 use crate::partition::group_command::run_command;
@@ -29,31 +28,19 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// How long the host that has split a log waits for its replica of the new one.
 const NEW_LOG_MAX: Duration = Duration::from_secs(10);
 
-/// Runs until `stop` is cancelled.
-pub(crate) async fn manage_logs(
-    partitions: Arc<LocalPartitions>,
-    catalog: Arc<SharedCatalog>,
-    stop: CancellationToken,
-) {
+/// Runs until it is dropped.
+pub(crate) async fn manage_logs(partitions: Arc<LocalPartitions>, catalog: Arc<SharedCatalog>) {
     let mut views = catalog.watch();
     loop {
         let view = views.borrow_and_update().clone();
         for group in partitions.groups() {
-            let managed = async {
-                // Followers too: any of them can be the leader when a host gets a new replica.
-                group.purge_start_after_split().await;
-                if group.watch_leader().status().leading_term.is_some() {
-                    manage_log(&partitions, &group, &view).await;
-                }
-            };
-            if stop.run_until_cancelled(managed).await.is_none() {
-                return;
+            // Followers too: any of them can be the leader when a host gets a new replica.
+            group.purge_start_after_split().await;
+            if group.watch_leader().status().leading_term.is_some() {
+                manage_log(&partitions, &group, &view).await;
             }
         }
-        tokio::select! {
-            _ = timeout(INTERVAL, views.changed()) => {}
-            () = stop.cancelled() => return,
-        }
+        let _ = timeout(INTERVAL, views.changed()).await;
     }
 }
 
@@ -69,32 +56,20 @@ async fn manage_log(partitions: &Arc<LocalPartitions>, group: &Arc<Group>, view:
         }
         return;
     }
-    let Some(new_log) = users
-        .iter()
-        .map(|info| info.next_log)
-        .find(|next_log| *next_log != 0)
-    else {
+    let Some(leaving) = users.iter().find(|info| info.is_changing_log()) else {
         return;
     };
-    let moved = users
-        .iter()
-        .filter(|info| info.next_log == new_log)
-        .map(|info| info.group);
-    let mut moved: Vec<u64> = moved
-        .filter(|number| group.partitions().contains_key(number))
-        .collect();
-    moved.sort_unstable();
-    if !moved.is_empty()
-        && split(
-            partitions,
-            group,
-            SplitLog {
-                new_log,
-                partitions: moved,
-            },
-        )
-        .await
-    {
+    let new_log = leaving.next_log;
+    let moves = |number: &u64| {
+        users
+            .iter()
+            .any(|info| info.group == *number && info.next_log == new_log)
+    };
+    let operation = SplitLog {
+        new_log,
+        partitions: group.partitions().keys().copied().filter(moves).collect(),
+    };
+    if !operation.partitions.is_empty() && split(partitions, group, operation).await {
         tracing::info!(log = group.id(), new_log, "split a log");
         tokio::spawn(lead_new_log(partitions.clone(), new_log));
     }

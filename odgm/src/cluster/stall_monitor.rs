@@ -11,7 +11,6 @@ use oprc_types::id::NodeId;
 use oprc_types::wire::StalledReplica;
 use tokio::sync::watch;
 use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
 
 use crate::raft::Group;
 
@@ -57,14 +56,14 @@ impl CatchUp {
     }
 }
 
-/// Keeps `stalled` up to date until `stop` is cancelled. `groups` lists the running groups of this host.
+/// Keeps `stalled` up to date until it is dropped. `groups` lists the running groups of this host.
 pub(crate) async fn monitor_stalls(
     groups: impl Fn() -> Vec<Arc<Group>>,
     stalled: watch::Sender<Vec<StalledReplica>>,
-    stop: CancellationToken,
 ) {
     let mut replicas: BTreeMap<StalledReplica, CatchUp> = BTreeMap::new();
-    while stop.run_until_cancelled(sleep(ROUND)).await.is_some() {
+    loop {
+        sleep(ROUND).await;
         let before = std::mem::take(&mut replicas);
         for group in groups().into_iter().filter(|group| group.is_leader()) {
             let last = group.last_index();

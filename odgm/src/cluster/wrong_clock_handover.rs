@@ -7,27 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_types::id::NodeId;
-use tokio_util::sync::CancellationToken;
 
-use super::leadership_drain::{LedGroup, drain};
+use super::leadership_drain::{drain, led_groups};
+use crate::partition::local_partitions::LocalPartitions;
 use crate::raft::RaftRpc;
 
 /// Interval of the checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Checks the clock of this host (`me`) until `stop` is cancelled. `groups` lists all groups on it.
-pub(crate) async fn run(
-    rpc: Arc<RaftRpc>,
-    me: NodeId,
-    groups: impl Fn() -> Vec<LedGroup> + Send,
-    stop: CancellationToken,
-) {
+/// Checks the clock of this host (`me`) until it is dropped.
+pub(crate) async fn run(rpc: Arc<RaftRpc>, me: NodeId, local: Arc<LocalPartitions>) {
     let mut was_wrong = false;
-    while stop
-        .run_until_cancelled(tokio::time::sleep(CHECK_INTERVAL))
-        .await
-        .is_some()
-    {
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
         let ahead_ms = rpc.clock().wrong_by_ms();
         let is_wrong = ahead_ms.is_some();
         if is_wrong && !was_wrong {
@@ -37,19 +29,17 @@ pub(crate) async fn run(
             );
         }
         if is_wrong {
-            let _ = stop
-                .run_until_cancelled(drain(groups(), rpc.peers(), me))
-                .await;
-            for led in groups() {
+            drain(led_groups(&local), rpc.peers(), me).await;
+            for group in local.all_groups() {
                 // a group without other voters is led here or nowhere
-                if led.group.members().voters.len() > 1 {
-                    led.group.disable_elections();
+                if group.members().voters.len() > 1 {
+                    group.disable_elections();
                 }
             }
         } else if was_wrong {
             tracing::info!("the clock of this host is right again");
-            for led in groups() {
-                led.group.enable_elections();
+            for group in local.all_groups() {
+                group.enable_elections();
             }
         }
         was_wrong = is_wrong;

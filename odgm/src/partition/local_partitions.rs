@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use oprc_types::catalog::{CatalogView, PartitionInfo};
-use oprc_types::error::{Code, Problem};
+use oprc_types::error::Code;
 use oprc_types::id::NodeId;
 use oprc_types::wire::{LeaveGroup, PeerOperation, PeerResult};
 use parking_lot::RwLock;
 use tokio::sync::{Mutex, Notify};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::handle::Partition;
@@ -24,15 +25,17 @@ use crate::catalog::{CATALOG_GROUP, SharedCatalog};
 use crate::cluster::peers::peer_client::PeerClient;
 use crate::error::OdgmError;
 use crate::raft::{Group, GroupContext, GroupKind, delete_tombstone, destroy_replica, is_stored};
-use crate::storage::GroupState;
 
 /// Time for the hosts of a group to reply whether this host may delete its replica.
 const LEAVE_MS: u64 = 2_000;
+/// Pause before the next attempt to delete data that other hosts may still need.
+const LEFTOVERS_RETRY: Duration = Duration::from_secs(2);
 
 /// The partitions on this host.
 pub(crate) struct LocalPartitions {
     context: GroupContext,
     catalog: Arc<SharedCatalog>,
+    catalog_group: Arc<Group>,
     running: RwLock<BTreeMap<u64, Arc<Partition>>>,
     /// The running logs of these partitions.
     logs: RwLock<BTreeMap<u64, Arc<LocalLog>>>,
@@ -65,18 +68,13 @@ impl StoppedGroups {
     }
 }
 
-/// A partition as its log has it.
-struct LogPartition {
-    log: Arc<LocalLog>,
-    state: Arc<GroupState>,
-}
-
 impl LocalPartitions {
     /// Finds the groups whose data is on this host. [`Self::reconcile`] starts those that the catalog assigns
     /// to it.
     pub(crate) fn new(
         context: GroupContext,
         catalog: Arc<SharedCatalog>,
+        catalog_group: Arc<Group>,
         leadership: Arc<HostLeaderships>,
         tasks: TaskTracker,
     ) -> Result<Self, OdgmError> {
@@ -95,6 +93,7 @@ impl LocalPartitions {
         Ok(Self {
             context,
             catalog,
+            catalog_group,
             running: RwLock::default(),
             logs: RwLock::default(),
             changed: Arc::default(),
@@ -125,16 +124,54 @@ impl LocalPartitions {
 
     /// The running Raft groups of all logs, ordered by number.
     pub(crate) fn groups(&self) -> Vec<Arc<Group>> {
-        self.logs
-            .read()
-            .values()
-            .map(|log| log.group().clone())
-            .collect()
+        let logs = self.logs.read();
+        logs.values().map(|log| log.group().clone()).collect()
     }
 
-    /// Waits until [`Self::reconcile`] may have to do something although the catalog is the same.
-    pub(crate) async fn changed(&self) {
-        self.changed.notified().await;
+    /// The catalog's group, followed by [`Self::groups`].
+    pub(crate) fn all_groups(&self) -> Vec<Arc<Group>> {
+        [vec![self.catalog_group.clone()], self.groups()].concat()
+    }
+
+    /// Those of [`Self::all_groups`] that have not halted.
+    pub(crate) fn running_groups(&self) -> Vec<Arc<Group>> {
+        let mut groups = self.all_groups();
+        groups.retain(|group| !group.poison().is_halted());
+        groups
+    }
+
+    /// The running partitions of a log.
+    pub(crate) fn partitions_of(&self, log: &Arc<Group>) -> Vec<Arc<Partition>> {
+        let mut partitions = self.all();
+        partitions.retain(|partition| Arc::ptr_eq(partition.raft(), log));
+        partitions
+    }
+
+    /// Starts and stops partitions as the catalog changes, and deletes data that no host needs, until `stop` is cancelled.
+    pub(crate) async fn follow_catalog(
+        self: Arc<Self>,
+        peers: PeerClient,
+        stop: CancellationToken,
+    ) {
+        let mut views = self.catalog.watch();
+        loop {
+            views.mark_unchanged();
+            let reconciled = self.reconcile().await;
+            let deletion = self.delete_leftovers(&peers);
+            let Some(has_leftovers) = stop.run_until_cancelled(deletion).await else {
+                return;
+            };
+            let must_retry = reconciled.and(has_leftovers).unwrap_or_else(|error| {
+                tracing::error!(%error, "cannot start or stop partitions as the catalog demands; retrying");
+                true
+            });
+            tokio::select! {
+                changed = views.changed() => if changed.is_err() { return },
+                () = self.changed.notified() => {}
+                () = tokio::time::sleep(LEFTOVERS_RETRY), if must_retry => {}
+                () = stop.cancelled() => return,
+            }
+        }
     }
 
     /// Declares that the catalog has accepted this start of the host, and that the local copy of the catalog is
@@ -148,15 +185,10 @@ impl LocalPartitions {
         self.is_catalog_current.store(true, Ordering::Release);
     }
 
-    /// See [`Self::set_catalog_current`].
-    fn is_catalog_current(&self) -> bool {
-        self.is_catalog_current.load(Ordering::Acquire)
-    }
-
     /// Starts and stops logs, so that those run that the catalog assigns to this host, with their partitions.
     pub(crate) async fn reconcile(&self) -> Result<(), OdgmError> {
         let mut stopped = self.stopped.lock().await;
-        if stopped.is_closed || !self.is_catalog_current() {
+        if stopped.is_closed || !self.is_catalog_current.load(Ordering::Acquire) {
             return Ok(());
         }
         // Under the lock: an older view than that of the last call would start logs that were deleted.
@@ -164,14 +196,8 @@ impl LocalPartitions {
         let mut assigned: BTreeMap<u64, &PartitionInfo> = view.logs();
         assigned.retain(|_, info| info.may_have_replica(self.context.node));
         // A group that has halted during its start does not run, and would halt again.
-        let mut present: BTreeSet<u64> = self
-            .context
-            .poison
-            .watch_halted()
-            .borrow()
-            .keys()
-            .copied()
-            .collect();
+        let halted = self.context.poison.watch_halted();
+        let mut present: BTreeSet<u64> = halted.borrow().keys().copied().collect();
         present.extend(self.logs.read().keys());
         for log in assigned.keys() {
             stopped.leftovers.remove(log);
@@ -272,18 +298,12 @@ impl LocalPartitions {
         let mut current = BTreeMap::new();
         for log in self.logs.read().values() {
             for (number, state) in log.group().partitions().iter() {
-                current.insert(
-                    *number,
-                    LogPartition {
-                        log: log.clone(),
-                        state: state.clone(),
-                    },
-                );
+                current.insert(*number, (log.clone(), state.clone()));
             }
         }
         let has_left = |partition: &Arc<Partition>| {
             let current = current.get(&partition.group());
-            current.is_none_or(|current| !Arc::ptr_eq(current.log.group(), partition.raft()))
+            current.is_none_or(|(log, _)| !Arc::ptr_eq(log.group(), partition.raft()))
         };
         let left: Vec<Arc<Partition>> = self.all().into_iter().filter(has_left).collect();
         for partition in left {
@@ -294,7 +314,7 @@ impl LocalPartitions {
                 let _ = follower.await;
             }
         }
-        for (number, LogPartition { log, state }) in current {
+        for (number, (log, state)) in current {
             if self.get(number).is_none() {
                 let partition = Partition::new(number, state, log);
                 let follower = self.tasks.spawn(partition.follow(self.leadership.clone()));
@@ -310,11 +330,7 @@ impl LocalPartitions {
             return Ok(());
         };
         if info.founded {
-            for partition in self
-                .all()
-                .iter()
-                .filter(|partition| Arc::ptr_eq(partition.raft(), &group))
-            {
+            for partition in self.partitions_of(&group) {
                 partition.start_serving();
             }
             return Ok(());
@@ -350,7 +366,7 @@ impl LocalPartitions {
     /// - A group that is assigned to other hosts is deleted only if its leader agrees that this host is not a
     ///   member (see [`crate::cluster::peers::peer_requests`]).
     /// - A group that the catalog does not know yet remains: the local copy is old.
-    pub(crate) async fn delete_leftovers(&self, peers: &PeerClient) -> Result<bool, OdgmError> {
+    async fn delete_leftovers(&self, peers: &PeerClient) -> Result<bool, OdgmError> {
         let leftovers = self.stopped.lock().await.leftovers.clone();
         for (group, stop) in leftovers {
             let is_group_deleted = self.catalog.with(|state| state.is_group_deleted(group));
@@ -383,7 +399,9 @@ impl LocalPartitions {
         let Some(info) = view.log(group) else {
             return false;
         };
-        if info.may_have_replica(self.context.node) || !self.is_catalog_current() {
+        if info.may_have_replica(self.context.node)
+            || !self.is_catalog_current.load(Ordering::Acquire)
+        {
             return false;
         }
         let deadline = Instant::now() + Duration::from_millis(LEAVE_MS);
@@ -393,16 +411,12 @@ impl LocalPartitions {
             if !asked.insert(host) || host == self.context.node {
                 continue;
             }
-            match peers
-                .request(host, PeerOperation::Leave(LeaveGroup { group }), deadline)
-                .await
-            {
+            let leave = PeerOperation::Leave(LeaveGroup { group });
+            match peers.request(host, leave, deadline).await {
                 Ok(PeerResult::Leave(leave)) => return leave.group == group,
                 // Ask the leader that the host has named next.
-                Err(Problem { code, leader, .. })
-                    if code == Code::NotLeader as i32 && leader != 0 =>
-                {
-                    hosts.push(NodeId(leader));
+                Err(problem) if problem.kind() == Code::NotLeader && problem.leader != 0 => {
+                    hosts.push(NodeId(problem.leader));
                 }
                 Ok(_) | Err(_) => {}
             }

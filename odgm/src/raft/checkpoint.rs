@@ -178,12 +178,7 @@ impl Group {
             return;
         };
         let last = last.min(archived);
-        let covered = self
-            .raft()
-            .data_metrics()
-            .borrow_watched()
-            .snapshot
-            .map(|snapshot| snapshot.index);
+        let covered = self.snapshot_index();
         if let Some(covered) = covered
             && !self.is_log_needed(needed_bytes)
         {
@@ -228,12 +223,7 @@ impl Group {
         if self.is_splitting() || !self.would_replay_split() {
             return;
         }
-        let covered = self
-            .raft()
-            .data_metrics()
-            .borrow_watched()
-            .snapshot
-            .map(|snapshot| snapshot.index);
+        let covered = self.snapshot_index();
         let trigger = self.raft().trigger();
         // An error means that the group has stopped.
         let _ = if covered >= Some(1) {
@@ -243,12 +233,13 @@ impl Group {
         };
     }
 
+    /// The index of the last entry that a snapshot covers.
+    fn snapshot_index(&self) -> Option<u64> {
+        Some(self.raft().data_metrics().borrow_watched().snapshot?.index)
+    }
+
     /// The index of the last purged entry.
     pub(crate) fn purged(&self) -> Option<u64> {
-        self.raft()
-            .metrics()
-            .borrow_watched()
-            .purged
-            .map(|purged| purged.index)
+        Some(self.raft().metrics().borrow_watched().purged?.index)
     }
 }

@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
-use oprc_mesh::PeerNetwork;
-use oprc_types::catalog::{CatalogView, NodeState, PartitionInfo};
+use oprc_types::catalog::{CatalogView, Node, NodeState, PartitionInfo};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 
 use crate::catalog::records::{CatalogCommand, KeepHost};
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
-use crate::cluster::peers::no_peers::NoPeers;
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 use crate::node::Odgm;
@@ -35,8 +33,7 @@ impl SurvivingHost {
     /// # Errors
     /// Those of [`Odgm::prepare`]; the host belongs to no cluster.
     pub async fn open(config: OdgmConfig) -> Result<Self, OdgmError> {
-        let peers: Arc<dyn PeerNetwork> = Arc::new(NoPeers::new());
-        let context = Odgm::prepare(config).await?.group_context(&peers)?;
+        let context = Odgm::prepare(config).await?.offline()?;
         finish_destroying_replicas(&context).await?;
         let catalog = read_catalog(&context.store)?;
         let node = context.node.0;
@@ -45,11 +42,8 @@ impl SurvivingHost {
             let problem = Problem::new(Code::Conflict, "this host belongs to no cluster");
             return Err(OdgmError::Catalog(problem));
         }
-        let logs: Vec<u64> = groups_with_entries(&context.store)?.into_iter().collect();
         let keep = KeepHost {
-            node,
-            cluster: random_id(),
-            logs,
+            logs: groups_with_entries(&context.store)?.into_iter().collect(),
             ..KeepHost::default()
         };
         Ok(Self {
@@ -99,7 +93,7 @@ impl SurvivingHost {
     /// # Errors
     /// Storage fails, or log and state of a group do not match.
     pub async fn discard_other_hosts(self) -> Result<(), OdgmError> {
-        continue_alone(&self.context, self.keep.clone()).await
+        continue_alone(&self.context, self.keep.logs.clone(), None).await
     }
 }
 
@@ -111,30 +105,26 @@ impl Drop for SurvivingHost {
 }
 
 /// Makes this host the only one of its cluster, and stops its log writer.
-pub(crate) async fn continue_alone(
+/// The host has replicas of `logs`. After a restore, the catalog does not know it, and gets it as `restored`.
+pub(super) async fn continue_alone(
     context: &GroupContext,
-    keep: KeepHost,
+    logs: Vec<u64>,
+    restored: Option<Node>,
 ) -> Result<(), OdgmError> {
+    let cluster = random_id();
     // First, so that hosts with the old data are refused whatever happens next.
-    context.store.dir().store_cluster(keep.cluster)?;
-    for group in keep
-        .logs
-        .iter()
-        .copied()
-        .filter(|group| *group != CATALOG_GROUP)
-    {
-        become_sole_voter(context, group, None).await?;
+    context.store.dir().store_cluster(cluster)?;
+    for log in logs.iter().filter(|log| **log != CATALOG_GROUP) {
+        become_sole_voter(context, *log, None).await?;
     }
-    let keep = KeepHost {
+    let keep = CatalogCommand::KeepHost(KeepHost {
+        node: context.node.0,
+        cluster,
+        logs,
+        restored,
         skipped_numbers: SKIPPED_NUMBERS,
-        ..keep
-    };
-    become_sole_voter(
-        context,
-        CATALOG_GROUP,
-        Some(CatalogCommand::KeepHost(keep).into()),
-    )
-    .await?;
+    });
+    become_sole_voter(context, CATALOG_GROUP, Some(keep.into())).await?;
     context.writer.stop();
     Ok(())
 }
@@ -236,7 +226,10 @@ mod tests {
         host.discard_other_hosts().await.unwrap();
 
         let opened = Odgm::prepare(config).await.unwrap();
-        let odgm = opened.start(Arc::new(NoPeers::new())).await.unwrap();
+        let odgm = opened
+            .start(Arc::new(crate::cluster::peers::no_peers::NoPeers::default()))
+            .await
+            .unwrap();
         // The runtime has one thread, so the log is not applied yet.
         assert_eq!(odgm.catalog().view().founding, old);
         assert!(!odgm.has_found_cluster());

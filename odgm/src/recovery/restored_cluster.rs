@@ -3,18 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_mesh::PeerNetwork;
 use oprc_types::catalog::{CLUSTER_VERSION, Node};
 
 use super::quorum_loss::continue_alone;
-use crate::catalog::records::KeepHost;
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
-use crate::cluster::peers::no_peers::NoPeers;
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 use crate::node::Odgm;
 use crate::raft::{GroupContext, GroupKind, ReplayedLogs, RestoredLog, groups_with_entries};
-use crate::storage::random_id;
 
 /// A host that does not run, and that gets the states of a backup.
 pub struct RestoredCluster {
@@ -31,8 +27,7 @@ impl RestoredCluster {
     /// Those of [`Odgm::prepare`]; the directory has data.
     pub async fn begin(config: OdgmConfig, age: Duration) -> Result<Self, OdgmError> {
         let path = config.data_dir.clone();
-        let peers: Arc<dyn PeerNetwork> = Arc::new(NoPeers::new());
-        let context = Odgm::prepare(config).await?.group_context(&peers)?;
+        let context = Odgm::prepare(config).await?.offline()?;
         let dir = context.store.dir();
         if dir.cluster()?.is_some() || !groups_with_entries(&context.store)?.is_empty() {
             context.writer.stop();
@@ -81,23 +76,12 @@ impl RestoredCluster {
     /// Storage fails.
     pub async fn finish(self) -> Result<(), OdgmError> {
         let Self { context, logs, .. } = self;
-        let node = context.node.0;
         let restored = Some(Node {
-            id: node,
+            id: context.node.0,
             cluster_version: CLUSTER_VERSION,
             ..Node::default()
         });
-        continue_alone(
-            &context,
-            KeepHost {
-                node,
-                cluster: random_id(),
-                logs,
-                restored,
-                ..KeepHost::default()
-            },
-        )
-        .await?;
+        continue_alone(&context, logs, restored).await?;
         context.store.dir().end_restore()
     }
 }

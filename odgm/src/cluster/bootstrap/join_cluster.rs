@@ -16,24 +16,25 @@ use super::decision::{BootstrapDecision, Pledge, decide};
 use crate::catalog::client::Catalog;
 use crate::catalog::{is_rolled_back, old_copy};
 use crate::cluster::peers::peer_client::{PeerClient, unexpected_reply};
+use crate::config::{JoinConfig, OdgmConfig};
 use crate::error::OdgmError;
 use crate::raft::{Group, RaftRpc};
 use crate::storage::cluster_identity::ClusterIdentity;
 use crate::storage::random_id;
 
 /// Pause between two rounds.
-const ROUND_MS: u64 = 200;
+const ROUND: Duration = Duration::from_millis(200);
 /// Time for a host to reply.
-const REQUEST_MS: u64 = 1_000;
+const REQUEST: Duration = Duration::from_secs(1);
 /// Interval at which the reason for waiting is logged again.
-const LOG_MS: u64 = 10_000;
+const LOG: Duration = Duration::from_secs(10);
 /// Interval at which this host asks another one whether it was removed.
-const REMOVAL_CHECK_MS: u64 = 5_000;
+const REMOVAL_CHECK: Duration = Duration::from_secs(5);
 /// How long a host waits for a reply of its cluster, before it believes hosts of other clusters. If it is the only voter of the
 /// catalog, it then goes on without a reply.
-const CONTACT_MS: u64 = 2_000;
+const CONTACT: Duration = Duration::from_secs(2);
 /// Time for the local copy of the catalog to show this host. After that, the host is added again.
-const CATALOG_MS: u64 = 5_000;
+const CATALOG: Duration = Duration::from_secs(5);
 
 /// What the bootstrap needs.
 pub(crate) struct Bootstrap {
@@ -42,14 +43,7 @@ pub(crate) struct Bootstrap {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) catalog_group: Arc<Group>,
     pub(crate) rpc: Arc<RaftRpc>,
-    pub(crate) zone: String,
-    /// Found a cluster with this host alone, without asking others.
-    pub(crate) is_alone: bool,
-    /// Number of hosts that found the cluster together.
-    pub(crate) expect: u32,
-    pub(crate) replicas: u32,
-    /// See [`crate::OdgmConfig::logs`].
-    pub(crate) logs: u32,
+    pub(crate) config: OdgmConfig,
 }
 
 /// Returns when this host is in the catalog, and its copy of the catalog is up to date.
@@ -74,7 +68,7 @@ pub(crate) async fn join_cluster(bootstrap: &Bootstrap) -> Result<(), OdgmError>
 async fn join(bootstrap: &Bootstrap) -> Result<(), OdgmError> {
     let identity = &bootstrap.identity;
     if identity.cluster() == 0 {
-        if bootstrap.is_alone {
+        if bootstrap.config.joining == JoinConfig::Alone {
             bootstrap.found_alone()?;
         } else {
             bootstrap.find_cluster().await?;
@@ -105,7 +99,7 @@ pub(crate) async fn wait_for_rejection(bootstrap: &Bootstrap) -> String {
 async fn poll_for_rejection(bootstrap: &Bootstrap) -> String {
     let mut turn = 0_usize;
     loop {
-        tokio::time::sleep(Duration::from_millis(REMOVAL_CHECK_MS)).await;
+        tokio::time::sleep(REMOVAL_CHECK).await;
         if let Err(problem) = bootstrap.check_writes() {
             return problem.detail;
         }
@@ -125,35 +119,27 @@ async fn poll_for_rejection(bootstrap: &Bootstrap) -> String {
 }
 
 /// Logs why this host is waiting: when the reason changes, and at intervals.
-struct WaitLog {
-    reason: String,
-    logged_at: Instant,
-}
+#[derive(Default)]
+struct WaitLog(Option<(String, Instant)>);
 
 impl WaitLog {
-    fn new() -> Self {
-        Self {
-            reason: String::new(),
-            logged_at: Instant::now(),
-        }
-    }
-
     fn log(&mut self, reason: String) {
-        if reason != self.reason || self.logged_at.elapsed() >= Duration::from_millis(LOG_MS) {
+        let is_due = |(logged, at): &(String, Instant)| *logged != reason || at.elapsed() >= LOG;
+        if self.0.as_ref().is_none_or(is_due) {
             tracing::info!(%reason, "waiting to join a cluster");
-            *self = Self {
-                reason,
-                logged_at: Instant::now(),
-            };
+            self.0 = Some((reason, Instant::now()));
         }
     }
 }
 
 /// The replies of the other hosts.
+#[derive(Default)]
 struct PeerReplies {
     greetings: Vec<Greeting>,
-    /// Errors of hosts that belong to another cluster.
-    denials: Vec<Problem>,
+    /// Whether one of them is from this host's cluster.
+    has_own_cluster: bool,
+    /// The error of a host that belongs to another cluster.
+    denial: Option<Problem>,
     /// The error of a host that rejects this one; see [`wait_for_rejection`].
     rejection: Option<Problem>,
 }
@@ -177,7 +163,7 @@ impl Bootstrap {
     /// Founds a cluster with other hosts, or finds an existing one.
     async fn find_cluster(&self) -> Result<(), OdgmError> {
         let me = self.identity.node().0;
-        let mut log = WaitLog::new();
+        let mut log = WaitLog::default();
         loop {
             let others = self.greet_all().await.greetings;
             match decide(&self.identity.greeting(), &others) {
@@ -206,7 +192,7 @@ impl Bootstrap {
                     return Err(OdgmError::Catalog(Problem::new(Code::Conflict, detail)));
                 }
             }
-            tokio::time::sleep(Duration::from_millis(ROUND_MS)).await;
+            tokio::time::sleep(ROUND).await;
         }
     }
 
@@ -217,37 +203,22 @@ impl Bootstrap {
     /// voters are down, this host waits for one of them anyway.
     async fn confirm_start(&self) -> Result<(), OdgmError> {
         let me = self.identity.node().0;
-        let needs_others = self
-            .catalog_group
-            .members()
-            .voters
-            .iter()
-            .any(|voter| *voter != me);
+        let voters = self.catalog_group.members().voters;
+        let needs_others = voters.iter().any(|voter| *voter != me);
         let has_others = self.catalog.view().nodes.iter().any(|node| node.id != me);
-        let contact = Duration::from_millis(if has_others || !self.is_alone {
-            CONTACT_MS
-        } else {
-            0
-        });
-        let deadline = Instant::now() + contact;
-        let mut log = WaitLog::new();
+        let is_alone = !has_others && self.config.joining == JoinConfig::Alone;
+        let deadline = Instant::now() + if is_alone { Duration::ZERO } else { CONTACT };
+        let mut log = WaitLog::default();
         loop {
-            let PeerReplies {
-                greetings,
-                mut denials,
-                rejection,
-            } = self.greet_all().await;
-            if let Some(rejection) = rejection {
+            let replies = self.greet_all().await;
+            if let Some(rejection) = replies.rejection {
                 return Err(OdgmError::Catalog(rejection));
             }
-            let is_confirmed = greetings
-                .iter()
-                .any(|greeting| greeting.cluster == self.identity.cluster());
-            if is_confirmed {
+            if replies.has_own_cluster {
                 return self.check_running();
             }
             if Instant::now() >= deadline {
-                if let Some(denial) = denials.pop() {
+                if let Some(denial) = replies.denial {
                     return Err(OdgmError::Catalog(denial));
                 }
                 if !needs_others {
@@ -259,27 +230,23 @@ impl Bootstrap {
                 "no other host of the cluster has replied yet; if all are lost for good, see `oprc recover`"
                     .into(),
             );
-            tokio::time::sleep(Duration::from_millis(ROUND_MS)).await;
+            tokio::time::sleep(ROUND).await;
         }
     }
 
     /// Exchanges greetings with all other hosts.
     async fn greet_all(&self) -> PeerReplies {
         let hello = self.identity.greeting();
-        let requests = self
-            .peers
-            .others()
-            .into_iter()
-            .map(|host| self.request_greeting(host, PeerOperation::Hello(hello)));
-        let mut replies = PeerReplies {
-            greetings: Vec::new(),
-            denials: Vec::new(),
-            rejection: None,
-        };
+        let greet = |host| self.request_greeting(host, PeerOperation::Hello(hello));
+        let requests = self.peers.others().into_iter().map(greet);
+        let mut replies = PeerReplies::default();
         for reply in join_all(requests).await {
             match reply {
-                Ok(greeting) => replies.greetings.push(greeting),
-                Err(problem) if problem.kind() == Code::Denied => replies.denials.push(problem),
+                Ok(greeting) => {
+                    replies.has_own_cluster |= greeting.cluster == hello.cluster;
+                    replies.greetings.push(greeting);
+                }
+                Err(problem) if problem.kind() == Code::Denied => replies.denial = Some(problem),
                 Err(problem) if problem.kind() == Code::Conflict => {
                     replies.rejection = Some(problem);
                 }
@@ -296,7 +263,7 @@ impl Bootstrap {
         host: NodeId,
         operation: PeerOperation,
     ) -> Result<Greeting, Problem> {
-        let deadline = Instant::now() + Duration::from_millis(REQUEST_MS);
+        let deadline = Instant::now() + REQUEST;
         match self.peers.request(host, operation, deadline).await? {
             PeerResult::Greeting(greeting) => Ok(greeting),
             _ => Err(unexpected_reply(host)),
@@ -328,18 +295,18 @@ impl Bootstrap {
         // If this host has founded the cluster long ago, another one may lead the catalog now.
         let founding = Founding {
             cluster,
-            expect: self.expect,
-            replicas: self.replicas,
-            logs: self.logs,
+            expect: self.config.joining.founders(),
+            replicas: self.config.replicas,
+            logs: self.config.logs,
         };
-        let mut log = WaitLog::new();
+        let mut log = WaitLog::default();
         while let Err(problem) = self.catalog.found(founding).await {
             if problem.kind() == Code::Conflict {
                 return Err(OdgmError::Catalog(problem));
             }
             self.check_running()?;
             log.log(problem.to_string());
-            tokio::time::sleep(Duration::from_millis(ROUND_MS)).await;
+            tokio::time::sleep(ROUND).await;
         }
         Ok(())
     }
@@ -348,16 +315,16 @@ impl Bootstrap {
     async fn add_to_catalog(&self) -> Result<(), OdgmError> {
         let node = Node {
             id: self.identity.node().0,
-            zone: self.zone.clone(),
+            zone: self.config.zone.clone(),
             cluster_version: CLUSTER_VERSION,
             start: Some(self.identity.start()),
             ..Node::default()
         };
-        let mut log = WaitLog::new();
+        let mut log = WaitLog::default();
         loop {
             match self.catalog.set_node(node.clone()).await {
                 Ok(revision) => {
-                    let deadline = Instant::now() + Duration::from_millis(CATALOG_MS);
+                    let deadline = Instant::now() + CATALOG;
                     if self.catalog.wait_for_revision(revision, deadline).await {
                         return Ok(());
                     }
@@ -368,28 +335,16 @@ impl Bootstrap {
                     return Err(OdgmError::Catalog(problem));
                 }
                 Err(problem) => {
-                    self.check_mesh().await?;
+                    // If only hosts of other clusters are reachable, this host is on the wrong mesh.
+                    let replies = self.greet_all().await;
+                    if let Some(denial) = replies.denial.filter(|_| !replies.has_own_cluster) {
+                        return Err(OdgmError::Catalog(denial));
+                    }
                     log.log(problem.to_string());
                 }
             }
             self.check_running()?;
-            tokio::time::sleep(Duration::from_millis(ROUND_MS)).await;
-        }
-    }
-
-    /// Fails if only hosts of other clusters are reachable: this host is on the wrong mesh.
-    async fn check_mesh(&self) -> Result<(), OdgmError> {
-        let PeerReplies {
-            greetings,
-            mut denials,
-            ..
-        } = self.greet_all().await;
-        let has_own = greetings
-            .iter()
-            .any(|greeting| greeting.cluster == self.identity.cluster());
-        match denials.pop() {
-            Some(denial) if !has_own => Err(OdgmError::Catalog(denial)),
-            _ => Ok(()),
+            tokio::time::sleep(ROUND).await;
         }
     }
 

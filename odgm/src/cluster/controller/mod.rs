@@ -5,7 +5,6 @@
 //! ([`membership_steps`]), and reports to the catalog when it is done. These decisions are pure functions,
 //! which the [`reconciler`] carries out.
 
-mod managed_group;
 mod membership_steps;
 #[cfg(test)]
 mod membership_steps_tests;
@@ -15,6 +14,5 @@ mod reconciler;
 #[cfg(test)]
 mod simulation_long_suite;
 
-pub(crate) use self::managed_group::ManagedGroup;
 pub(crate) use self::placement_plan::PlanConfig;
-pub(crate) use self::reconciler::{Reconciler, ReconcilerSignals};
+pub(crate) use self::reconciler::Reconciler;

@@ -41,33 +41,21 @@ pub(super) fn plan(
 fn placements(view: &CatalogView, moves_max: usize) -> Vec<CatalogCommand> {
     let logs = view.logs();
     // A new log is placed when it has its partitions.
-    let infos = || {
-        logs.iter()
-            .filter(|(log, info)| info.log == **log)
-            .map(|(_, info)| *info)
-    };
-    let replicas = |info: &PartitionInfo| {
-        let grid = view.grids.iter().find(|grid| {
-            grid.partitions
-                .iter()
-                .any(|other| other.group == info.group)
-        });
-        grid.map_or(1, |grid| grid.replicas)
-    };
+    let placed = logs.iter().filter(|(log, info)| info.log == **log);
+    let mut infos: Vec<&PartitionInfo> = placed.map(|(_, info)| *info).collect();
     let current = |info: &PartitionInfo| PartitionPlacement {
         group: info.log,
-        replicas: replicas(info),
+        replicas: view.grid_of(info.group).map_or(1, |grid| grid.replicas),
         nodes: info.desired_nodes.clone(),
         freedom: freedom(view, info),
     };
-    let all: Vec<PartitionPlacement> = infos().map(current).collect();
+    let all: Vec<PartitionPlacement> = infos.iter().copied().map(current).collect();
     let mut changes = place_partitions(&view.nodes, &all);
     let is_moving =
         |info: &&PartitionInfo| info.founded && !info.is_settled() && can_move(view, info);
-    let mut moves = infos().filter(is_moving).count();
+    let mut moves = infos.iter().copied().filter(is_moving).count();
     let mut leader_changes = 0;
     // Partitions that have lost a replica move before those that are only moved for balance.
-    let mut infos: Vec<&PartitionInfo> = infos().collect();
     infos.sort_by_key(|info| (!has_lost_replica(view, info), info.log));
     let mut commands = Vec::new();
     for info in infos {
@@ -107,22 +95,19 @@ fn freedom(view: &CatalogView, info: &PartitionInfo) -> Freedom {
 }
 
 fn has_lost_replica(view: &CatalogView, info: &PartitionInfo) -> bool {
-    let is_live = |id: &u64| {
-        view.nodes
-            .iter()
-            .any(|node| node.id == *id && node.state() == NodeState::Live)
-    };
+    let is_live = |id: &u64| state_of(view, *id) == NodeState::Live;
     !info.desired_nodes.iter().all(is_live)
 }
 
 /// Whether a majority of the partition's hosts is available. Without one, the partition cannot move, and must
 /// not delay others.
 fn can_move(view: &CatalogView, info: &PartitionInfo) -> bool {
-    let is_available = |id: &&u64| {
-        let can_lock = |node: &Node| matches!(node.state(), NodeState::Live | NodeState::Draining);
-        view.nodes
-            .iter()
-            .any(|node| node.id == **id && can_lock(node))
-    };
+    let is_available =
+        |id: &&u64| matches!(state_of(view, **id), NodeState::Live | NodeState::Draining);
     info.current_nodes.iter().filter(is_available).count() * 2 > info.current_nodes.len()
+}
+
+fn state_of(view: &CatalogView, id: u64) -> NodeState {
+    let node = view.nodes.iter().find(|node| node.id == id);
+    node.map_or(NodeState::Removed, Node::state)
 }

@@ -6,42 +6,24 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_mesh::{MeshError, PeerNetwork, Priority};
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{Answer, Op};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// A network without any other host.
+#[derive(Default)]
 pub(crate) struct NoPeers(watch::Sender<BTreeSet<NodeId>>);
 
-impl NoPeers {
-    pub(crate) fn new() -> Self {
-        Self(watch::Sender::new(BTreeSet::new()))
-    }
-}
-
 impl PeerNetwork for NoPeers {
-    fn send_datagram(
-        &self,
-        _to: NodeId,
-        _priority: Priority,
-        _message: Bytes,
-    ) -> Result<(), MeshError> {
+    fn send_datagram(&self, _: NodeId, _: Priority, _: Bytes) -> Result<(), MeshError> {
         Ok(())
     }
 
-    fn call(
-        &self,
-        to: NodeId,
-        _op: Op,
-        _deadline: Instant,
-    ) -> BoxFuture<'_, Result<Answer, Problem>> {
+    fn call(&self, to: NodeId, _: Op, _: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
         let detail = format!("host {to} is not reachable, because this host is not on a mesh");
-        std::future::ready(Err(
-            Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun)
-        ))
-        .boxed()
+        std::future::ready(Err(Problem::not_run(Code::Unavailable, detail))).boxed()
     }
 
     fn watch_live_nodes(&self) -> watch::Receiver<BTreeSet<NodeId>> {

@@ -12,15 +12,22 @@
 //!
 //! After a crash, the state database has the content of its last flush. The later entries are replayed from
 //! the log.
+//!
+//! The folders:
+//! - `partition`, `raft`, `state_machine` and `storage` are this path.
+//! - `objects`, `idempotency`, `events`, `locks`, `messaging`, `index` and `purge` are the features of a partition. Each has its
+//!   records, its part of `apply` and its reads.
+//! - `catalog` is the one group with the classes, hosts and placements. `cluster` makes the hosts follow it.
+//! - `recovery` has backups, restores, and the repair of damaged replicas.
+//!
+//! [`Odgm`] is the face of the crate, and `startup.rs` lists its background tasks.
 
 mod catalog;
-mod class_storage;
 mod cluster;
 mod commit;
 mod config;
 mod error;
 mod events;
-mod group_metrics;
 mod idempotency;
 mod index;
 mod locks;

@@ -21,10 +21,10 @@ use super::node_liveness::NodeLiveness;
 use super::placement_plan::{PlanConfig, plan};
 use crate::catalog::CATALOG_GROUP;
 use crate::catalog::client::Catalog;
+use crate::catalog::records::{CatalogCommand, MembersReport};
 use crate::cluster::leadership_drain::wait_until_not_leading;
 use crate::cluster::placement::catalog_members;
 use crate::raft::Group;
-use crate::catalog::records::{CatalogCommand, MembersReport};
 
 /// Interval of the rounds while nothing happens.
 const IDLE_ROUND: Duration = Duration::from_secs(1);

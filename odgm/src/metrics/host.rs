@@ -1,7 +1,4 @@
-//! The metrics of a host's object grid.
-//!
-//! There may be thousands of groups. So most metrics are sums over the host or over each grid, and only a
-//! limited number of partitions has series of its own.
+//! The page of metrics: storage, classes, messages, object locks and verifications.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -10,7 +7,7 @@ use std::sync::Arc;
 use oprc_telemetry::metrics::{Encoder, MetricSource};
 use oprc_types::wire::{StorageLimit, VerificationResult};
 
-use crate::group_metrics::{Grids, GroupSnapshot, encode_grids, encode_groups};
+use super::groups::{encode_grids, encode_groups};
 use crate::messaging::queue_depths::QueueDepths;
 use crate::node::Odgm;
 use crate::partition::handle::Partition;
@@ -29,16 +26,13 @@ impl MetricSource for Odgm {
         self.encode_state(encoder)?;
         self.encode_classes(encoder)?;
         self.encode_queries(encoder)?;
-        encode_groups(&self.groups(), encoder)?;
+        encode_groups(&self.partitions.all_groups(), encoder)?;
         encoder.counter(
             "oprc_odgm_leader_changes",
             "Changes of the leader of a group on this host.",
             self.leadership.leader_changes(),
         )?;
-        encode_grids(
-            &Grids::new(&self.catalog().view(), &self.logs_of_partitions()),
-            encoder,
-        )?;
+        encode_grids(&self.catalog().view(), &self.partitions(), encoder)?;
         self.encode_messages(encoder)?;
         self.encode_object_locks(encoder)?;
         self.encode_verifications(encoder)
@@ -46,22 +40,9 @@ impl MetricSource for Odgm {
 }
 
 impl Odgm {
-    /// The catalog's group, followed by those of all logs.
-    fn groups(&self) -> Vec<GroupSnapshot> {
-        let logs = self.partitions.groups();
-        [&self.catalog_group]
-            .into_iter()
-            .chain(&logs)
-            .map(GroupSnapshot::new)
-            .collect()
-    }
-
-    /// The log of each partition, with the number of the partition.
-    fn logs_of_partitions(&self) -> Vec<GroupSnapshot> {
-        let log = |partition: &Arc<Partition>| {
-            GroupSnapshot::new(partition.raft()).numbered(partition.group())
-        };
-        self.partitions().iter().map(log).collect()
+    fn led_partitions(&self) -> impl Iterator<Item = Arc<Partition>> {
+        let all = self.partitions().into_iter();
+        all.filter(|partition| partition.leader_term().is_ok())
     }
 
     fn encode_log(&self, encoder: &mut Encoder<'_>) -> fmt::Result {
@@ -285,11 +266,7 @@ impl Odgm {
     fn encode_object_locks(&self, encoder: &mut Encoder<'_>) -> fmt::Result {
         let mut turns = 0;
         let mut oldest_ms = 0;
-        for partition in self
-            .partitions()
-            .iter()
-            .filter(|partition| partition.leader_term().is_ok())
-        {
+        for partition in self.led_partitions() {
             turns += partition.lock_totals().turns;
             let age_ms = partition
                 .oldest_lock_ms()
@@ -313,11 +290,7 @@ impl Odgm {
         let mut remaining = COUNTED_MAX;
         let mut total = QueueDepths::default();
         let mut waiting_ms = 0;
-        for partition in self
-            .partitions()
-            .iter()
-            .filter(|partition| partition.leader_term().is_ok())
-        {
+        for partition in self.led_partitions() {
             let depths = QueueDepths::count(
                 partition.messages(),
                 remaining.min(COUNTED_IN_PARTITION_MAX),

@@ -29,7 +29,7 @@ impl Odgm {
     }
 
     /// The deployed classes that store something on this host, by name.
-    pub(crate) fn stored_classes(&self) -> Vec<(String, ClassStorage)> {
+    pub(super) fn stored_classes(&self) -> Vec<(String, ClassStorage)> {
         let db = &self.context.store.state;
         let catalog = &self.catalog.shared;
         let named = |class| Some((catalog.name_of(class)?, class_storage(db, catalog, class)));

@@ -58,8 +58,8 @@ async fn jobs_are_shown_and_cancelled(server: Server) {
 async fn waiting_workflow_shows_its_steps_and_compensates(server: &Server, class: &Class) {
     let (http, object) = (&class.http, class.object("order"));
     let location = saga::start(&object, "checkout", json!(["stock", "ok", DAY_MS])).await;
-    let path = workflow_at(&object, "waiting", "shipped").await;
     saga::call(&object, "notify", json!(["early", "x".repeat(300)])).await;
+    let path = workflow_at(&object, "waiting", "shipped").await;
     let reply = http.get(&path).send().await.expect(200);
     Document::read(http, "/openapi.json").await.expect(&reply);
     let shown = reply.json();

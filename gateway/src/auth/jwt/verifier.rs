@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::errors::{Error, ErrorKind};
 use jsonwebtoken::{Validation, decode, decode_header};
 use oprc_types::access::{JWT_CALLER_PREFIX, Scopes};
@@ -22,6 +24,8 @@ use super::load_error::IssuerKeysError;
 
 /// Maximum length of a token.
 pub(super) const TOKEN_BYTES_MAX: usize = 8 * 1024;
+/// Maximum of [`header_nesting`].
+const HEADER_NESTING_MAX: usize = 256;
 /// Maximum of cached tokens.
 const CACHED_TOKENS_MAX: usize = 4_096;
 /// Tolerated difference between the clocks of issuer and gateway, in seconds.
@@ -171,12 +175,23 @@ impl JwtVerifier {
     }
 }
 
+/// An upper bound on the levels of a token's header: its brackets and escapes. The header is parsed before any signature is checked,
+/// and `serde_json` begins its own count of levels again in certain strings.
+fn header_nesting(token: &str) -> usize {
+    let header = URL_SAFE_NO_PAD.decode(token.split('.').next().unwrap_or_default());
+    let bytes = header.unwrap_or_default().into_iter();
+    bytes.filter(|byte| b"[{\\".contains(byte)).count()
+}
+
 /// Verifies signature and claims of a token. The key set has no symmetric keys, so only the issuer can have signed it.
 pub(super) fn verify_uncached(
     text: &str,
     keys: &KeySet,
     config: &JwtConfig,
 ) -> Result<VerifiedToken, JwtRejection> {
+    if header_nesting(text) > HEADER_NESTING_MAX {
+        return Err(JwtRejection::TooLong);
+    }
     let header = decode_header(text)?;
     let typ = header
         .typ

@@ -311,7 +311,8 @@ fn most_deeply_nested_header_does_not_overflow_the_stack() {
         nested = deeper;
     }
     let closed = format!("{nested}{}}}", "]".repeat(120));
-    assert!(verify_uncached(&token(&closed), &set(&[]), &test_config()).is_err());
+    let verified = verify_uncached(&token(&closed), &set(&[]), &test_config());
+    assert_eq!(verified.unwrap_err(), JwtRejection::TooLong);
 }
 
 #[test]

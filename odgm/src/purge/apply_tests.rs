@@ -12,10 +12,10 @@ use super::*;
 use crate::commit::{Change, CommitReply, Rejection};
 use crate::locks::apply::{BeginLock, LockChange};
 use crate::messaging::Messages;
-use crate::messaging::Messages;
-use crate::messaging::apply::{Message, MessageTransaction, OutgoingMessage, purge_timers, send};
-use crate::messaging::keys as message_keys;
-use crate::messaging::keys as message_keys;
+use crate::messaging::apply::{
+    Message, MessageStore as _, MessageTransaction, OutgoingMessage, ReadyKey, purge_timers, send,
+};
+use crate::messaging::keys::{self as message_keys, KeyParts as _};
 use crate::messaging::queue_depths::QueueDepths;
 use crate::purge::reads::{locked_objects, timers_of_classes, unpurged_classes};
 use crate::storage::records::{AppliedRecord, CommitRecord, LogIdRecord};

@@ -44,8 +44,8 @@ pub(super) fn unpurged_classes(state: &GroupState) -> Result<Vec<u64>, OdgmError
 }
 
 /// The classes with message records of a kind whose keys continue with the number of the class.
-pub(super) fn classes_with(state: &GroupState, kind: &[u8]) -> Result<Vec<u64>, OdgmError> {
-    let prefix = state.space().message_record(kind);
+pub(super) fn classes_with(state: &GroupState, kind: keys::Kind) -> Result<Vec<u64>, OdgmError> {
+    let prefix = state.space().message_record(kind.0);
     state.db.newest().numbers_after(&prefix)
 }
 
@@ -100,7 +100,7 @@ pub(super) fn dead_letter_owners(
     bytes: usize,
 ) -> Result<(Vec<DeadLetterOwner>, bool), OdgmError> {
     let space = state.space();
-    let prefix = space.message_record(keys::DEAD_LETTER);
+    let prefix = space.message_record(keys::DEAD_LETTER.0);
     let letters = state.db.newest().prefix(prefix).after(after).uncached();
     letters.page(items, bytes, |key, value| {
         let DeadLetterRecord { message, .. } = decode(value)?;

@@ -6,7 +6,7 @@ use oprc_types::wire::{Emitted, FieldWrite, Invoked, Tag, Written};
 use prost::Message as _;
 
 use crate::error::OdgmError;
-use crate::locks::apply::LockChange;
+use crate::locks::LockChange;
 use crate::messaging::apply::{MessageEffects, OutgoingMessage, ReleasedCall, SettleMessage};
 
 /// Maximum number of commits in one Raft entry. A new object's incarnation consists of the entry's position in the

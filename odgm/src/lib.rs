@@ -57,11 +57,10 @@ pub use events::{EventFilter, EventWaiter};
 pub use idempotency::ListedOutcome;
 pub use index::query::QueryReader;
 pub use index::rows::ObjectWrite;
-pub use locks::apply::{
-    BeginLock, LockChange, LockTotals, NewInputs, ObjectLock, PlannedOutcome, ReplaceTurn,
+pub use locks::{
+    BeginLock, Cancellation, LockChange, LockTotals, LockedObject, NewInputs, ObjectLock,
+    PlannedOutcome, ReplaceTurn,
 };
-pub use locks::object_locks::Cancellation;
-pub use locks::reads::LockedObject;
 pub use messaging::{
     AsyncInvocation, ChangeDeadLetters, DeadLetterAction, DeadLetterKey, DeadLetterRecord,
     EXPIRY_TIMER, EnqueueResult, InvocationFailure, JobAddress, JobRecord, JournalEntry,

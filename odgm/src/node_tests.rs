@@ -12,7 +12,7 @@ use oprc_types::wire::{FieldWrite, Tag};
 use super::*;
 use crate::commit::{Change, Commit, CommitReply};
 use crate::config::OdgmConfig;
-use crate::locks::apply::{BeginLock, LockChange};
+use crate::locks::{BeginLock, LockChange};
 use crate::messaging::apply::{AcceptMessages, Message};
 use crate::partition::group_command::run_command;
 use crate::storage::failure_latch::Poison;

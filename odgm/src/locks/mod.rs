@@ -1,6 +1,39 @@
-//! The object locks of durable turns.
+//! Durable turns: a turn that calls others holds its object, so that it can be finished after any failure.
+//!
+//! What a turn calls takes effect at once, but its own writes only when it commits. Without a lock, a turn that
+//! is lost in between leaves nothing at its own object: other turns run first, and a retry may take another
+//! branch although its earlier calls stand.
+//!
+//! A commit with [`LockChange::Begin`] holds the object before the first effect leaves the turn. From then on
+//! `apply` rejects every other commit to the object, until the turn's own commit ends the lock. The partition's
+//! next leader runs a durable turn again with the same inputs: the stored ones, and the object, which cannot
+//! change meanwhile. The host decides what the inputs are (`host/src/turn/durable`); here they are bytes.
+//!
+//! `apply` has the fence and the changes of locks, `stored` reads and writes the database, and `index` keeps in memory what each
+//! commit asks. `partition` is what the host calls.
 
-pub(crate) mod apply;
-pub(crate) mod lock_index;
-pub(crate) mod object_locks;
-pub(crate) mod reads;
+mod apply;
+#[cfg(test)]
+mod apply_tests;
+mod index;
+#[cfg(test)]
+mod interleaving_long_suite;
+#[cfg(test)]
+mod model;
+mod object_locks;
+mod partition;
+mod records;
+#[cfg(test)]
+mod simulation_tests;
+mod stored;
+
+pub(crate) use self::apply::{LockWrite, apply_lock, check_lock};
+pub(crate) use self::index::LockIndex;
+pub use self::object_locks::LockTotals;
+pub(crate) use self::object_locks::{LockHeader, ObjectLocks};
+pub use self::partition::Cancellation;
+pub use self::records::{
+    BeginLock, LockChange, NewInputs, ObjectLock, PlannedOutcome, ReplaceTurn,
+};
+pub use self::stored::LockedObject;
+pub(crate) use self::stored::put_lock;

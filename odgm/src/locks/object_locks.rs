@@ -1,129 +1,67 @@
-//! The durable turns of a partition (see [`crate::locks::apply`]), and the cancellation of calls.
+//! What `apply` reads of a partition's durable turns, and their bounds.
 
-use bytes::Bytes;
-use oprc_types::error::Problem;
-use oprc_types::id::ObjectId;
-
-use super::apply::{LockTotals, ObjectLock, ObjectLocks as _};
-use super::reads::LockedObject;
-use crate::commit::{CommitOutcome, CommitReply, StoredOutcome};
+use super::records::ObjectLock;
 use crate::error::OdgmError;
-use crate::partition::handle::Partition;
+use crate::messaging::apply::ReadyKey;
 
-/// What became of a call that its caller no longer waits for.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Cancellation {
-    /// It has not taken effect, and never will.
-    Cancelled,
-    /// It took effect before. This is its outcome.
-    TookEffect(Box<StoredOutcome>),
-    /// It has called others itself, so it will be finished. Its outcome is not known yet.
-    Unfinished,
+/// Turns that a partition has room to hold. The fence says how classes share the room.
+pub(super) const LOCKS_MAX: u64 = 1 << 16;
+/// The same for their size with all inputs.
+pub(super) const LOCK_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+/// The durable turns of a partition.
+pub(crate) trait ObjectLocks {
+    /// The turn that holds an object. It can have 16 MiB, so only a commit that changes the lock should read it.
+    fn object_lock(&self, class: u64, object: &str) -> Result<Option<ObjectLock>, OdgmError>;
+
+    /// The header of this turn. This does not read the database.
+    fn lock_header(&self, class: u64, object: &str) -> Option<LockHeader>;
+
+    /// Whether a durable turn was run for this message.
+    fn is_message_locked(&self, key: ReadyKey) -> bool;
+
+    /// Number and size of the durable turns of a class; with `None`, of all classes.
+    fn lock_totals(&self, class: Option<u64>) -> LockTotals;
 }
 
-impl Partition {
-    /// The turn that holds an object. Cheap if there is none in the whole partition.
-    ///
-    /// # Errors
-    /// The database cannot be read.
-    pub fn object_lock(
-        &self,
-        class: u64,
-        object: &ObjectId,
-    ) -> Result<Option<ObjectLock>, OdgmError> {
-        self.state().metered_object_lock(class, object.as_str())
-    }
+/// A [`ObjectLock`] without its call.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct LockHeader {
+    pub(crate) id: u64,
+    pub(crate) invocation: String,
+    pub(crate) message: Option<ReadyKey>,
+    /// Size of [`ObjectLock::turn`].
+    pub(crate) turn_bytes: usize,
+    pub(super) bytes: u64,
+    pub(super) begun_ms: u64,
+}
 
-    /// The invocation id of the turn that holds an object. This does not read the database.
-    pub fn held_invocation(&self, class: u64, object: &ObjectId) -> Option<String> {
-        let held = self.state().lock_header(class, object.as_str());
-        held.map(|held| held.invocation)
+impl LockHeader {
+    pub(crate) fn of(held: &ObjectLock) -> Self {
+        Self {
+            id: held.id,
+            invocation: held.invocation.clone(),
+            message: held.message,
+            turn_bytes: held.turn.len(),
+            bytes: held.bytes,
+            begun_ms: held.begun_ms,
+        }
     }
+}
 
-    /// The stored inputs of a durable turn, in order.
-    ///
-    /// # Errors
-    /// The database cannot be read, or the turn has ended.
-    pub fn turn_inputs(
-        &self,
-        class: u64,
-        object: &ObjectId,
-        held: &ObjectLock,
-    ) -> Result<Vec<Bytes>, OdgmError> {
-        self.state().turn_inputs(class, object.as_str(), held)
-    }
+/// Number and size of durable turns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct LockTotals {
+    /// Number of durable turns.
+    pub turns: u64,
+    /// Their size with all inputs, in bytes.
+    pub bytes: u64,
+}
 
-    /// Up to `limit` locked objects after `after`, ordered by class and id. The page ends early if their turns are large, so only
-    /// an empty one is the last.
-    ///
-    /// # Errors
-    /// The database cannot be read.
-    pub fn object_locks(
-        &self,
-        after: Option<&LockedObject>,
-        limit: usize,
-    ) -> Result<Vec<LockedObject>, OdgmError> {
-        self.state().object_locks(after, limit)
-    }
-
-    /// Like [`Self::object_locks`] for one class, after the object `after`. Also returns whether more follow.
-    ///
-    /// # Errors
-    /// The database cannot be read.
-    pub fn class_object_locks(
-        &self,
-        class: u64,
-        after: &str,
-        limit: usize,
-    ) -> Result<(Vec<LockedObject>, bool), OdgmError> {
-        self.state().class_object_locks(class, after, limit)
-    }
-
-    /// When the oldest durable turn began, by the partition's clock. `None` if there is none.
-    pub fn oldest_lock_ms(&self) -> Option<u64> {
-        self.state().oldest_lock_ms()
-    }
-
-    /// Class and id of the objects that a call or a transaction with this id holds. This does not read the database.
-    pub fn locked_ids_of(&self, invocation: &str) -> Vec<(u64, String)> {
-        self.state().locked_ids_of(invocation)
-    }
-
-    /// Whether a turn holds this object. This does not read the database.
-    pub fn has_lock_on(&self, class: u64, object: &ObjectId) -> bool {
-        self.state().has_lock_on(class, object.as_str())
-    }
-
-    /// Class and id of up to `limit` locked objects after `after`, in this order. This does not read the database.
-    pub fn locked_ids(&self, after: Option<&(u64, String)>, limit: usize) -> Vec<(u64, String)> {
-        self.state().locked_ids(after, limit)
-    }
-
-    /// Number and size of the partition's durable turns.
-    pub fn lock_totals(&self) -> LockTotals {
-        self.state().lock_totals()
-    }
-
-    /// Makes sure that a call never takes effect, unless it has before. `outcome` is what a later attempt of the
-    /// call gets.
-    ///
-    /// # Errors
-    /// Those of [`Partition::commit`].
-    pub async fn cancel_call(
-        &self,
-        class: u64,
-        object: &ObjectId,
-        invocation: &str,
-        outcome: CommitOutcome,
-    ) -> Result<Cancellation, Problem> {
-        let commit = self.commit_beside(self.leader_term()?, class, object.as_str(), |record| {
-            record.invocation = invocation.into();
-            record.outcome = Some(outcome.clone());
-        });
-        Ok(match commit.await? {
-            CommitReply::Committed(_) => Cancellation::Cancelled,
-            CommitReply::Duplicate(stored) => Cancellation::TookEffect(stored),
-            CommitReply::Rejected(_) => Cancellation::Unfinished,
-        })
+impl LockTotals {
+    /// Replaces a durable turn by another one in the totals, given their sizes. `None` stands for no turn.
+    pub(crate) fn replace(&mut self, before: Option<u64>, after: Option<u64>) {
+        self.turns = self.turns + u64::from(after.is_some()) - u64::from(before.is_some());
+        self.bytes = self.bytes + after.unwrap_or(0) - before.unwrap_or(0);
     }
 }

@@ -386,7 +386,7 @@ impl MessageStore for GroupState {
     }
 
     fn is_object_locked(&self, class: u64, object: &str) -> Result<bool, OdgmError> {
-        Ok(self.has_lock_on(class, object))
+        Ok(self.holds.has_object(class, object))
     }
 }
 

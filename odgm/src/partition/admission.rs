@@ -27,7 +27,7 @@ use crate::catalog::SharedCatalog;
 use crate::error::OdgmError;
 use crate::events::OLD_VALUES_BYTES_MAX;
 use crate::idempotency::{is_under_client_key, outcome_usage};
-use crate::locks::apply::LockChange;
+use crate::locks::LockChange;
 use crate::state_machine::{ClassUsage, CommittedState as _, object_bytes_after};
 use crate::storage::StateDb;
 use crate::storage::commit_growth::{Growth, growth, omit_details};

@@ -7,7 +7,7 @@
 use crate::commit::{Change, Commit};
 use crate::error::OdgmError;
 use crate::index::rows::{ObjectWrite, index_work};
-use crate::locks::apply::{LockChange, ObjectLocks as _};
+use crate::locks::{LockChange, ObjectLocks as _};
 use crate::state_machine::CommittedState as _;
 use crate::storage::GroupState;
 

@@ -19,7 +19,7 @@ use super::problems::{no_quorum, stopped_while_pending, unconfirmed};
 use crate::commit::{Commit, CommitReply, ENTRY_COMMITS_MAX};
 use crate::error::OdgmError;
 use crate::index::rows::ObjectWrite;
-use crate::locks::apply::LockChange;
+use crate::locks::LockChange;
 use crate::storage::class_throttles::WaitingCommit;
 use crate::storage::failure_latch::Poison;
 

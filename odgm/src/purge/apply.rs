@@ -8,8 +8,8 @@ use rocksdb::WriteBatch;
 
 use super::records::{ClassRevisionRecord, PurgeClass, PurgeState};
 use crate::error::OdgmError;
-use crate::locks::apply::ObjectLocks as _;
-use crate::state_machine::{ClassUsage, StateWrite};
+use crate::locks::{LockWrite, ObjectLocks as _, put_lock};
+use crate::state_machine::ClassUsage;
 use crate::storage::GroupState;
 
 /// Adds the changes of a purge to the batch of its entry, except for timers.
@@ -44,16 +44,14 @@ pub(crate) fn put_purge(
         state.usage.put(batch, space, [(class, objects.negated())]);
     }
     for object in &purge.held {
-        if let Some(held) = state.object_lock(class, object)? {
-            state.put_lock(
-                batch,
-                &StateWrite::DeleteObjectLock {
-                    class,
-                    object,
-                    held,
-                },
-            );
-        }
+        let ended = LockWrite {
+            class,
+            object,
+            before: state.object_lock(class, object)?,
+            after: None,
+            inputs: None,
+        };
+        put_lock(state, batch, &ended);
     }
     let reached = if purge.is_last {
         PurgeState::Complete

@@ -10,7 +10,7 @@ use oprc_types::wire::Tag;
 
 use super::*;
 use crate::commit::{Change, CommitReply, Rejection};
-use crate::locks::apply::{BeginLock, LockChange};
+use crate::locks::{BeginLock, LockChange};
 use crate::messaging::Messages;
 use crate::messaging::apply::{
     Message, MessageStore as _, MessageTransaction, OutgoingMessage, ReadyKey, purge_timers, send,

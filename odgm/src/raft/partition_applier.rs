@@ -11,7 +11,7 @@ use crate::error::OdgmError;
 use crate::events::EventWriter;
 use crate::idempotency::put_outcomes;
 use crate::index::records::IndexChange;
-use crate::locks::apply::ObjectLocks as _;
+use crate::locks::ObjectLocks as _;
 use crate::messaging::Messages;
 use crate::messaging::apply::{
     MessageCommand, MessageReply, MessageTransaction, Wakeups, apply_command, purge_schedules,

@@ -20,7 +20,7 @@ use super::snapshot_receiver::SnapshotReceiver;
 use super::types::{Membership, SnapshotMeta, StoredMembership};
 use crate::error::OdgmError;
 use crate::idempotency::StoredOutcomeRecord;
-use crate::locks::apply::ObjectLock;
+use crate::locks::ObjectLock;
 use crate::recovery::backup_piece::BackupPiece;
 use crate::storage::GroupState;
 use crate::storage::key_layout::KeySpace;

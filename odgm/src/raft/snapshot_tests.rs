@@ -210,3 +210,16 @@ async fn event_log_continues_after_an_installed_snapshot() {
         .collect();
     assert_eq!(events, [(1, "a"), (2, "b"), (3, "c")]);
 }
+
+/// Checksums and backups read the same records, so they do not depend on what a replica has compacted.
+#[test]
+fn snapshot_has_only_the_outcomes_that_have_not_expired() {
+    use crate::idempotency::stored_tests::{HOUR, call};
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    crate::testing::apply_timed(&group, 1, 0, &[call("old")]);
+    crate::testing::apply_timed(&group, 2, 2 * HOUR, &[call("new")]);
+    let records = group.view().read(None, usize::MAX).unwrap();
+    let has = |id: &[u8]| records.iter().any(|record| record.key.ends_with(id));
+    assert!(has(b"new") && !has(b"old"));
+}

@@ -29,7 +29,7 @@ use crate::commit::{Change, CommitReply, Head, Rejection};
 use crate::error::OdgmError;
 use crate::events::{AppliedCommit, commit_event};
 use crate::index::rows::write_index_rows;
-use crate::locks::apply::{LockChange, ObjectLock, ObjectLocks, check_lock};
+use crate::locks::{LockChange, ObjectLocks, apply_lock, check_lock};
 use crate::messaging::apply as messaging;
 use crate::messaging::apply::{MessageTransaction, ReadyKey};
 use crate::objects::apply::next_head;
@@ -55,7 +55,7 @@ pub(super) fn apply_to<'a>(
         messaging::cancel_all(messages, commit.class, &commit.object)?;
     }
     apply_messages(messages, commit)?;
-    apply_lock(state, messages, commit, writes)?;
+    writes.extend(apply_lock(state, commit, || messages.now_ms())?.map(StateWrite::Lock));
     // The size and the event read the same old values, so these count once.
     let mut left_for_size = *old_values_bytes;
     let bytes = object_bytes_after(state, commit, before, &mut left_for_size)?;
@@ -182,74 +182,4 @@ fn apply_messages(
         Some(settle) => messaging::settle(messages, settle),
         None => Ok(()),
     }
-}
-
-/// Begins, continues or ends the lock of the object. [`check_lock`] has permitted it.
-fn apply_lock<'a>(
-    state: &impl ObjectLocks,
-    messages: &mut MessageTransaction<'_>,
-    commit: &'a CommitRecord,
-    writes: &mut Vec<StateWrite<'a>>,
-) -> Result<(), OdgmError> {
-    let class = commit.class;
-    let object = commit.object.as_str();
-    let Some(change) = &commit.hold else {
-        return Ok(());
-    };
-    let before = state.object_lock(class, object)?;
-    match (change, before) {
-        (LockChange::Begin(begin), before) => {
-            let held = ObjectLock::new(begin, &commit.invocation, messages.now_ms()?);
-            writes.push(StateWrite::AddTurnInputs {
-                class,
-                object,
-                number: 0,
-                inputs: &begin.inputs,
-            });
-            writes.push(StateWrite::SetObjectLock {
-                class,
-                object,
-                before,
-                held,
-            });
-        }
-        (LockChange::AddInputs(new), Some(held)) => {
-            let number = held.inputs;
-            writes.push(StateWrite::AddTurnInputs {
-                class,
-                object,
-                number,
-                inputs: &new.inputs,
-            });
-            let before = Some(held.clone());
-            let held = held.with_inputs(&new.inputs);
-            writes.push(StateWrite::SetObjectLock {
-                class,
-                object,
-                before,
-                held,
-            });
-        }
-        (LockChange::Replace(new), Some(held)) => {
-            let before = Some(held.clone());
-            writes.push(StateWrite::SetObjectLock {
-                class,
-                object,
-                before,
-                held: held.with_turn(&new.turn),
-            });
-        }
-        (LockChange::End(_), Some(held)) => writes.push(StateWrite::DeleteObjectLock {
-            class,
-            object,
-            held,
-        }),
-        (LockChange::AddInputs(_) | LockChange::Replace(_) | LockChange::End(_), None) => {
-            return Err(OdgmError::corrupt(
-                "a commit in the log",
-                "it continues a lock that does not exist",
-            ));
-        }
-    }
-    Ok(())
 }

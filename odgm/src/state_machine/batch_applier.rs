@@ -10,7 +10,7 @@ use crate::commit::{Commit, CommitReply, INCARNATION_POSITION_BITS};
 use crate::error::OdgmError;
 use crate::events::OLD_VALUES_BYTES_MAX;
 use crate::idempotency::{RetainedOutcomes, expire_outcomes, store_outcome};
-use crate::locks::apply::ObjectLocks;
+use crate::locks::ObjectLocks;
 use crate::messaging::apply::MessageTransaction;
 use crate::storage::records::CommitBatch;
 

@@ -10,7 +10,7 @@ use crate::commit::CommitReply;
 use crate::error::OdgmError;
 use crate::events::OLD_VALUES_BYTES_MAX;
 use crate::idempotency::RetainedOutcomes;
-use crate::locks::apply::ObjectLocks;
+use crate::locks::ObjectLocks;
 use crate::storage::records::{CommitPart, CrossPartitionCommit};
 
 /// Applies a cross-partition commit, after the commits before its parts. Returns whether it takes effect. Otherwise all its commits

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 use super::test_model::Model;
 use crate::commit::{Change, CommitReply, Rejection};
-use crate::locks::apply::{BeginLock, LockChange};
+use crate::locks::{BeginLock, LockChange};
 use crate::storage::records::{CommitBatch, CommitRecord};
 use crate::testing::commit;
 

@@ -11,7 +11,7 @@ use super::state_write::StateWrite;
 use crate::commit::{CommitOutcome, StoredOutcome};
 use crate::error::OdgmError;
 use crate::index::records::ClassIndexes;
-use crate::locks::apply::{LockHeader, LockTotals, ObjectLock, ObjectLocks};
+use crate::locks::{LockHeader, LockTotals, LockWrite, ObjectLock, ObjectLocks};
 use crate::messaging::apply::ReadyKey;
 use crate::objects::apply::EntryObject;
 use crate::objects::record::ObjectRecord;
@@ -32,10 +32,8 @@ struct EntryLocks<'a> {
     by_object: HashMap<(u64, &'a str), Option<ObjectLock>>,
     /// Whether a message is held.
     messages: HashMap<ReadyKey, bool>,
-    /// `None` if the entry has changed none.
-    totals: Option<LockTotals>,
-    /// The totals of the classes whose holds the entry has changed.
-    class_totals: HashMap<u64, LockTotals>,
+    /// The totals that the entry has changed, by the argument of [`ObjectLocks::lock_totals`].
+    totals: HashMap<Option<u64>, LockTotals>,
 }
 
 impl<'s, 'a, S: CommittedState + ObjectLocks> EntryState<'s, 'a, S> {
@@ -89,43 +87,21 @@ impl<'s, 'a, S: CommittedState + ObjectLocks> EntryState<'s, 'a, S> {
                     let stored = (*outcome, *tag);
                     self.outcomes.insert((*class, *object, *invocation), stored);
                 }
-                StateWrite::SetObjectLock {
-                    class,
-                    object,
-                    before,
-                    held,
-                } => {
-                    self.replace_lock((*class, object), before.as_ref(), Some(held));
-                }
-                StateWrite::DeleteObjectLock {
-                    class,
-                    object,
-                    held,
-                } => {
-                    self.replace_lock((*class, object), Some(held), None);
-                }
+                StateWrite::Lock(write) => self.replace_lock(write),
                 // No commit reads the rest.
                 _ => {}
             }
         }
     }
 
-    fn replace_lock(
-        &mut self,
-        object: (u64, &'a str),
-        before: Option<&ObjectLock>,
-        after: Option<&ObjectLock>,
-    ) {
-        let totals = self
-            .holds
-            .totals
-            .get_or_insert_with(|| self.committed.lock_totals());
-        totals.replace(before, after);
-        let (class, _) = object;
-        let of_class = self.holds.class_totals.entry(class);
-        of_class
-            .or_insert_with(|| self.committed.class_lock_totals(class))
-            .replace(before, after);
+    fn replace_lock(&mut self, write: &LockWrite<'a>) {
+        let object = (write.class, write.object);
+        let (before, after) = (write.before.as_ref(), write.after.as_ref());
+        for scope in [None, Some(write.class)] {
+            let mut totals = self.lock_totals(scope);
+            totals.replace(before.map(|held| held.bytes), after.map(|held| held.bytes));
+            self.holds.totals.insert(scope, totals);
+        }
         for (turn, is_held) in [(before, false), (after, true)] {
             if let Some(message) = turn.and_then(|turn| turn.message) {
                 self.holds.messages.insert(message, is_held);
@@ -157,15 +133,9 @@ impl<S: ObjectLocks> ObjectLocks for EntryState<'_, '_, S> {
         }
     }
 
-    fn lock_totals(&self) -> LockTotals {
-        self.holds
-            .totals
-            .unwrap_or_else(|| self.committed.lock_totals())
-    }
-
-    fn class_lock_totals(&self, class: u64) -> LockTotals {
-        let changed = self.holds.class_totals.get(&class).copied();
-        changed.unwrap_or_else(|| self.committed.class_lock_totals(class))
+    fn lock_totals(&self, class: Option<u64>) -> LockTotals {
+        let changed = self.holds.totals.get(&class).copied();
+        changed.unwrap_or_else(|| self.committed.lock_totals(class))
     }
 }
 

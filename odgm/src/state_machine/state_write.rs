@@ -6,7 +6,7 @@ use super::class_usage::ClassUsage;
 use crate::commit::CommitOutcome;
 use crate::events::StoredEvent;
 use crate::idempotency::OutcomeWrite;
-use crate::locks::apply::ObjectLock;
+use crate::locks::LockWrite;
 use crate::objects::apply::EntryObject;
 
 /// One write to a partition's state. Changes of messages are separate: see
@@ -43,26 +43,7 @@ pub(crate) enum StateWrite<'a> {
         class: u64,
         change: ClassUsage,
     },
-    /// Stores a turn that holds its object, in place of `before`.
-    SetObjectLock {
-        class: u64,
-        object: &'a str,
-        before: Option<ObjectLock>,
-        held: ObjectLock,
-    },
-    /// Stores inputs of a durable turn.
-    AddTurnInputs {
-        class: u64,
-        object: &'a str,
-        number: u32,
-        inputs: &'a [u8],
-    },
-    /// Deletes a durable turn with its inputs.
-    DeleteObjectLock {
-        class: u64,
-        object: &'a str,
-        held: ObjectLock,
-    },
+    Lock(Box<LockWrite<'a>>),
     /// Appends an event to the event log, which assigns its number.
     AppendEvent(StoredEvent),
 }

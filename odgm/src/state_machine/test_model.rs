@@ -17,7 +17,7 @@ use crate::error::OdgmError;
 use crate::events::StoredEvent;
 use crate::idempotency::{Bucket, OutcomeWrite, RetainedOutcomes, StoredOutcomeRecord};
 use crate::index::records::ClassIndexes;
-use crate::locks::apply::{LockHeader, LockTotals, ObjectLock, ObjectLocks};
+use crate::locks::{LockHeader, LockTotals, LockWrite, ObjectLock, ObjectLocks};
 use crate::messaging::apply::{MessageTransaction, ReadyKey};
 use crate::objects::apply::EntryObject;
 use crate::objects::record::ObjectRecord;
@@ -71,18 +71,12 @@ impl ObjectLocks for Model {
         self.held.values().any(|held| held.message == Some(key))
     }
 
-    fn lock_totals(&self) -> LockTotals {
+    fn lock_totals(&self, class: Option<u64>) -> LockTotals {
         let mut totals = LockTotals::default();
-        self.held
-            .values()
-            .for_each(|held| totals.replace(None, Some(held)));
-        totals
-    }
-
-    fn class_lock_totals(&self, class: u64) -> LockTotals {
-        let mut totals = LockTotals::default();
-        for (_, held) in self.held.iter().filter(|((of, _), _)| *of == class) {
-            totals.replace(None, Some(held));
+        for ((of, _), held) in &self.held {
+            if class.is_none_or(|class| class == *of) {
+                totals.replace(None, Some(held.bytes));
+            }
         }
         totals
     }
@@ -207,39 +201,7 @@ impl Model {
         for write in writes {
             match write {
                 StateWrite::Object(object) => self.store_object(object),
-                StateWrite::SetObjectLock {
-                    class,
-                    object,
-                    before,
-                    held,
-                } => {
-                    let replaced = self.held.insert((class, object.to_owned()), held);
-                    assert_eq!(replaced, before);
-                }
-                StateWrite::AddTurnInputs {
-                    class,
-                    object,
-                    number,
-                    inputs,
-                } => {
-                    self.inputs
-                        .insert((class, object.to_owned(), number), inputs.to_vec());
-                }
-                StateWrite::DeleteObjectLock {
-                    class,
-                    object,
-                    held,
-                } => {
-                    assert_eq!(
-                        self.held.remove(&(class, object.to_owned())),
-                        Some(held.clone())
-                    );
-                    for number in 0..held.inputs {
-                        self.inputs
-                            .remove(&(class, object.to_owned(), number))
-                            .unwrap();
-                    }
-                }
+                StateWrite::Lock(write) => self.store_lock(*write),
                 StateWrite::AppendEvent(event) => self.events.push(event),
                 StateWrite::IndexRow {
                     index,
@@ -277,6 +239,24 @@ impl Model {
             };
         }
         self.heads.insert((class, id), record);
+    }
+
+    fn store_lock(&mut self, write: LockWrite<'_>) {
+        let id = (write.class, write.object.to_owned());
+        let input = |number| (write.class, write.object.to_owned(), number);
+        assert_eq!(self.held.remove(&id), write.before);
+        if let Some(held) = write.after {
+            self.inputs.extend(
+                write
+                    .inputs
+                    .map(|new| (input(held.inputs - 1), new.to_vec())),
+            );
+            self.held.insert(id, held);
+        } else {
+            for number in 0..write.before.unwrap().inputs {
+                self.inputs.remove(&input(number)).unwrap();
+            }
+        }
     }
 
     fn add_usage(&mut self, class: u64, change: ClassUsage) {

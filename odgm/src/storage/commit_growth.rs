@@ -19,7 +19,7 @@ use oprc_types::limits::{
 use prost::Message;
 
 use crate::commit::{Change, Commit, StoredResult};
-use crate::locks::apply::LockChange;
+use crate::locks::LockChange;
 use crate::messaging::apply::SettleAction;
 
 /// Size of a commit that only deletes. A larger one needs space for its log entry.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use oprc_types::wire::{Emitted, FieldWrite, Invoked, Tag, TurnEffects};
 
 use super::*;
-use crate::locks::apply::{BeginLock, NewInputs, ReplaceTurn};
+use crate::locks::{BeginLock, NewInputs, ReplaceTurn};
 use crate::messaging::apply::OutgoingMessage;
 use crate::testing::commit;
 use crate::{CommitOutcome, ReleasedCall, SettleMessage};

@@ -26,7 +26,7 @@ use super::usage_index::{UsageIndex, UsageTable};
 use crate::cluster::load_statistics::CommitRate;
 use crate::error::OdgmError;
 use crate::events::EventNotify;
-use crate::locks::lock_index::LockIndex;
+use crate::locks::LockIndex;
 use crate::messaging::notify::MessageNotify;
 use crate::objects::cache::CachedState;
 
@@ -84,7 +84,7 @@ impl GroupState {
         };
         state.delete_other_generations()?;
         state.load_usage()?;
-        state.load_locks()?;
+        state.holds.load(state.db.newest(), state.space())?;
         state.load_quarantine()?;
         Ok(state)
     }
@@ -275,7 +275,7 @@ impl GroupState {
         self.cached.reset();
         self.load_quarantine()?; // The mark belongs to the generation that was replaced.
         self.load_usage()?;
-        self.load_locks()
+        self.holds.load(self.db.newest(), self.space())
     }
 
     /// Hands over a view whose content is durable, which spares the next snapshot a flush.

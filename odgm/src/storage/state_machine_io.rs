@@ -14,6 +14,7 @@ use crate::error::OdgmError;
 use crate::idempotency::read_outcome;
 use crate::index::keys::row_key;
 use crate::index::records::ClassIndexes;
+use crate::locks::put_lock;
 use crate::objects::record::ObjectRecord;
 use crate::state_machine::{ClassUsage, CommittedState, StateWrite};
 
@@ -31,9 +32,7 @@ pub(crate) fn put_writes(state: &GroupState, batch: &mut WriteBatch, writes: &[S
             | StateWrite::StoreOutcome { .. }
             | StateWrite::Outcomes(_)
             | StateWrite::AddUsage { .. } => {}
-            StateWrite::SetObjectLock { .. }
-            | StateWrite::AddTurnInputs { .. }
-            | StateWrite::DeleteObjectLock { .. } => state.put_lock(batch, write),
+            StateWrite::Lock(ref write) => put_lock(state, batch, write),
             StateWrite::IndexRow {
                 class,
                 index,

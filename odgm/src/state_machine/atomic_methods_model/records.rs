@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use super::transaction::{LockedAccount, TransactionId};
 use crate::commit::{Change, CommitOutcome, StoredResult};
-use crate::locks::apply::{BeginLock, LockChange};
+use crate::locks::{BeginLock, LockChange};
 use crate::storage::records::CommitRecord;
 use crate::testing::commit;
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use oprc_types::wire::Tag;
 
 use super::guest::Answer;
-use crate::locks::apply::ObjectLock;
+use crate::locks::ObjectLock;
 
 /// A call of a method.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,12 +1,55 @@
-//! Decides whether the locks of a partition permit a commit.
+//! Decides whether the locks of a partition permit a commit, and how the commit changes them.
 
 use super::object_locks::{LOCK_BYTES_MAX, LOCKS_MAX, ObjectLocks};
-use super::records::LockChange;
+use super::records::{LockChange, ObjectLock};
 use crate::commit::{Change, Rejection};
+use crate::error::OdgmError;
 use crate::storage::records::CommitRecord;
 
 /// The room divided by this is reserved for each class: 1,024 turns and 1 MiB.
 const RESERVE_DIVISOR: u64 = 64;
+
+/// Replaces the lock of an object. `None` stands for no lock.
+#[derive(Debug, PartialEq)]
+pub(crate) struct LockWrite<'a> {
+    pub(crate) class: u64,
+    pub(crate) object: &'a str,
+    pub(crate) before: Option<ObjectLock>,
+    pub(crate) after: Option<ObjectLock>,
+    /// The last record of inputs of `after`, if it is new.
+    pub(crate) inputs: Option<&'a [u8]>,
+}
+
+/// Begins, continues or ends the lock of a commit's object. [`check_lock`] has permitted it. `now_ms` reads the partition's clock.
+pub(crate) fn apply_lock<'a>(
+    state: &impl ObjectLocks,
+    commit: &'a CommitRecord,
+    now_ms: impl FnOnce() -> Result<u64, OdgmError>,
+) -> Result<Option<Box<LockWrite<'a>>>, OdgmError> {
+    let Some(change) = &commit.hold else {
+        return Ok(None);
+    };
+    let before = state.object_lock(commit.class, &commit.object)?;
+    let (after, inputs) = match (change, before.clone()) {
+        (LockChange::Begin(begin), _) => {
+            let held = ObjectLock::new(begin, &commit.invocation, now_ms()?);
+            (Some(held), Some(&*begin.inputs))
+        }
+        (LockChange::AddInputs(new), Some(held)) => {
+            (Some(held.with_inputs(&new.inputs)), Some(&*new.inputs))
+        }
+        (LockChange::Replace(new), Some(held)) => (Some(held.with_turn(&new.turn)), None),
+        (LockChange::End(_), Some(_)) => (None, None),
+        (_, None) => return Err(OdgmError::corrupt("a commit", "its lock does not exist")),
+    };
+    Ok(Some(Box::new(LockWrite {
+        class: commit.class,
+        object: &commit.object,
+        before,
+        after,
+        inputs,
+    })))
+}
 
 /// Returns why a commit may not take effect because of a lock. `None` if it may.
 pub(crate) fn check_lock(state: &impl ObjectLocks, commit: &CommitRecord) -> Option<Rejection> {
@@ -39,8 +82,8 @@ fn leaves_object(commit: &CommitRecord) -> bool {
 
 /// Whether a class may begin another lock. A lock that began may still grow: its turn must be finished.
 fn has_room(state: &impl ObjectLocks, class: u64) -> bool {
-    let all = state.lock_totals();
-    let own = state.class_lock_totals(class);
+    let all = state.lock_totals(None);
+    let own = state.lock_totals(Some(class));
     is_in_quota(own.turns, all.turns, LOCKS_MAX)
         && is_in_quota(own.bytes, all.bytes, LOCK_BYTES_MAX)
 }

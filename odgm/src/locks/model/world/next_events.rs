@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::{TICK_MS, World};
-use crate::locks::apply::model::events::{Event, Rule, RunKey};
-use crate::locks::apply::model::guest::ACCOUNTS;
-use crate::locks::apply::model::partition::{NESTED_RETENTION_MS, Partition};
-use crate::locks::apply::model::run::{AwaitedCall, Call, Run};
+use crate::locks::model::events::{Event, Rule, RunKey};
+use crate::locks::model::guest::ACCOUNTS;
+use crate::locks::model::partition::{NESTED_RETENTION_MS, Partition};
+use crate::locks::model::run::{AwaitedCall, Call, Run};
 
 impl World {
     /// What can happen next without a fault. Empty if all calls are finished.

@@ -118,28 +118,21 @@ impl LockChange {
 impl ObjectLock {
     /// The record of a lock that begins now. The inputs are stored under number 0.
     pub(crate) fn new(begin: &BeginLock, invocation: &str, now_ms: u64) -> Self {
-        let BeginLock {
-            id,
-            message,
-            turn,
-            inputs,
-            ..
-        } = begin;
-        let bytes = (turn.len() + inputs.len() + invocation.len() + OVERHEAD_BYTES) as u64;
+        let content = begin.turn.len() + begin.inputs.len() + invocation.len();
         Self {
-            id: *id,
+            id: begin.id,
             invocation: invocation.to_owned(),
-            message: *message,
-            turn: turn.clone(),
+            message: begin.message,
+            turn: begin.turn.clone(),
             begun_ms: now_ms,
             inputs: 1,
-            bytes,
+            bytes: (content + OVERHEAD_BYTES) as u64,
         }
     }
 
     /// The record after `new` inputs.
     #[must_use]
-    pub(crate) fn with_inputs(self, new: &Bytes) -> Self {
+    pub(super) fn with_inputs(self, new: &Bytes) -> Self {
         Self {
             inputs: self.inputs + 1,
             bytes: self.bytes + new.len() as u64,
@@ -149,7 +142,7 @@ impl ObjectLock {
 
     /// The record of a turn that is run again as `turn` says.
     #[must_use]
-    pub(crate) fn with_turn(self, turn: &Bytes) -> Self {
+    pub(super) fn with_turn(self, turn: &Bytes) -> Self {
         let bytes = self.bytes - self.turn.len() as u64 + turn.len() as u64;
         Self {
             turn: turn.clone(),

@@ -9,7 +9,7 @@ use oprc_types::wire::{Invoked, Tag};
 use super::guest::{ACCOUNTS, Outcome};
 use super::run::Call;
 use crate::commit::{Change, CommitOutcome, CommitReply, StoredOutcome, StoredResult};
-use crate::locks::apply::{LockChange, ObjectLock};
+use crate::locks::{LockChange, ObjectLock};
 use crate::messaging::apply::MessageTransaction;
 use crate::state_machine::test_model::Model;
 use crate::state_machine::{CommittedState as _, apply_batch};

@@ -13,7 +13,7 @@ use super::guest::{self, ACCOUNTS, Answer, Next, Outcome};
 use super::partition::{Partition, continues, read};
 use super::run::{AwaitedCall, Call, Run};
 use crate::commit::{CommitReply, Rejection, StoredOutcome};
-use crate::locks::apply::{BeginLock, LockChange, NewInputs};
+use crate::locks::{BeginLock, LockChange, NewInputs};
 use crate::storage::records::CommitRecord;
 
 /// No run and no message lives longer than this.

@@ -1,0 +1,198 @@
+//! The durable turns of a group in the state database.
+
+use oprc_types::limits::PAGE_BYTES_MAX;
+use prost::Message as _;
+use rocksdb::WriteBatch;
+
+use super::apply::LockWrite;
+use super::index::lock_id;
+use super::object_locks::{LockHeader, LockTotals, ObjectLocks};
+use super::records::ObjectLock;
+use crate::error::OdgmError;
+use crate::messaging::apply::ReadyKey;
+use crate::storage::GroupState;
+use crate::storage::scan::decode;
+
+/// An object that a turn holds.
+#[derive(Debug, Clone, PartialEq)]
+pub struct LockedObject {
+    /// The number of its class.
+    pub class: u64,
+    /// Its id.
+    pub object: String,
+    /// The turn.
+    pub held: ObjectLock,
+}
+
+impl ObjectLocks for GroupState {
+    fn object_lock(&self, class: u64, object: &str) -> Result<Option<ObjectLock>, OdgmError> {
+        // The lookup of an absent key can read the block of another turn.
+        if !self.holds.has_object(class, object) {
+            return Ok(None);
+        }
+        let key = self.space().object_lock(class, object);
+        self.db.newest().get(&key)
+    }
+
+    fn lock_header(&self, class: u64, object: &str) -> Option<LockHeader> {
+        self.holds.header(class, object)
+    }
+
+    fn is_message_locked(&self, key: ReadyKey) -> bool {
+        self.holds.has_message(key)
+    }
+
+    fn lock_totals(&self, class: Option<u64>) -> LockTotals {
+        self.holds.totals(class)
+    }
+}
+
+/// Up to `limit` locked objects of a class after the object `after`, and whether more follow.
+pub(super) fn lock_page(
+    state: &GroupState,
+    class: u64,
+    after: &str,
+    limit: usize,
+) -> Result<(Vec<LockedObject>, bool), OdgmError> {
+    let prefix = state.space().class_object_locks_prefix(class);
+    let after = state.space().object_lock(class, after);
+    let locks = state.db.newest().prefix(prefix).after(&after);
+    locks.page(limit, PAGE_BYTES_MAX, |key, value| {
+        Ok(LockedObject {
+            class,
+            object: lock_id(key)?.1,
+            held: decode(value)?,
+        })
+    })
+}
+
+/// Adds the change of a lock to the batch of its entry. The inputs of a turn are deleted with its lock.
+pub(crate) fn put_lock(state: &GroupState, batch: &mut WriteBatch, write: &LockWrite<'_>) {
+    let LockWrite { class, object, .. } = *write;
+    let space = state.space();
+    let inputs_key = |number: u32| space.turn_inputs(class, object, number.into());
+    if let Some(held) = &write.after {
+        batch.put(space.object_lock(class, object), held.encode_to_vec());
+        if let Some(inputs) = write.inputs {
+            batch.put(inputs_key(held.inputs - 1), inputs);
+        }
+    } else if let Some(ended) = &write.before {
+        batch.delete(space.object_lock(class, object));
+        (0..ended.inputs).for_each(|number| batch.delete(inputs_key(number)));
+    }
+    let header = write.after.as_ref().map(LockHeader::of);
+    state.holds.stage(class, object, header);
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use oprc_types::wire::Tag;
+
+    use super::*;
+    use crate::commit::{Change, CommitReply, Rejection};
+    use crate::locks::{BeginLock, LockChange};
+    use crate::messaging::apply::MessageStore as _;
+    use crate::storage::records::CommitRecord;
+    use crate::testing::{TestDataDir, applied, apply_at, commit};
+
+    #[test]
+    fn totals_and_locked_objects_are_the_same_after_a_restart() {
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        for (index, class) in (1..).zip([1, 2, 3]) {
+            let hold = LockChange::Begin(BeginLock {
+                id: index,
+                turn: "turn".into(),
+                ..BeginLock::default()
+            });
+            let unchanged = commit("a", Tag::default(), Change::Keep, &[]);
+            applied(
+                &group,
+                index,
+                CommitRecord {
+                    class,
+                    hold: Some(hold),
+                    ..unchanged
+                },
+            );
+        }
+        let totals = |group: &GroupState| [1, 2, 4].map(|class| group.lock_totals(Some(class)));
+        assert_eq!(totals(&group).map(|totals| totals.turns), [1, 1, 0]);
+        let restarted = dir.group(1);
+        assert_eq!(totals(&restarted), totals(&group));
+        let ids = [1, 2, 3].map(|class| (class, "a".to_owned()));
+        assert_eq!(group.holds.objects(None, 9), ids);
+        assert_eq!(restarted.holds.objects(None, 9), ids);
+    }
+
+    #[test]
+    fn fence_and_timers_do_not_read_the_object_lock() {
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        let with_lock = |hold| CommitRecord {
+            hold,
+            ..commit("a", Tag::default(), Change::Keep, &[])
+        };
+        let begin = LockChange::Begin(BeginLock {
+            id: 1,
+            turn: "turn".into(),
+            ..BeginLock::default()
+        });
+        applied(&group, 1, with_lock(Some(begin)));
+        let stored = group.object_lock(1, "a").unwrap().unwrap();
+        for state in [&group, &dir.group(1)] {
+            assert_eq!(state.lock_header(1, "a"), Some(LockHeader::of(&stored)));
+        }
+        // From now on, each read of the record fails.
+        let mut batch = WriteBatch::default();
+        batch.put(group.space().object_lock(1, "a"), [0xff]);
+        group.db().write(batch).unwrap();
+        assert!(group.object_lock(1, "a").is_err());
+        assert!(group.is_object_locked(1, "a").unwrap());
+        assert!(!group.is_object_locked(1, "b").unwrap());
+        let commits = [None, Some(LockChange::End(2))].map(with_lock);
+        let replies = apply_at(&group, 2, &commits);
+        assert!(
+            matches!(
+                replies[..],
+                [
+                    CommitReply::Rejected(Rejection::Locked),
+                    CommitReply::Rejected(Rejection::LockEnded)
+                ]
+            ),
+            "{replies:?}"
+        );
+    }
+
+    #[test]
+    fn page_of_object_locks_ends_at_its_size_and_stays_in_its_class() {
+        let dir = TestDataDir::new();
+        let group = dir.group(1);
+        for (id, (class, object)) in (1..).zip([(1, "a"), (1, "b"), (1, "c"), (2, "a")]) {
+            let hold = Some(LockChange::Begin(BeginLock {
+                id,
+                turn: vec![0; PAGE_BYTES_MAX / 3].into(),
+                ..BeginLock::default()
+            }));
+            let unchanged = commit(object, Tag::default(), Change::Keep, &[]);
+            applied(
+                &group,
+                id,
+                CommitRecord {
+                    class,
+                    hold,
+                    ..unchanged
+                },
+            );
+        }
+        let ids = |page: &[LockedObject]| page.iter().map(|held| held.held.id).collect::<Vec<_>>();
+        let of_class = |class, after| {
+            let (page, more) = lock_page(&group, class, after, 9).unwrap();
+            (ids(&page), more)
+        };
+        assert_eq!(of_class(1, ""), (vec![1, 2], true));
+        assert_eq!(of_class(1, "b"), (vec![3], false));
+        assert_eq!(of_class(2, ""), (vec![4], false));
+    }
+}

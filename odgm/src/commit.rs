@@ -97,17 +97,6 @@ impl Commit {
         Self::decode(bytes.clone()).map_err(|error| OdgmError::corrupt("a stored commit", error))
     }
 
-    /// Whether the commit may cancel or send all timers of its object.
-    pub(crate) fn ends_all_timers(&self) -> bool {
-        self.change == Change::Delete as i32 || matches!(self.hold, Some(LockChange::End(_)))
-    }
-
-    /// The names of the timers that the commit cancels or replaces.
-    pub(crate) fn timer_names(&self) -> impl Iterator<Item = &str> {
-        let replaced = self.sends.iter().filter_map(|sent| sent.key.as_deref());
-        self.cancels.iter().map(String::as_str).chain(replaced)
-    }
-
     /// The size in the log.
     pub(crate) fn bytes(&self) -> usize {
         self.encoded_len()

@@ -28,13 +28,13 @@ async fn write_entry(dir: &std::path::Path, group: u64, kind: u8, replaces_last:
     let mut bytes = last.bytes[..10].to_vec();
     bytes[1] = kind;
     writer
-        .write(LogOp::Append {
+        .write(
             group,
-            entries: vec![StoredEntry {
+            LogOp::Append(vec![StoredEntry {
                 index,
                 bytes: bytes.into(),
-            }],
-        })
+            }]),
+        )
         .await
         .unwrap();
     writer.stop();

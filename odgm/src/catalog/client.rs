@@ -28,7 +28,7 @@ use crate::catalog::records::{
     SplitLogCommand,
 };
 use crate::cluster::peers::peer_client::PeerClient;
-use crate::partition::problems::read_failed;
+use crate::partition::problems::proposal_failed;
 use crate::raft::Group;
 use crate::storage::failure_latch::Poison;
 
@@ -371,7 +371,7 @@ impl Catalog {
     /// `not-leader`, because the leader alone has all of them; `no-quorum`; `unavailable` if storage has failed.
     pub async fn read_audit_log(&self, read: &ReadAuditLog) -> Result<AuditPage, Problem> {
         let confirmed = self.group.confirm_leadership().await;
-        confirmed.map_err(|error| read_failed(error, self.group.poison()))?;
+        confirmed.map_err(|error| proposal_failed(error, self.group.poison()))?;
         self.group.check_quarantine()?;
         Ok(AuditLog(self.group.state()).read(read)?)
     }

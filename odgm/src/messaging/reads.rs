@@ -11,7 +11,7 @@ use super::apply::{MessageStore, MessageTransaction, Record, Records, Wakeups};
 use super::keys::{self, KeyParts as _};
 use super::records::{
     DeadLetterKey, DeadLetterRecord, JobAddress, JobRecord, JournalEntry, Message, OutboxRecord,
-    PendingInvocation, ReadyKey, ReadyRecord, SettleMessage, TimerRecord,
+    PendingInvocation, ReadyKey, ReadyRecord, TimerRecord,
 };
 use crate::error::OdgmError;
 use crate::storage::scan::{self, decode};
@@ -209,16 +209,6 @@ impl<'s> Messages<'s> {
         Ok(self.size(&keys::READY_MESSAGE.at(key))? > 0)
     }
 
-    /// Size of the message that each replica reads for a settlement; 0 if they read none.
-    pub(crate) fn settled_bytes(self, settle: &SettleMessage) -> Result<usize, OdgmError> {
-        if super::apply::reads_message(settle)
-            && let Some(ready) = self.get::<ReadyRecord>(&keys::READY_MESSAGE.at(settle.key))?
-        {
-            return self.size(&keys::queued_message(&ready.queue, ready.number));
-        }
-        Ok(0)
-    }
-
     /// Returns a page of a class's dead letters after `after`, and whether more follow. It has up to `items` letters and `bytes`,
     /// but at least one letter.
     pub fn dead_letters(
@@ -288,17 +278,6 @@ impl<'s> Messages<'s> {
     pub(crate) fn first_timer(self, range: Range<ReadyKey>) -> Result<Option<ReadyKey>, OdgmError> {
         let timers = self.range(&keys::TIMER.at(range.start), &keys::TIMER.at(range.end));
         timers.map(|key, _| keys::parse_at(key)).next().transpose()
-    }
-
-    /// The size of the record of an object's timer; 0 if it has none of this name, or if that is parked.
-    pub(crate) fn timer_size(
-        self,
-        class: u64,
-        object: &str,
-        name: &str,
-    ) -> Result<usize, OdgmError> {
-        let at = self.get(&keys::timer_name(class, object, name))?;
-        at.map_or(Ok(0), |at| self.size(&keys::TIMER.at(at)))
     }
 
     /// Returns up to `items` timers of an object whose names follow `after`, ordered by name, and whether more follow. The page

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::leadership::HostLeaderships;
 use super::local_log::LocalLog;
-use super::problems::{majority_is_full, no_quorum, not_leader, read_failed};
+use super::problems::{majority_is_full, no_quorum, not_leader, proposal_failed};
 use crate::error::OdgmError;
 use crate::events::{EventFilter, EventWaiter, read_events};
 use crate::index::query::QueryReader;
@@ -150,7 +150,7 @@ impl Partition {
         }
         // Boxed, because it would make the future of the usual case larger.
         let confirmed = Box::pin(self.log.group.confirm_leadership()).await;
-        confirmed.map_err(|error| read_failed(error, &self.log.poison))?;
+        confirmed.map_err(|error| proposal_failed(error, &self.log.poison))?;
         // The majority may have confirmed a later term, which is as good.
         self.leader_term()
     }

@@ -3,10 +3,10 @@
 
 use oprc_types::error::{Code, Execution, Problem};
 
-use crate::raft::{ProposalError, ReadError};
+use crate::raft::ProposalError;
 use crate::storage::failure_latch::Poison;
 
-/// The entry was not committed, as far as Raft knows.
+/// The entry was not committed, as far as Raft knows, or the leadership was not confirmed.
 pub(crate) fn proposal_failed(error: ProposalError, poison: &Poison) -> Problem {
     match error {
         ProposalError::NotLeader { leader } => not_leader(leader),
@@ -19,15 +19,6 @@ pub(crate) fn proposal_failed(error: ProposalError, poison: &Poison) -> Problem 
         }
         ProposalError::NoQuorum => no_quorum(),
         ProposalError::Stopped => stopped(poison, Execution::NotRun),
-    }
-}
-
-/// The leadership could not be confirmed, so the state may be stale.
-pub(crate) fn read_failed(error: ReadError, poison: &Poison) -> Problem {
-    match error {
-        ReadError::NotLeader { leader } => not_leader(leader),
-        ReadError::NoQuorum => no_quorum(),
-        ReadError::Stopped => stopped(poison, Execution::NotRun),
     }
 }
 

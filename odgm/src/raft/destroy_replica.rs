@@ -12,9 +12,6 @@
 //! After a crash, the next start continues from step 2, before it starts any group. So a log without its
 //! state, or a state without its log, is never taken for a replica.
 
-use oprc_types::catalog::CLUSTER_VERSION;
-use prost::Message as _;
-
 use super::group_context::GroupContext;
 use super::log_codec;
 use crate::error::OdgmError;
@@ -44,7 +41,7 @@ pub(crate) async fn destroy_replica(context: &GroupContext, group: u64) -> Resul
 
 /// Deletes the promises too. Only for a group that no longer exists: its number must never be used again.
 pub(crate) async fn delete_tombstone(context: &GroupContext, group: u64) -> Result<(), OdgmError> {
-    let deleted = context.writer.write(LogOp::DeleteGroup { group }).await;
+    let deleted = context.writer.write(group, LogOp::DeleteGroup).await;
     deleted.map_err(|error| OdgmError::raft("delete the tombstone", group, error))
 }
 
@@ -68,7 +65,7 @@ fn last_entry(store: &Store, group: u64) -> Result<Option<LogIdRecord>, OdgmErro
         .transpose()?;
     let ids = [
         in_log.map(|id| log_codec::log_id_record(&id)),
-        extent.purged.map(|purged| purged.last),
+        extent.purged,
         extent.tombstone.and_then(|tombstone| tombstone.last),
         GroupState::open(&store.state, group)?
             .applied()?
@@ -108,14 +105,10 @@ async fn write_tombstone(
     state_deleted: bool,
 ) -> Result<(), OdgmError> {
     let tombstone = TombstoneRecord {
-        format: CLUSTER_VERSION,
         last,
         state_deleted,
-    }
-    .encode_to_vec();
-    let written = context
-        .writer
-        .write(LogOp::DestroyReplica { group, tombstone })
-        .await;
+    };
+    let op = LogOp::DestroyReplica(tombstone);
+    let written = context.writer.write(group, op).await;
     written.map_err(|error| OdgmError::raft("delete the log", group, error))
 }

@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
-use oprc_types::catalog::CLUSTER_VERSION;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use prost::Message as _;
@@ -36,7 +35,6 @@ fn number() -> impl Strategy<Value = u64> {
 fn vote() -> impl Strategy<Value = VoteRecord> {
     let fields = (number(), number(), any::<bool>());
     fields.prop_map(|(term, node, committed)| VoteRecord {
-        format: CLUSTER_VERSION,
         term,
         node,
         committed,

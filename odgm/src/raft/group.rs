@@ -35,7 +35,7 @@ use super::running_tasks::RunningTasks;
 use super::shared_log::LogStates;
 use super::snapshot_receiver::SnapshotReceiver;
 use super::split_log_start;
-use super::types::{ReadError, TypeConfig};
+use super::types::{ProposalError, TypeConfig};
 use crate::cluster::clock::PartitionClock;
 use crate::error::OdgmError;
 use crate::recovery::replica_verifier::ReplicaVerifier;
@@ -363,18 +363,18 @@ impl Group {
     ///
     /// # Errors
     /// It does not lead, or does not reach a majority.
-    pub(crate) async fn confirm_leadership(&self) -> Result<(), ReadError> {
+    pub(crate) async fn confirm_leadership(&self) -> Result<(), ProposalError> {
         self.hibernation.wake();
         match self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
             Ok(_) => Ok(()),
-            Err(RaftError::Fatal(_)) => Err(ReadError::Stopped),
+            Err(RaftError::Fatal(_)) => Err(ProposalError::Stopped),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
-                Err(ReadError::NotLeader {
+                Err(ProposalError::NotLeader {
                     leader: forward.leader_id,
                 })
             }
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
-                Err(ReadError::NoQuorum)
+                Err(ProposalError::NoQuorum)
             }
         }
     }

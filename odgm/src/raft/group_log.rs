@@ -58,7 +58,7 @@ impl GroupLog {
         group: u64,
     ) -> Result<Self, OdgmError> {
         let extent = db.extent(group)?;
-        let purged = extent.purged.map(|purged| log_codec::log_id(purged.last));
+        let purged = extent.purged.map(log_codec::log_id);
         let last = extent
             .last
             .map(|entry| log_codec::entry_log_id(&entry))

@@ -3,12 +3,10 @@
 #![allow(clippy::unwrap_used)]
 
 use oprc_types::catalog::CLUSTER_VERSION;
-use prost::Message as _;
 
 use super::*;
 use crate::storage::StoredEntry;
 use crate::storage::log_writer::LogOp;
-use crate::storage::records::PurgedRecord;
 use crate::testing::TestDataDir;
 
 /// A log of entries `first..end`, purged up to `purged`.
@@ -18,27 +16,11 @@ async fn log(dir: &TestDataDir, entries: std::ops::Range<u64>, purged: Option<u6
         bytes: vec![CLUSTER_VERSION as u8, 0, 0, 0, 0, 0, 0, 0, 0, 1].into(),
     };
     let encoded = entries.map(encode).collect();
-    dir.writer
-        .write(LogOp::Append {
-            group: 1,
-            entries: encoded,
-        })
-        .await
-        .unwrap();
+    dir.writer.write(1, LogOp::Append(encoded)).await.unwrap();
     if let Some(index) = purged {
         let last = LogIdRecord { term: 1, index };
-        let purged = PurgedRecord {
-            format: CLUSTER_VERSION,
-            last,
-        }
-        .encode_to_vec();
         dir.writer
-            .write(LogOp::Purge {
-                group: 1,
-                first: 0,
-                last: index,
-                purged,
-            })
+            .write(1, LogOp::Purge(0..index + 1, last))
             .await
             .unwrap();
     }

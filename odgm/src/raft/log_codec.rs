@@ -54,7 +54,6 @@ pub(crate) fn vote(record: VoteRecord) -> RaftVote {
 
 pub(super) fn vote_record(vote: &RaftVote) -> VoteRecord {
     VoteRecord {
-        format: CLUSTER_VERSION,
         term: vote.leader_id.term,
         node: vote.leader_id.voted_for,
         committed: vote.committed,

@@ -139,7 +139,6 @@ fn entries_round_trip() {
 #[test]
 fn votes_round_trip() {
     let record = VoteRecord {
-        format: CLUSTER_VERSION,
         term: 4,
         node: 9,
         committed: true,

@@ -5,15 +5,12 @@ use std::io;
 use std::sync::Arc;
 
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
-use oprc_types::catalog::CLUSTER_VERSION;
-use prost::Message as _;
 
 use super::group_log::GroupLog;
 use super::log_codec;
 use super::log_reader::LogReader;
 use super::types::{LogId, RaftEntry, RaftVote, TypeConfig};
 use crate::storage::log_writer::LogOp;
-use crate::storage::records::PurgedRecord;
 
 /// One group's log, as openraft uses it.
 pub(super) struct LogStore(pub(super) Arc<GroupLog>);
@@ -34,14 +31,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &RaftVote) -> io::Result<()> {
-        let record = log_codec::vote_record(vote).encode_to_vec();
-        self.0
-            .writer
-            .write(LogOp::Vote {
-                group: self.0.group,
-                vote: record,
-            })
-            .await?;
+        let op = LogOp::Vote(log_codec::vote_record(vote));
+        self.0.writer.write(self.0.group, op).await?;
         self.0.memory.lock().vote = Some(*vote);
         Ok(())
     }
@@ -66,19 +57,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             memory.cache.push(entry, stored.bytes.len());
             encoded.push(stored);
         }
-        let op = LogOp::Append {
-            group: log.group,
-            entries: encoded,
-        };
-        self.0.writer.submit(
-            op,
-            Box::new(move |result| {
-                if let (Ok(()), Some(last)) = (&result, last) {
-                    log.memory.lock().cache.set_durable(last.index);
-                }
-                callback.io_completed(result);
-            }),
-        );
+        let on_written = Box::new(move |result: io::Result<()>| {
+            if let (Ok(()), Some(last)) = (&result, last) {
+                log.memory.lock().cache.set_durable(last.index);
+            }
+            callback.io_completed(result);
+        });
+        let op = LogOp::Append(encoded);
+        self.0.writer.submit(self.0.group, op, on_written);
         Ok(())
     }
 
@@ -87,14 +73,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let Some(end) = self.0.memory.lock().last.filter(|end| end.index >= first) else {
             return Ok(());
         };
-        self.0
-            .writer
-            .write(LogOp::Truncate {
-                group: self.0.group,
-                first,
-                last: end.index,
-            })
-            .await?;
+        let op = LogOp::Truncate(first..end.index + 1);
+        self.0.writer.write(self.0.group, op).await?;
         // The memory changes only now. Earlier appends are completed by this time, so none of them can mark a
         // truncated entry as durable any more.
         let mut memory = self.0.memory.lock();
@@ -105,35 +85,21 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        let first;
-        let last;
-        {
-            let mut memory = self.0.memory.lock();
-            first = memory.purged.map_or(0, |purged| purged.index + 1);
-            // After a snapshot, `upto` may be far beyond the end of the log. Entries that never existed need
-            // no deletion.
-            last = memory.last.map_or(0, |last| last.index.min(upto.index));
-            memory.purged = memory.purged.max(Some(upto));
-            if memory.last.is_none_or(|last| last.index < upto.index) {
-                memory.last = Some(upto);
-            }
-            memory.cache.purge(upto.index);
-            memory.sizes.purge(upto.index);
+        let mut memory = self.0.memory.lock();
+        // After a snapshot, `upto` may be far beyond the end of the log. Entries that never existed need no deletion.
+        let mut deleted = memory.indexes();
+        deleted.end = deleted.end.min(upto.index + 1);
+        memory.purged = memory.purged.max(Some(upto));
+        if memory.last.is_none_or(|last| last.index < upto.index) {
+            memory.last = Some(upto);
         }
-        let purged = PurgedRecord {
-            format: CLUSTER_VERSION,
-            last: log_codec::log_id_record(&upto),
-        }
-        .encode_to_vec();
-        let op = LogOp::Purge {
-            group: self.0.group,
-            first,
-            last,
-            purged,
-        };
+        memory.cache.purge(upto.index);
+        memory.sizes.purge(upto.index);
+        drop(memory);
+        let op = LogOp::Purge(deleted, log_codec::log_id_record(&upto));
         // Nothing waits for the result: a failure poisons the node, and a purge that a crash undoes is
         // repeated.
-        self.0.writer.submit(op, Box::new(drop));
+        self.0.writer.submit(self.0.group, op, Box::new(drop));
         Ok(())
     }
 }

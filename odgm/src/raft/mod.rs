@@ -80,4 +80,4 @@ pub use self::replayed_logs::ReplayedLogs;
 pub use self::restored_log::RestoredLog;
 pub(crate) use self::rpc::{RaftRpc, RpcReceiver};
 pub(crate) use self::sole_voter::{become_sole_voter, groups_with_entries, unapplied_changes};
-pub(crate) use self::types::{Command, ProposalError, ReadError, Reply};
+pub(crate) use self::types::{Command, ProposalError, Reply};

@@ -12,7 +12,7 @@ use openraft::raft::ClientWriteResult;
 
 use super::config::used_lease;
 use super::group::Group;
-use super::types::{Command, Completion, ProposalError, ReadError, Reply, TypeConfig};
+use super::types::{Command, Completion, ProposalError, Reply, TypeConfig};
 
 /// Receives the outcome of an entry.
 type Done = Box<dyn FnOnce(Result<Reply, ProposalError>) + Send>;
@@ -31,7 +31,7 @@ impl Group {
             .since_quorum_ack()
             .is_some_and(|elapsed| elapsed >= used_lease());
         if is_expiring && let Err(error) = self.confirm_leadership().await {
-            done(Err(error.into()));
+            done(Err(error));
             return Ok(());
         }
         let _permit = self.rpc().permit_proposal().await;
@@ -62,7 +62,7 @@ impl Group {
 
     async fn append_again(&self, command: Command, done: Done) {
         if let Err(error) = self.confirm_leadership().await {
-            return done(Err(error.into()));
+            return done(Err(error));
         }
         let completion = Completion::new(move |result| done(outcome(result)));
         // If the group has stopped, `done` is dropped.
@@ -91,14 +91,4 @@ fn outcome(result: ClientWriteResult<TypeConfig>) -> Result<Reply, ProposalError
             ClientWriteError::ChangeMembershipError(_)
             | ClientWriteError::PreconditionFailed(_) => ProposalError::NotLeader { leader: None },
         })
-}
-
-impl From<ReadError> for ProposalError {
-    fn from(error: ReadError) -> Self {
-        match error {
-            ReadError::NotLeader { leader } => Self::NotLeader { leader },
-            ReadError::NoQuorum => Self::NoQuorum,
-            ReadError::Stopped => Self::Stopped,
-        }
-    }
 }

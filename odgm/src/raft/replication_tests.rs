@@ -16,7 +16,7 @@ use super::entry_applier::GroupKind;
 use super::group::Group;
 use super::group_context::GroupContext;
 use super::rpc::{RaftRpc, RpcReceiver};
-use super::types::{Command, ProposalError, ReadError, Reply};
+use super::types::{Command, ProposalError, Reply};
 use crate::commit::{Change, CommitReply};
 use crate::objects::reader::Reader;
 use crate::storage::GroupState;
@@ -311,7 +311,10 @@ async fn isolated_leader_holds_no_lease() {
     assert!(!old.holds_lease());
     let error = old.group.confirm_leadership().await.unwrap_err();
     assert!(
-        matches!(error, ReadError::NoQuorum | ReadError::NotLeader { .. }),
+        matches!(
+            error,
+            ProposalError::NoQuorum | ProposalError::NotLeader { .. }
+        ),
         "{error:?}"
     );
     leased(&rest).await;

@@ -10,8 +10,6 @@ use std::iter;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
-use oprc_types::catalog::CLUSTER_VERSION;
-use prost::Message as _;
 
 use super::group_context::GroupContext;
 use super::group_log::GroupLog;
@@ -22,7 +20,7 @@ use crate::catalog::records::CatalogChange;
 use crate::error::OdgmError;
 use crate::state_machine::term_after_recovery;
 use crate::storage::log_writer::LogOp;
-use crate::storage::records::{LogIdRecord, PurgedRecord, VoteRecord};
+use crate::storage::records::{LogIdRecord, VoteRecord};
 use crate::storage::{GroupState, Store};
 
 /// Returns the groups whose replica on this host has entries.
@@ -97,37 +95,20 @@ pub(crate) async fn become_sole_voter(
     if applied > log_end {
         // The state is an installed snapshot. Entries before its end would leave a gap in the log.
         let first = store.log.first_index(group)?.unwrap_or(last.index + 1);
-        let purged = PurgedRecord {
-            format: CLUSTER_VERSION,
-            last: log_codec::log_id_record(&last),
-        }
-        .encode_to_vec();
-        let last = log_end.map_or(0, |end| end.index);
-        writer
-            .write(LogOp::Purge {
-                group,
-                first,
-                last,
-                purged,
-            })
-            .await
-            .map_err(failed)?;
+        let end = log_end.map_or(0, |end| end.index + 1);
+        let op = LogOp::Purge(first..end, log_codec::log_id_record(&last));
+        writer.write(group, op).await.map_err(failed)?;
     }
     let term = term_after_recovery(
         vote.map_or(0, |vote| vote.leader_id.term)
             .max(last.leader_id.term),
     );
-    let vote = VoteRecord {
-        format: CLUSTER_VERSION,
+    let op = LogOp::Vote(VoteRecord {
         term,
         node,
         committed: false,
-    }
-    .encode_to_vec();
-    writer
-        .write(LogOp::Vote { group, vote })
-        .await
-        .map_err(failed)?;
+    });
+    writer.write(group, op).await.map_err(failed)?;
     let members = Membership::new_with_defaults(vec![BTreeSet::from([node])], [node]);
     let then = then.map(|change| EntryPayload::Normal(Command::Catalog(Arc::new(change))));
     let payloads = iter::once(EntryPayload::Membership(members)).chain(then);
@@ -135,11 +116,6 @@ pub(crate) async fn become_sole_voter(
         let log_id = log_codec::log_id(LogIdRecord { term, index });
         log_codec::encode_entry(&RaftEntry { log_id, payload })
     });
-    writer
-        .write(LogOp::Append {
-            group,
-            entries: entries.collect(),
-        })
-        .await
-        .map_err(failed)
+    let op = LogOp::Append(entries.collect());
+    writer.write(group, op).await.map_err(failed)
 }

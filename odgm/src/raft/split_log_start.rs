@@ -7,9 +7,7 @@
 
 use std::sync::Arc;
 
-use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::id::NodeId;
-use prost::Message as _;
 
 use crate::error::OdgmError;
 use crate::storage::log_writer::{LogOp, LogWriter};
@@ -42,17 +40,11 @@ pub(super) async fn prepare(
         return Ok(false); // A leader has sent a snapshot, or this host had a replica before.
     }
     let vote = VoteRecord {
-        format: CLUSTER_VERSION,
         term: last.term,
         node: node.0,
         committed: false,
     };
-    let written = writer
-        .write(LogOp::Vote {
-            group,
-            vote: vote.encode_to_vec(),
-        })
-        .await;
+    let written = writer.write(group, LogOp::Vote(vote)).await;
     written.map_err(|error| OdgmError::raft("begin the log", group, error))?;
     Ok(true)
 }

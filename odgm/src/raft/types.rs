@@ -115,7 +115,7 @@ impl<T: OptionalSend + 'static> Responder<TypeConfig, T> for Completion<T> {
     }
 }
 
-/// Why a proposed entry has no reply.
+/// Why a proposed entry has no reply, or why the leadership was not confirmed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ProposalError {
     /// This replica does not lead. The entry was not appended.
@@ -126,14 +126,6 @@ pub(crate) enum ProposalError {
     /// This replica leads, but no majority has confirmed it. The entry was not appended.
     NoQuorum,
     /// The group stopped before the entry was appended.
-    Stopped,
-}
-
-/// Why `Group::confirm_leadership` has failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ReadError {
-    NotLeader { leader: Option<u64> },
-    NoQuorum,
     Stopped,
 }
 

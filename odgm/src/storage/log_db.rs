@@ -11,7 +11,7 @@ use rocksdb::{DB, ErrorKind, IteratorMode, Options, Range, ReadOptions, WriteBat
 
 use super::data_dir::DirLock;
 use super::log_keys::{self, LOG_INDEX_END, LogKey};
-use super::records::{PurgedRecord, TombstoneRecord, VoteRecord};
+use super::records::{LogIdRecord, TombstoneRecord, VoteRecord};
 use super::rocksdb_options::{self, CacheReads, SharedOptions};
 use crate::error::{OdgmError, RECOVERY};
 
@@ -65,7 +65,7 @@ pub(crate) struct StoredEntry {
 /// Everything that the database has of a group's log, except for the entries before the last one.
 pub(crate) struct LogExtent {
     pub(crate) vote: Option<VoteRecord>,
-    pub(crate) purged: Option<PurgedRecord>,
+    pub(crate) purged: Option<LogIdRecord>,
     /// Set if this host has destroyed a replica of the group.
     pub(crate) tombstone: Option<TombstoneRecord>,
     pub(crate) last: Option<StoredEntry>,

@@ -5,9 +5,10 @@
 //! previous one (group commit).
 //!
 //! Operations of a group are written in the order in which they were queued. The queue is bounded by the
-//! number of entries that the groups have in flight (see [`crate::partition::batch_proposer`]).
+//! number of entries that the groups have in flight (see `partition/batch_proposer.rs`).
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -15,93 +16,67 @@ use std::time::Instant;
 
 use oprc_telemetry::metrics::{COUNTS, Histogram, SECONDS};
 use parking_lot::{Condvar, Mutex};
+use prost::Message as _;
 use rocksdb::WriteBatch;
 use tokio::sync::{Notify, oneshot};
 
 use super::failure_latch::Poison;
 use super::log_db::{LogDb, StoredEntry};
-use super::log_keys;
+use super::log_keys::{log_entry, log_purged, log_tombstone, log_vote};
+use super::records::{LogIdRecord, TombstoneRecord, VoteRecord};
 use crate::error::OdgmError;
 
-/// One change of a group's log. Records are encoded.
+/// One change of a group's log.
 pub(crate) enum LogOp {
-    Append {
-        group: u64,
-        entries: Vec<StoredEntry>,
-    },
-    Vote {
-        group: u64,
-        vote: Vec<u8>,
-    },
-    /// Deletes the entries from `first` to `last`, which conflict with those of a new leader.
-    Truncate {
-        group: u64,
-        first: u64,
-        last: u64,
-    },
-    /// Deletes the entries from `first` to `last`, which a snapshot covers, and stores the purge position.
-    Purge {
-        group: u64,
-        first: u64,
-        last: u64,
-        purged: Vec<u8>,
-    },
+    Append(Vec<StoredEntry>),
+    Vote(VoteRecord),
+    /// Deletes these entries, which conflict with those of a new leader.
+    Truncate(Range<u64>),
+    /// Deletes these entries, which a snapshot covers, and stores the purge position.
+    Purge(Range<u64>, LogIdRecord),
     /// Deletes all entries of a destroyed replica and stores its tombstone. The vote remains.
-    DestroyReplica {
-        group: u64,
-        tombstone: Vec<u8>,
-    },
+    DestroyReplica(TombstoneRecord),
     /// Deletes everything of a group, its vote and tombstone too.
-    DeleteGroup {
-        group: u64,
-    },
+    DeleteGroup,
 }
 
 impl LogOp {
     /// Whether the operation must be durable before it is completed. A purge that a crash undoes is simply
     /// repeated.
     fn needs_sync(&self) -> bool {
-        !matches!(self, Self::Purge { .. })
+        !matches!(self, Self::Purge(..))
     }
 
-    fn add_to(&self, batch: &mut WriteBatch) {
+    fn add_to(&self, group: u64, batch: &mut WriteBatch) {
         match self {
-            Self::Append { group, entries } => {
+            Self::Append(entries) => {
                 for entry in entries {
-                    batch.put(log_keys::log_entry(*group, entry.index), &entry.bytes);
+                    batch.put(log_entry(group, entry.index), &entry.bytes);
                 }
             }
-            Self::Vote { group, vote } => batch.put(log_keys::log_vote(*group), vote),
-            Self::Truncate { group, first, last } => delete_entries(batch, *group, *first, *last),
-            Self::Purge {
-                group,
-                first,
-                last,
-                purged,
-            } => {
-                delete_entries(batch, *group, *first, *last);
-                batch.put(log_keys::log_purged(*group), purged);
+            Self::Vote(vote) => batch.put(log_vote(group), vote.encode_to_vec()),
+            Self::Truncate(indexes) => delete_entries(batch, group, indexes.clone()),
+            Self::Purge(indexes, last) => {
+                delete_entries(batch, group, indexes.clone());
+                batch.put(log_purged(group), last.encode_to_vec());
             }
-            Self::DestroyReplica { group, tombstone } => {
-                batch.delete_range(
-                    log_keys::log_entry(*group, 0),
-                    log_keys::log_tombstone(*group),
-                );
-                batch.delete(log_keys::log_purged(*group));
-                batch.put(log_keys::log_tombstone(*group), tombstone);
+            Self::DestroyReplica(tombstone) => {
+                batch.delete_range(log_entry(group, 0), log_tombstone(group));
+                batch.delete(log_purged(group));
+                batch.put(log_tombstone(group), tombstone.encode_to_vec());
             }
-            Self::DeleteGroup { group } => {
-                batch.delete_range(log_keys::log_entry(*group, 0), log_keys::log_vote(*group));
-                batch.delete(log_keys::log_vote(*group));
+            Self::DeleteGroup => {
+                batch.delete_range(log_entry(group, 0), log_vote(group));
+                batch.delete(log_vote(group));
             }
         }
     }
 }
 
 /// Deletes entries one by one. A range tombstone would slow down every later read of the log.
-fn delete_entries(batch: &mut WriteBatch, group: u64, first: u64, last: u64) {
-    for index in first..=last {
-        batch.delete(log_keys::log_entry(group, index));
+fn delete_entries(batch: &mut WriteBatch, group: u64, indexes: Range<u64>) {
+    for index in indexes {
+        batch.delete(log_entry(group, index));
     }
 }
 
@@ -109,6 +84,7 @@ fn delete_entries(batch: &mut WriteBatch, group: u64, first: u64, last: u64) {
 pub(crate) type OnWritten = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 struct QueuedOp {
+    group: u64,
     op: LogOp,
     on_written: OnWritten,
 }
@@ -215,22 +191,26 @@ impl LogWriter {
     }
 
     /// Queues an operation. `on_written` is called when it is durable, or has failed.
-    pub(crate) fn submit(&self, op: LogOp, on_written: OnWritten) {
+    pub(crate) fn submit(&self, group: u64, op: LogOp, on_written: OnWritten) {
         let mut queue = self.shared.queue.lock();
         if queue.closed {
             drop(queue);
             on_written(Err(io::Error::other("the log is closed")));
             return;
         }
-        queue.ops.push(QueuedOp { op, on_written });
+        queue.ops.push(QueuedOp {
+            group,
+            op,
+            on_written,
+        });
         drop(queue);
         self.shared.queue_changed.notify_one();
     }
 
     /// Queues an operation and waits until it is durable.
-    pub(crate) async fn write(&self, op: LogOp) -> io::Result<()> {
+    pub(crate) async fn write(&self, group: u64, op: LogOp) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
-        self.submit(op, Box::new(move |result| drop(sender.send(result))));
+        self.submit(group, op, Box::new(move |result| drop(sender.send(result))));
         receiver
             .await
             .unwrap_or_else(|_| Err(io::Error::other("the log writer has stopped")))
@@ -310,10 +290,10 @@ impl Shared {
         let mut sync = false;
         let mut entries = 0;
         let mut bytes = 0;
-        for QueuedOp { op, .. } in ops {
-            op.add_to(&mut batch);
+        for QueuedOp { group, op, .. } in ops {
+            op.add_to(*group, &mut batch);
             sync |= op.needs_sync();
-            if let LogOp::Append { entries: new, .. } = op {
+            if let LogOp::Append(new) = op {
                 entries += new.len() as u64;
                 bytes += new.iter().map(|entry| entry.bytes.len()).sum::<usize>();
             }

@@ -7,38 +7,25 @@ use std::sync::mpsc;
 use super::*;
 use crate::testing::TestDataDir;
 
-fn append(group: u64, index: u64) -> LogOp {
+fn append(index: u64) -> LogOp {
     let entry = StoredEntry {
         index,
         bytes: b"\x01\x00\0\0\0\0\0\0\0\x01".to_vec().into(),
     };
-    LogOp::Append {
-        group,
-        entries: vec![entry],
-    }
+    LogOp::Append(vec![entry])
 }
 
 #[tokio::test]
 async fn written_entries_are_read_by_group() {
     let dir = TestDataDir::new();
     for (group, index) in [(1, 0), (1, 1), (2, 0)] {
-        dir.writer.write(append(group, index)).await.unwrap();
+        dir.writer.write(group, append(index)).await.unwrap();
     }
-    dir.writer
-        .write(LogOp::Truncate {
-            group: 1,
-            first: 1,
-            last: 1,
-        })
-        .await
-        .unwrap();
+    dir.writer.write(1, LogOp::Truncate(1..2)).await.unwrap();
     let read = |group| dir.store.log.read(group, 0, 9, usize::MAX).unwrap().len();
     assert_eq!((read(1), read(2)), (1, 1));
     assert_eq!(dir.store.log.groups().unwrap(), [1, 2]);
-    dir.writer
-        .write(LogOp::DeleteGroup { group: 1 })
-        .await
-        .unwrap();
+    dir.writer.write(1, LogOp::DeleteGroup).await.unwrap();
     assert_eq!((read(1), dir.store.log.groups().unwrap()), (0, vec![2]));
     assert_eq!(dir.writer.stats().entries, 3);
 }
@@ -46,7 +33,7 @@ async fn written_entries_are_read_by_group() {
 #[tokio::test]
 async fn acknowledged_entry_survives_a_crash() {
     let dir = TestDataDir::new();
-    dir.writer.write(append(1, 0)).await.unwrap();
+    dir.writer.write(1, append(0)).await.unwrap();
     let dir = dir.crash();
     assert_eq!(dir.store.log.read(1, 0, 9, usize::MAX).unwrap().len(), 1);
 }
@@ -62,14 +49,15 @@ fn operations_queued_during_a_write_share_the_next_fsync() {
         enter.send(()).unwrap();
         released.recv().unwrap();
     };
-    dir.writer.submit(append(1, 0), Box::new(block));
+    dir.writer.submit(1, append(0), Box::new(block));
     entered.recv().unwrap();
     let before = dir.writer.stats().fsyncs;
     let (sender, results) = mpsc::channel();
     for group in 2..66 {
         let sender = sender.clone();
         dir.writer.submit(
-            append(group, 0),
+            group,
+            append(0),
             Box::new(move |result| sender.send(result.is_ok()).unwrap()),
         );
     }
@@ -82,10 +70,10 @@ fn operations_queued_during_a_write_share_the_next_fsync() {
 #[tokio::test]
 async fn nothing_is_written_after_a_failed_write() {
     let dir = TestDataDir::new();
-    dir.writer.write(append(1, 0)).await.unwrap();
+    dir.writer.write(1, append(0)).await.unwrap();
     dir.writer
         .fail_next(io::Error::from(io::ErrorKind::StorageFull));
-    assert!(dir.writer.write(append(1, 1)).await.is_err());
+    assert!(dir.writer.write(1, append(1)).await.is_err());
     let mut poisoned = dir.poison.watch();
     let reason = poisoned
         .wait_for(Option::is_some)
@@ -96,7 +84,7 @@ async fn nothing_is_written_after_a_failed_write() {
     for index in 2..5 {
         let error = dir
             .writer
-            .write(append(1, index))
+            .write(1, append(index))
             .await
             .unwrap_err()
             .to_string();
@@ -114,7 +102,7 @@ async fn closed_log_rejects_writes() {
     dir.writer.stop();
     assert!(
         dir.writer
-            .write(append(1, 0))
+            .write(1, append(0))
             .await
             .unwrap_err()
             .to_string()

@@ -16,7 +16,7 @@ use crate::catalog::{CATALOG_GROUP, check_start, old_copy};
 use crate::messaging::relay::accept_delivery;
 use crate::partition::group_command::run_command;
 use crate::partition::local_partitions::LocalPartitions;
-use crate::partition::problems::{not_leader, read_failed};
+use crate::partition::problems::{not_leader, proposal_failed};
 use crate::raft::{Command, Group, RaftRpc};
 use crate::storage::cluster_identity::ClusterIdentity;
 
@@ -165,7 +165,7 @@ impl PeerRequests {
         let confirmed = timeout_at(deadline, group.confirm_leadership()).await;
         confirmed
             .map_err(|_| late())?
-            .map_err(|error| read_failed(error, group.poison()))?;
+            .map_err(|error| proposal_failed(error, group.poison()))?;
         let members = group.members();
         let is_member = members.voters.contains(&node) || members.learners.contains(&node);
         let view = self.catalog.view();

@@ -36,7 +36,7 @@ pub(crate) use self::delivery_queues::is_ready;
 pub(crate) use self::invocation_index::mark_cancelled;
 pub(crate) use self::schedules::purge as purge_schedules;
 pub(crate) use self::send::{cancel_all, send};
-pub(crate) use self::settlement::{reads_message, settle, settle_purged};
+pub(crate) use self::settlement::{settle, settle_purged};
 pub(crate) use self::timers::{
     cancel as cancel_timer, has_timer, purge as purge_timers, send_parked as send_parked_timers,
 };

@@ -101,18 +101,6 @@ fn give_up(
     })
 }
 
-/// Whether [`settle`] reads the message itself.
-pub(crate) fn reads_message(settle: &SettleMessage) -> bool {
-    match settle.action() {
-        SettleAction::Retry | SettleAction::Postpone => settle.problem.is_some(),
-        SettleAction::Consumed
-        | SettleAction::Forward
-        | SettleAction::Dead
-        | SettleAction::Suspend => true,
-        SettleAction::SetLostRuns | SettleAction::Publish => false,
-    }
-}
-
 /// Makes a dead letter of a message whose durable turn ends with the purge of its class. Otherwise the next class of this name
 /// would run the message, and repeat its effects. An asynchronous call needs none: it never runs after a purge.
 pub(crate) fn settle_purged(

@@ -11,8 +11,8 @@ mod verification;
 
 pub(crate) use self::commits::CommitBatch;
 pub(crate) use self::raft::{
-    AppliedRecord, LogIdRecord, MembershipRecord, NumberRecord, PurgedRecord, TombstoneRecord,
-    VoteRecord, VoterSet,
+    AppliedRecord, LogIdRecord, MembershipRecord, NumberRecord, TombstoneRecord, VoteRecord,
+    VoterSet,
 };
 pub(crate) use self::shared_logs::{
     CommitPart, CrossPartitionCommit, GenerationRecord, LogPartitions, NO_LOG, PartitionCommits,

@@ -12,8 +12,6 @@ pub(crate) struct LogIdRecord {
 /// A replica's vote.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct VoteRecord {
-    #[prost(uint32, tag = "1")]
-    pub(crate) format: u32,
     #[prost(uint64, tag = "2")]
     pub(crate) term: u64,
     /// The candidate that the replica voted for.
@@ -24,20 +22,9 @@ pub(crate) struct VoteRecord {
     pub(crate) committed: bool,
 }
 
-/// The last purged entry of a group's log.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(crate) struct PurgedRecord {
-    #[prost(uint32, tag = "1")]
-    pub(crate) format: u32,
-    #[prost(message, required, tag = "2")]
-    pub(crate) last: LogIdRecord,
-}
-
 /// Remains of a replica that this host has destroyed (`raft/destroy_replica.rs`).
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct TombstoneRecord {
-    #[prost(uint32, tag = "1")]
-    pub(crate) format: u32,
     /// The last entry that the replica had. A new replica votes for no candidate whose log ends before it.
     #[prost(message, optional, tag = "2")]
     pub(crate) last: Option<LogIdRecord>,

@@ -44,7 +44,7 @@ pub(crate) enum SnapshotData {
 
 /// Where the records of a received snapshot are.
 #[derive(Clone)]
-pub(super) struct SnapshotTarget {
+pub(crate) struct SnapshotTarget {
     /// The new generation of the group.
     pub(crate) log: KeySpace,
     /// The partitions with records, if the group is a shared log.

@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use crate::error::OdgmError;
 use crate::locks::LockChange;
-use crate::messaging::apply::{MessageEffects, OutgoingMessage, ReleasedCall, SettleMessage};
+use crate::messaging::{MessageEffects, OutgoingMessage, ReleasedCall, SettleMessage};
 
 /// Maximum number of commits in one Raft entry. A new object's incarnation consists of the entry's position in the
 /// log and the commit's position in the entry, so there can be no more commits than positions.

@@ -23,7 +23,7 @@ use crate::cluster::bootstrap::{Bootstrap, join_cluster, wait_for_rejection};
 use crate::cluster::leadership_drain::{drain, led_groups};
 use crate::cluster::peers::peer_requests::PeerRequests;
 use crate::error::{OdgmError, blocking};
-use crate::messaging::relay::while_leading;
+use crate::messaging::while_leading;
 use crate::partition::handle::Partition;
 use crate::partition::leadership::HostLeaderships;
 use crate::partition::local_partitions::LocalPartitions;

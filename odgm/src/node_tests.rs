@@ -13,7 +13,7 @@ use super::*;
 use crate::commit::{Change, Commit, CommitReply};
 use crate::config::OdgmConfig;
 use crate::locks::{BeginLock, LockChange};
-use crate::messaging::apply::{AcceptMessages, Message};
+use crate::messaging::{AcceptMessages, Message};
 use crate::partition::group_command::run_command;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::{SharedOperation, SplitLog};

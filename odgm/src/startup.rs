@@ -24,9 +24,7 @@ use crate::cluster::wrong_clock_handover;
 use crate::config::OdgmConfig;
 use crate::error::{OdgmError, blocking};
 use crate::index::maintain_indexes;
-use crate::messaging::relay::{
-    RelayContext, fire_timers, relay_messages, run_schedules, while_leading,
-};
+use crate::messaging::{RelayContext, fire_timers, relay_messages, run_schedules, while_leading};
 use crate::node::Odgm;
 use crate::objects::garbage_collector;
 use crate::partition::leadership::HostLeaderships;

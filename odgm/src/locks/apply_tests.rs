@@ -8,7 +8,7 @@ use oprc_types::wire::Tag;
 use super::object_locks::{LOCK_BYTES_MAX, LOCKS_MAX};
 use super::{BeginLock, LockChange, NewInputs, ObjectLock, ReplaceTurn};
 use crate::commit::{Change, CommitOutcome, CommitReply, Rejection, StoredResult};
-use crate::messaging::apply::{ReadyKey, SettleMessage};
+use crate::messaging::{ReadyKey, SettleMessage};
 use crate::state_machine::test_model::Model;
 use crate::storage::records::CommitRecord;
 use crate::testing::commit;

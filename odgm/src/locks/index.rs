@@ -11,7 +11,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::object_locks::{LockHeader, LockTotals};
 use crate::error::OdgmError;
-use crate::messaging::apply::ReadyKey;
+use crate::messaging::ReadyKey;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::scan::{ScanSource, decode};
 use crate::storage::state_key::StateKey;

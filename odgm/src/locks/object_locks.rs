@@ -2,7 +2,7 @@
 
 use super::records::ObjectLock;
 use crate::error::OdgmError;
-use crate::messaging::apply::ReadyKey;
+use crate::messaging::ReadyKey;
 
 /// Turns that a partition has room to hold. The fence says how classes share the room.
 pub(super) const LOCKS_MAX: u64 = 1 << 16;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::messaging::apply::ReadyKey;
+use crate::messaging::ReadyKey;
 
 /// Approximate size of a durable turn without its content.
 const OVERHEAD_BYTES: usize = 128;

@@ -9,7 +9,7 @@ use super::index::lock_id;
 use super::object_locks::{LockHeader, LockTotals, ObjectLocks};
 use super::records::ObjectLock;
 use crate::error::OdgmError;
-use crate::messaging::apply::ReadyKey;
+use crate::messaging::ReadyKey;
 use crate::storage::GroupState;
 use crate::storage::scan::decode;
 
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
     use crate::commit::{Change, CommitReply, Rejection};
     use crate::locks::{BeginLock, LockChange};
-    use crate::messaging::apply::MessageStore as _;
+    use crate::messaging::MessageStore as _;
     use crate::storage::records::CommitRecord;
     use crate::testing::{TestDataDir, applied, apply_at, commit};
 

@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used)]
 
-use super::apply::{
+use super::reads::ReadyEntry;
+use super::{
     FireTimers, Message, MessageCommand, MessageOperation, MessageReply, OutgoingMessage, ReadyKey,
     SettleAction, SettleMessage, TrimOutbox, apply_command, send, settle,
 };
-use super::reads::ReadyEntry;
 use crate::messaging::Messages;
 use crate::storage::GroupState;
 use crate::testing::{TestDataDir, message_entry};

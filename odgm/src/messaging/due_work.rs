@@ -1,6 +1,6 @@
 //! Whether messages, timers and schedules are due, for tests of classes that wait for their effects.
 
-use super::apply::ReadyKey;
+use super::records::ReadyKey;
 use super::relay::has_due_schedule;
 use crate::error::OdgmError;
 use crate::node::Odgm;

@@ -15,19 +15,24 @@
 //! [`records`] and [`keys`] define what is stored, [`apply`] changes it, and [`Messages`] reads it. On the leader, [`operations`]
 //! proposes changes, and [`relay`] has the background tasks.
 
-pub(crate) mod apply;
+mod apply;
 #[cfg(test)]
 mod backlog_tests;
 mod due_work;
 pub(crate) mod keys;
-pub(crate) mod notify;
+mod notify;
 mod operations;
-pub(crate) mod pending_messages;
-pub(crate) mod queue_depths;
+mod pending_messages;
+mod queue_depths;
 mod reads;
 mod records;
-pub(crate) mod relay;
+mod relay;
 
 pub use self::apply::*;
+pub(crate) use self::notify::MessageNotify;
 pub use self::operations::READY_HORIZON;
+pub(crate) use self::pending_messages::{MessageBudgets, SenderLocks};
+pub(crate) use self::queue_depths::QueueDepths;
 pub use self::reads::{Messages, NamedTimer, ReadyEntry, ReadyMessage};
+pub use self::records::*;
+pub(crate) use self::relay::*;

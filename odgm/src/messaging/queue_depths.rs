@@ -90,7 +90,7 @@ impl QueueDepths {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::messaging::apply::{
+    use crate::messaging::{
         Message, OutgoingMessage, ReadyKey, SettleAction, SettleMessage, send, settle,
     };
     use crate::testing::{TestDataDir, message_entry};

@@ -375,7 +375,7 @@ mod tests {
     use oprc_types::id::ObjectId;
 
     use super::*;
-    use crate::messaging::apply::{EXPIRY_TIMER, OutgoingMessage, field_timer, send};
+    use crate::messaging::{EXPIRY_TIMER, OutgoingMessage, field_timer, send};
     use crate::objects::reader::Reader;
     use crate::testing::{TestDataDir, message_entry};
 

@@ -8,7 +8,7 @@ use oprc_telemetry::metrics::{Encoder, MetricSource};
 use oprc_types::wire::{StorageLimit, VerificationResult};
 
 use super::groups::{encode_grids, encode_groups};
-use crate::messaging::queue_depths::QueueDepths;
+use crate::messaging::QueueDepths;
 use crate::node::Odgm;
 use crate::partition::handle::Partition;
 

@@ -16,7 +16,7 @@ use super::problems::{majority_is_full, no_quorum, not_leader, proposal_failed};
 use crate::error::OdgmError;
 use crate::events::{EventFilter, EventWaiter, read_events};
 use crate::index::query::QueryReader;
-use crate::messaging::pending_messages::SenderLocks;
+use crate::messaging::SenderLocks;
 use crate::objects::reader::Reader;
 use crate::raft::{AwakeGuard, Group, LeaderStatus};
 use crate::storage::GroupState;

@@ -11,12 +11,11 @@ use oprc_types::wire::Tag;
 use super::*;
 use crate::commit::{Change, CommitReply, Rejection};
 use crate::locks::{BeginLock, LockChange};
-use crate::messaging::Messages;
-use crate::messaging::apply::{
-    Message, MessageStore as _, MessageTransaction, OutgoingMessage, ReadyKey, purge_timers, send,
-};
 use crate::messaging::keys::{self as message_keys, KeyParts as _};
-use crate::messaging::queue_depths::QueueDepths;
+use crate::messaging::{
+    Message, MessageStore as _, MessageTransaction, Messages, OutgoingMessage, QueueDepths,
+    ReadyKey, purge_timers, send,
+};
 use crate::purge::reads::{locked_objects, timers_of_classes, unpurged_classes};
 use crate::storage::records::{AppliedRecord, CommitRecord, LogIdRecord};
 use crate::testing::{TestDataDir, applied, apply_at, commit, message_entry};

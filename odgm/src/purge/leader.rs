@@ -15,8 +15,8 @@ use super::reads::{
 };
 use super::records::PurgeClass;
 use crate::catalog::SharedCatalog;
-use crate::messaging::apply::{ChangeDeadLetters, DeadLetterAction, JobAddress, ReadyKey};
 use crate::messaging::keys;
+use crate::messaging::{ChangeDeadLetters, DeadLetterAction, JobAddress, ReadyKey};
 use crate::partition::handle::Partition;
 use crate::storage::PageRange;
 

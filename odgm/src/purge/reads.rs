@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::records::{ClassRevisionRecord, PurgeState};
 use crate::error::OdgmError;
-use crate::messaging::apply::{DeadLetterKey, DeadLetterRecord, ReadyKey, TimerTotals};
-use crate::messaging::{Messages, keys};
+use crate::messaging::{DeadLetterKey, DeadLetterRecord, Messages, ReadyKey, TimerTotals, keys};
 use crate::storage::GroupState;
 use crate::storage::key_encoding::{last_number, take_text};
 use crate::storage::scan::decode;

@@ -1,6 +1,6 @@
 //! The purge of a class in a partition.
 
-use crate::messaging::apply::ReadyKey;
+use crate::messaging::ReadyKey;
 
 /// Deletes what a partition stores of a purged class. A purge takes several of these entries, so that none of
 /// them takes long.

@@ -12,10 +12,9 @@ use crate::events::EventWriter;
 use crate::idempotency::put_outcomes;
 use crate::index::records::IndexChange;
 use crate::locks::ObjectLocks as _;
-use crate::messaging::Messages;
-use crate::messaging::apply::{
-    MessageCommand, MessageReply, MessageTransaction, Wakeups, apply_command, purge_schedules,
-    purge_timers, send_parked_timers, settle_purged,
+use crate::messaging::{
+    MessageCommand, MessageReply, MessageTransaction, Messages, Wakeups, apply_command,
+    purge_schedules, purge_timers, send_parked_timers, settle_purged,
 };
 use crate::purge::records::PurgeClass;
 use crate::state_machine::{AppliedBatch, BatchApplier, EntryNumbers, StateWrite};

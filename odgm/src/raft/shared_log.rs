@@ -16,7 +16,7 @@ use super::snapshot::SnapshotTarget;
 use super::types::{LogId, Reply, StoredMembership};
 use crate::commit::{CommitReply, Rejection};
 use crate::error::OdgmError;
-use crate::messaging::apply::MessageReply;
+use crate::messaging::MessageReply;
 use crate::state_machine::apply_cross_partition;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::records::{

@@ -20,7 +20,7 @@ use crate::catalog::CatalogReply;
 use crate::catalog::records::CatalogChange;
 use crate::commit::CommitReply;
 use crate::error::OdgmError;
-use crate::messaging::apply::MessageReply;
+use crate::messaging::MessageReply;
 use crate::storage::records::{SharedEntry, SharedOperation, VerifyReplicas};
 
 /// The content of a log entry. Clones share it, because the entry cache, openraft and the state machine hold

@@ -13,7 +13,7 @@ use rocksdb::WriteBatch;
 
 use super::*;
 use crate::commit::{Change, CommitOutcome, StoredResult};
-use crate::messaging::apply::{Message, OutgoingMessage};
+use crate::messaging::{Message, OutgoingMessage};
 use crate::objects::garbage_collector;
 use crate::objects::reader::Reader;
 use crate::objects::record::SMALL_BYTES_MAX;

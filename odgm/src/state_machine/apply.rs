@@ -30,8 +30,8 @@ use crate::error::OdgmError;
 use crate::events::{AppliedCommit, commit_event};
 use crate::index::rows::write_index_rows;
 use crate::locks::{LockChange, ObjectLocks, apply_lock, check_lock};
-use crate::messaging::apply as messaging;
-use crate::messaging::apply::{MessageTransaction, ReadyKey};
+use crate::messaging;
+use crate::messaging::{MessageTransaction, ReadyKey};
 use crate::objects::apply::next_head;
 use crate::storage::records::CommitRecord;
 

@@ -15,7 +15,7 @@ use super::test_model::Model;
 use crate::commit::{Change, CommitOutcome, CommitReply, Head, Rejection, StoredResult};
 use crate::events::OLD_VALUES_BYTES_MAX;
 use crate::locks::{BeginLock, LockChange, NewInputs};
-use crate::messaging::apply::MessageTransaction;
+use crate::messaging::MessageTransaction;
 use crate::objects::apply::EntryObject;
 use crate::storage::records::{CommitBatch, CommitRecord};
 use crate::testing::{NoMessages, commit};

@@ -11,7 +11,7 @@ use crate::error::OdgmError;
 use crate::events::OLD_VALUES_BYTES_MAX;
 use crate::idempotency::{RetainedOutcomes, expire_outcomes, store_outcome};
 use crate::locks::ObjectLocks;
-use crate::messaging::apply::MessageTransaction;
+use crate::messaging::MessageTransaction;
 use crate::storage::records::CommitBatch;
 
 /// What the commits of a batch have decided.

@@ -12,7 +12,7 @@ use crate::commit::{CommitOutcome, StoredOutcome};
 use crate::error::OdgmError;
 use crate::index::records::ClassIndexes;
 use crate::locks::{LockHeader, LockTotals, LockWrite, ObjectLock, ObjectLocks};
-use crate::messaging::apply::ReadyKey;
+use crate::messaging::ReadyKey;
 use crate::objects::apply::EntryObject;
 use crate::objects::record::ObjectRecord;
 

@@ -18,7 +18,7 @@ use crate::events::StoredEvent;
 use crate::idempotency::{Bucket, OutcomeWrite, RetainedOutcomes, StoredOutcomeRecord};
 use crate::index::records::ClassIndexes;
 use crate::locks::{LockHeader, LockTotals, LockWrite, ObjectLock, ObjectLocks};
-use crate::messaging::apply::{MessageTransaction, ReadyKey};
+use crate::messaging::{MessageTransaction, ReadyKey};
 use crate::objects::apply::EntryObject;
 use crate::objects::record::ObjectRecord;
 use crate::storage::records::{CommitBatch, CommitPart, CommitRecord, CrossPartitionCommit};

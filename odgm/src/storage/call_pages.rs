@@ -72,7 +72,7 @@ mod tests {
 
     use super::*;
     use crate::messaging::Messages;
-    use crate::messaging::apply::{Message, OutgoingMessage, send};
+    use crate::messaging::{Message, OutgoingMessage, send};
     use crate::testing::{TestDataDir, message_entry};
 
     #[test]

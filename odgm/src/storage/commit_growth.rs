@@ -20,7 +20,7 @@ use prost::Message;
 
 use crate::commit::{Change, Commit, StoredResult};
 use crate::locks::LockChange;
-use crate::messaging::apply::SettleAction;
+use crate::messaging::SettleAction;
 
 /// Size of a commit that only deletes. A larger one needs space for its log entry.
 const DELETION_BYTES_MAX: usize = 64 * KIB;

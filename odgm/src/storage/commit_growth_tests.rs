@@ -7,7 +7,7 @@ use oprc_types::wire::{Emitted, FieldWrite, Invoked, Tag, TurnEffects};
 
 use super::*;
 use crate::locks::{BeginLock, NewInputs, ReplaceTurn};
-use crate::messaging::apply::OutgoingMessage;
+use crate::messaging::OutgoingMessage;
 use crate::testing::commit;
 use crate::{CommitOutcome, ReleasedCall, SettleMessage};
 

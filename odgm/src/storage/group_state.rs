@@ -27,7 +27,7 @@ use crate::cluster::load_statistics::CommitRate;
 use crate::error::OdgmError;
 use crate::events::EventNotify;
 use crate::locks::LockIndex;
-use crate::messaging::notify::MessageNotify;
+use crate::messaging::MessageNotify;
 use crate::objects::cache::CachedState;
 
 /// The state of one group, or of one partition with a shared log, on this host.

@@ -11,7 +11,7 @@ use super::dense_deletions::SKIPPED_KEYS_MAX;
 use super::read_meter::{SKIPPED_KEY_BYTES, read_within, skipped_keys};
 use super::{GroupState, bytes_read};
 use crate::commit::Change;
-use crate::messaging::apply::MessageStore as _;
+use crate::messaging::MessageStore as _;
 use crate::messaging::keys as message_keys;
 use crate::objects::field_range::FieldRange;
 use crate::objects::reader::Reader;

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::catalog::client::Catalog;
 use crate::catalog::{CATALOG_GROUP, check_start, old_copy};
-use crate::messaging::relay::accept_delivery;
+use crate::messaging::accept_delivery;
 use crate::partition::group_command::run_command;
 use crate::partition::local_partitions::LocalPartitions;
 use crate::partition::problems::{not_leader, proposal_failed};

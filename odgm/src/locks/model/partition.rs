@@ -10,7 +10,7 @@ use super::guest::{ACCOUNTS, Outcome};
 use super::run::Call;
 use crate::commit::{Change, CommitOutcome, CommitReply, StoredOutcome, StoredResult};
 use crate::locks::{LockChange, ObjectLock};
-use crate::messaging::apply::MessageTransaction;
+use crate::messaging::MessageTransaction;
 use crate::state_machine::test_model::Model;
 use crate::state_machine::{CommittedState as _, apply_batch};
 use crate::storage::records::{CommitBatch, CommitRecord};

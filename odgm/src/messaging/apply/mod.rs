@@ -42,4 +42,5 @@ pub(crate) use self::timers::{
 };
 pub(crate) use self::transaction::{MessageStore, MessageTransaction, Record, Records, Wakeups};
 pub use self::workflows::NEVER_MS;
-pub use super::records::*;
+#[cfg(test)]
+use super::records::*;

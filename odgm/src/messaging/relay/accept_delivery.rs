@@ -5,7 +5,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::wire::{Deliver, Delivered};
 use prost::Message as _;
 
-use crate::messaging::apply::{AcceptMessages, Message};
+use crate::messaging::{AcceptMessages, Message};
 use crate::partition::local_partitions::LocalPartitions;
 use crate::partition::problems::not_leader;
 

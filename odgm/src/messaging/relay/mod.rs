@@ -2,7 +2,7 @@
 //!
 //! The leader of each partition runs a [`outbox`] for its outboxes, and [`timers`] and [`schedules`] for the
 //! messages that it sends later. Deliveries are repeated until they succeed. The receiving partition accepts each message once and in order, see
-//! [`crate::messaging::apply`].
+//! [`crate::messaging`].
 
 mod accept_delivery;
 mod leader_tasks;

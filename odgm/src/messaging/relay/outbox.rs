@@ -19,7 +19,7 @@ use super::accept_delivery::accept_delivery;
 use crate::catalog::SharedCatalog;
 use crate::cluster::peers::peer_client::{PeerClient, unexpected_reply};
 
-use crate::messaging::apply::{MessageOperation, TrimOutbox};
+use crate::messaging::{MessageOperation, TrimOutbox};
 use crate::partition::handle::Partition;
 use crate::partition::local_partitions::LocalPartitions;
 

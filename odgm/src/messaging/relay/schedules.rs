@@ -16,8 +16,8 @@ use oprc_types::wire::PayloadForm;
 use crate::catalog::SharedCatalog;
 use crate::cluster::clock::Sleeper;
 use crate::error::OdgmError;
-use crate::messaging::apply::{Message, MessageOperation, RunSchedule};
 use crate::messaging::keys::{self, KeyParts as _};
+use crate::messaging::{Message, MessageOperation, RunSchedule};
 use crate::partition::handle::Partition;
 
 /// Longest sleep before the clock is read again, because it may be corrected meanwhile.

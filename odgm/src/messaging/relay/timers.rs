@@ -9,8 +9,7 @@ use oprc_telemetry::failpoint::failpoint;
 
 use crate::cluster::clock::Sleeper;
 use crate::error::OdgmError;
-use crate::messaging::Messages;
-use crate::messaging::apply::{FireTimers, MessageOperation, ReadyKey};
+use crate::messaging::{FireTimers, MessageOperation, Messages, ReadyKey};
 use crate::partition::handle::Partition;
 use crate::storage::GroupState;
 
@@ -123,7 +122,7 @@ async fn fire_due(
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::messaging::apply::{
+    use crate::messaging::{
         Message, MessageCommand, OutgoingMessage, apply_command, cancel_timer, send,
     };
     use crate::storage::bytes_read;

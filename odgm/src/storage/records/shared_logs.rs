@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use super::commits::CommitBatch;
 use crate::index::records::IndexChange;
-use crate::messaging::apply::MessageCommand;
+use crate::messaging::MessageCommand;
 use crate::purge::records::PurgeClass;
 
 /// One entry of a shared log, except for Raft's own entries and verifications.

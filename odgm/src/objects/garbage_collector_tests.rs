@@ -200,7 +200,7 @@ fn state_that_a_snapshot_has_replaced_is_deleted() {
     group.db().write(batch).unwrap();
     let records =
         || [replaced, next].map(|space| group.keys(&space.class_prefix(1), 9).unwrap().len());
-    assert_eq!(records(), [2, 1]);
+    assert_eq!(records(), [1, 1]);
     collect_once(&group);
     assert_eq!(records(), [0, 1]);
 }

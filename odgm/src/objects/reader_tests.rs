@@ -10,7 +10,8 @@ use super::reader::Reader;
 use crate::commit::{Change, Head};
 use crate::testing::{TestDataDir, applied, commit, fields as all_fields, id, pairs};
 
-/// Readers of an object in memory and in the database.
+/// Readers of an object while it is small, and after a hidden record has made it large. The head is from before that, like the
+/// one of a turn that builds on a commit in flight.
 fn readers_with(dir: &TestDataDir, fields: &[(&str, &str)]) -> ([Reader; 2], Head) {
     let group = dir.group(1);
     let writes: Vec<_> = fields
@@ -33,8 +34,14 @@ fn readers_with(dir: &TestDataDir, fields: &[(&str, &str)]) -> ([Reader; 2], Hea
         3,
         commit("Z", Tag::default(), Change::Merge, &[("k1", Some("no"))]),
     );
-    let readers = [Reader::newest(group.clone()), Reader::snapshot(&group)];
+    let readers = [Reader::snapshot(&group), Reader::newest(group.clone())];
     let head = readers[0].head(1, &id("a")).unwrap().unwrap();
+    let large = "v".repeat(super::record::SMALL_BYTES_MAX);
+    applied(
+        &group,
+        4,
+        commit("a", head.tag, Change::Merge, &[("\u{1}pad", Some(&large))]),
+    );
     (readers, head)
 }
 

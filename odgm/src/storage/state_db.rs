@@ -195,7 +195,7 @@ impl StateDb {
         if batch.size_in_bytes() > COPIED_BATCH_BYTES_MAX {
             return block_in_place(|| self.db.write_opt(batch, &self.without_wal));
         }
-        // A write consumes its batch, even if it fails.
+        // The binding consumes a batch, even if its write fails. Asking for a stall first would lock the database, and could miss one.
         let copy = WriteBatch::from_data(batch.data());
         match self.db.write_opt(copy, &self.without_stall) {
             Err(error) if error.kind() == ErrorKind::Incomplete => {

@@ -251,7 +251,7 @@ fn apply_entry(
     crate::idempotency::put_outcomes(group, &mut batch, &writes).unwrap();
     let mut events = crate::events::EventWriter::open(group).unwrap();
     events.append(group, &mut batch, events_after, &writes);
-    Messages(&group).put(&mut batch, messages);
+    Messages(group).put(&mut batch, messages);
     let last_applied = Some(LogIdRecord { term: 1, index });
     group
         .write(
@@ -312,7 +312,7 @@ pub(crate) fn message_entry(
     let mut messages = MessageTransaction::new(group, group.space().group, index, now_ms);
     change(&mut messages);
     let mut batch = WriteBatch::default();
-    Messages(&group).put(&mut batch, messages);
+    Messages(group).put(&mut batch, messages);
     group
         .write(
             batch,

@@ -61,10 +61,10 @@ fn backlog(messages: usize) {
 }
 
 fn drain_outbox(group: &GroupState, messages: usize, index: &mut u64) {
-    assert_eq!(Messages(&group).outbox_receivers().unwrap(), [6]);
+    assert_eq!(Messages(group).outbox_receivers().unwrap(), [6]);
     let mut delivered = 0;
     loop {
-        let batch = Messages(&group)
+        let batch = Messages(group)
             .outbox_messages(
                 6,
                 (delivered as u64 + 1..=messages as u64).take(512),
@@ -100,10 +100,7 @@ fn drain_outbox(group: &GroupState, messages: usize, index: &mut u64) {
         });
     }
     assert_eq!(
-        (
-            delivered,
-            Messages(&group).outbox_receivers().unwrap().len()
-        ),
+        (delivered, Messages(group).outbox_receivers().unwrap().len()),
         (messages, 0)
     );
 }
@@ -111,7 +108,7 @@ fn drain_outbox(group: &GroupState, messages: usize, index: &mut u64) {
 fn fire_timers(group: &GroupState, messages: usize, index: &mut u64) {
     let mut fired = 0;
     let mut from_ms = 0;
-    while let Some(due) = Messages(&group)
+    while let Some(due) = Messages(group)
         .first_timer(ReadyKey::first_at(from_ms)..ReadyKey::END)
         .unwrap()
         .map(|key| key.at_ms)
@@ -142,7 +139,7 @@ fn run_ready(group: &GroupState, messages: usize, index: &mut u64) {
     let mut run = 0;
     let mut from = ReadyKey::default();
     loop {
-        let entries = Messages(&group)
+        let entries = Messages(group)
             .ready_entries(from..ReadyKey::END, 65)
             .unwrap();
         assert!(entries.len() <= 65);
@@ -151,11 +148,7 @@ fn run_ready(group: &GroupState, messages: usize, index: &mut u64) {
         *index += 1;
         message_entry(group, *index, 0, |transaction| {
             for ReadyEntry { key, .. } in entries {
-                let message = Messages(&group)
-                    .ready_message(key)
-                    .unwrap()
-                    .unwrap()
-                    .message;
+                let message = Messages(group).ready_message(key).unwrap().unwrap().message;
                 let n = number(&message);
                 assert!(
                     last[n % SENDERS].is_none_or(|before| before < n),

@@ -26,7 +26,7 @@ fn purge(group: &Arc<GroupState>, index: u64, purge: &PurgeClass) {
     purge_timers(&mut messages, purge.class, &purge.timers).unwrap();
     let mut batch = WriteBatch::default();
     put_purge(group, &mut batch, purge).unwrap();
-    Messages(&group).put(&mut batch, messages);
+    Messages(group).put(&mut batch, messages);
     let last_applied = Some(LogIdRecord { term: 1, index });
     group
         .write(

@@ -15,7 +15,7 @@ impl Group {
         let host = self.rpc().clock().read();
         self.clock().now_ms(self.applied_term(), host, || {
             let stored_ms = |state: &Arc<GroupState>| {
-                let messages_ms = Messages(&state).clock_ms();
+                let messages_ms = Messages(state).clock_ms();
                 let outcomes_ms = state.outcome_clock_ms();
                 let audit_ms = AuditLog(state).bounds().map(|bounds| bounds.last_ms);
                 // If the database cannot be read, no entry will be applied either.

@@ -10,7 +10,7 @@ pub struct PageRange<'a> {
     pub after: &'a [u8],
     /// Maximum number of records.
     pub items: usize,
-    /// The page ends when its records have reached this size, but has at least one.
+    /// Maximum size of the records together. The first one may be larger.
     pub bytes: usize,
 }
 
@@ -149,7 +149,7 @@ mod tests {
             page(
                 Some("o"),
                 PageRange {
-                    bytes: bytes + 1,
+                    bytes: 2 * bytes,
                     ..all
                 }
             ),

@@ -17,7 +17,7 @@ use prost::Message as _;
 use rocksdb::WriteBatch;
 use tempfile::TempDir;
 
-use crate::commit::{Change, CommitReply};
+use crate::commit::{Change, Commit, CommitReply};
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 use crate::messaging::{MessageStore, MessageTransaction, Messages, Record, Records};
@@ -27,8 +27,8 @@ use crate::state_machine::apply_batch;
 use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::{CheckpointLimits, LogWriter};
 use crate::storage::records::{
-    AppliedRecord, CommitBatch, CommitRecord, LogIdRecord, LogPartitions, PartitionCommits,
-    SharedCommits, SharedOperation,
+    AppliedRecord, CommitBatch, LogIdRecord, LogPartitions, PartitionCommits, SharedCommits,
+    SharedOperation,
 };
 use crate::storage::state_machine_io::put_writes;
 use crate::storage::{GroupState, Store, put_generation};
@@ -178,12 +178,12 @@ pub(crate) fn commit(
     base: Tag,
     change: Change,
     writes: &[(&str, Option<&str>)],
-) -> CommitRecord {
+) -> Commit {
     let write = |(key, value): &(&str, Option<&str>)| FieldWrite {
         key: (*key).to_owned(),
         value: value.map(|value| Bytes::copy_from_slice(value.as_bytes())),
     };
-    CommitRecord {
+    Commit {
         term: 1,
         class: 1,
         revision: 1,
@@ -192,7 +192,7 @@ pub(crate) fn commit(
         change: change as i32,
         writes: writes.iter().map(write).collect(),
         invocation: "test".into(),
-        ..CommitRecord::default()
+        ..Commit::default()
     }
 }
 
@@ -205,11 +205,7 @@ pub(crate) fn commits_to(partition: u64, batch: CommitBatch) -> SharedOperation 
 }
 
 /// Applies commits as the entry at `index` of term 1.
-pub(crate) fn apply_at(
-    group: &GroupState,
-    index: u64,
-    commits: &[CommitRecord],
-) -> Vec<CommitReply> {
+pub(crate) fn apply_at(group: &GroupState, index: u64, commits: &[Commit]) -> Vec<CommitReply> {
     apply_after(group, 0, index, commits)
 }
 
@@ -218,7 +214,7 @@ pub(crate) fn apply_after(
     group: &GroupState,
     events_after: u64,
     index: u64,
-    commits: &[CommitRecord],
+    commits: &[Commit],
 ) -> Vec<CommitReply> {
     apply_entry(group, events_after, index, 0, commits)
 }
@@ -228,7 +224,7 @@ pub(crate) fn apply_timed(
     group: &GroupState,
     index: u64,
     now_ms: u64,
-    commits: &[CommitRecord],
+    commits: &[Commit],
 ) -> Vec<CommitReply> {
     apply_entry(group, 0, index, now_ms, commits)
 }
@@ -238,7 +234,7 @@ fn apply_entry(
     events_after: u64,
     index: u64,
     now_ms: u64,
-    commits: &[CommitRecord],
+    commits: &[Commit],
 ) -> Vec<CommitReply> {
     let entry = CommitBatch {
         commits: commits.to_vec(),
@@ -269,7 +265,7 @@ fn apply_entry(
 
 /// Applies one commit, which must be accepted. Returns the object's new version; the default if it does not
 /// exist.
-pub(crate) fn applied(group: &GroupState, index: u64, commit: CommitRecord) -> Tag {
+pub(crate) fn applied(group: &GroupState, index: u64, commit: Commit) -> Tag {
     match apply_at(group, index, &[commit])[..] {
         [CommitReply::Committed(tag)] => tag.unwrap_or_default(),
         ref other => panic!("{other:?}"),

@@ -6,9 +6,8 @@ use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, int32, message, string};
 
 use super::records::StoredEvent;
-use crate::commit::{Change, Head};
+use crate::commit::{Change, Commit, Head};
 use crate::error::OdgmError;
-use crate::storage::records::CommitRecord;
 
 /// Size of the old values that commits that take effect together read for their events: the database reads a value even to find
 /// its key. The events only count further fields. This number is part of the log's meaning.
@@ -19,7 +18,7 @@ const USUAL_EVENT_BYTES: usize = 128;
 /// A commit that takes effect.
 #[derive(Clone, Copy)]
 pub(crate) struct AppliedCommit<'a> {
-    pub(crate) commit: &'a CommitRecord,
+    pub(crate) commit: &'a Commit,
     pub(crate) change: Change,
     /// The object before the commit.
     pub(crate) before: Option<Head>,

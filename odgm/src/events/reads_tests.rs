@@ -8,9 +8,8 @@ use oprc_types::wire::{Emitted, Event, FieldAction, ObjectAction, Tag};
 use proptest::prelude::*;
 
 use super::reads::{EventFilter, PAGE_STEPS_MAX, read_events};
-use crate::commit::Change;
+use crate::commit::{Change, Commit};
 use crate::storage::group_state::GroupState;
-use crate::storage::records::CommitRecord;
 use crate::testing::{TestDataDir, applied, apply_after, apply_at, commit};
 
 const ALL: EventFilter<'static> = EventFilter {
@@ -19,16 +18,16 @@ const ALL: EventFilter<'static> = EventFilter {
     exact: false,
 };
 
-fn create(object: &str) -> CommitRecord {
+fn create(object: &str) -> Commit {
     commit(object, Tag::default(), Change::Merge, &[("k", Some("v"))])
 }
 
-fn emit(object: &str, bytes: usize) -> CommitRecord {
+fn emit(object: &str, bytes: usize) -> Commit {
     let emitted = vec![Emitted {
         topic: "t".into(),
         payload: Bytes::from(vec![7; bytes]),
     }];
-    CommitRecord {
+    Commit {
         emitted,
         ..commit(object, Tag::default(), Change::Keep, &[])
     }
@@ -101,7 +100,7 @@ fn each_commit_has_an_event_that_survives_a_crash() {
         5,
         commit("a", fourth, Change::Recreate, &[("k", Some("y"))]),
     );
-    let emits = CommitRecord {
+    let emits = Commit {
         base: fifth,
         ..emit("a", 1)
     };
@@ -242,7 +241,7 @@ fn changes_beyond_the_limit_of_an_event_are_only_counted() {
 fn filter_selects_class_and_objects_across_pages() {
     let dir = TestDataDir::new();
     let group = dir.group(1);
-    let other = |object: &str| CommitRecord {
+    let other = |object: &str| Commit {
         class: 2,
         ..create(object)
     };
@@ -316,7 +315,7 @@ fn waiter_skips_deleted_events_of_other_classes() {
     let mut waiter = group.event_notify.waiter(1);
     let large = oprc_types::limits::EMITTED_BYTES_MAX - 1;
     for index in 1..=40 {
-        let other = CommitRecord {
+        let other = Commit {
             class: 2,
             ..emit("o", large)
         };
@@ -366,7 +365,7 @@ proptest! {
         for (index, entry) in (1..).zip(&entries) {
             let commits: Vec<_> = entry
                 .iter()
-                .map(|(class, object)| CommitRecord { class: *class, ..emit(&format!("o{object}"), 1) })
+                .map(|(class, object)| Commit { class: *class, ..emit(&format!("o{object}"), 1) })
                 .collect();
             apply_at(&group, index, &commits);
             all.extend(entry.iter().copied());

@@ -5,10 +5,11 @@ use oprc_types::wire::Tag;
 use prost::Message as _;
 
 use super::records::{Bucket, OutcomeWrite};
+use crate::commit::Commit;
 use crate::error::OdgmError;
 use crate::state_machine::class_usage::ClassUsage;
 use crate::state_machine::state_write::StateWrite;
-use crate::storage::records::{CommitBatch, CommitRecord};
+use crate::storage::records::CommitBatch;
 
 /// The clock moves only by at least this much, so that few entries write it.
 pub(super) const CLOCK_STEP_MS: u64 = 1_000;
@@ -36,7 +37,7 @@ pub(crate) fn is_under_client_key(retention_ms: u64, is_nested: bool) -> bool {
 }
 
 /// What the outcome of a commit counts for its class. `None` if it has none, or if it does not count.
-pub(crate) fn outcome_usage(commit: &CommitRecord) -> Option<ClassUsage> {
+pub(crate) fn outcome_usage(commit: &Commit) -> Option<ClassUsage> {
     let outcome = commit.outcome.as_ref()?;
     let bytes = outcome.encoded_len();
     let texts = commit.object.len() + commit.invocation.len();
@@ -72,7 +73,7 @@ pub(crate) fn expire_outcomes(
 
 /// Stores the outcome of a commit that takes effect, if it has one. `tag` is the object's version after the commit.
 pub(crate) fn store_outcome<'a>(
-    commit: &'a CommitRecord,
+    commit: &'a Commit,
     tag: Option<Tag>,
     now_ms: u64,
     writes: &mut Vec<StateWrite<'a>>,

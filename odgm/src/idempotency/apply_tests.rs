@@ -4,10 +4,9 @@
 
 use oprc_types::wire::Tag;
 
-use crate::commit::{Change, CommitReply};
+use crate::commit::{Change, Commit, CommitReply};
 use crate::state_machine::apply_tests::{ABSENT, call, outcome};
 use crate::state_machine::test_model::Model;
-use crate::storage::records::CommitRecord;
 use crate::testing::commit;
 
 fn is_duplicate(reply: &CommitReply, tag: Tag) -> bool {
@@ -23,7 +22,7 @@ fn repeated_call_takes_effect_once() {
     model.apply(&[call("two", after_first, Change::Merge)], 6);
     // Without the stored outcome, the base, the revision or the term would reject the repeated call.
     model.apply(
-        &[CommitRecord {
+        &[Commit {
             revision: 9,
             ..commit("b", ABSENT, Change::Merge, &[])
         }],
@@ -32,7 +31,7 @@ fn repeated_call_takes_effect_once() {
     let before = model.clone();
     for repeated in [
         first.clone(),
-        CommitRecord {
+        Commit {
             term: 7,
             ..first.clone()
         },
@@ -43,7 +42,7 @@ fn repeated_call_takes_effect_once() {
     assert_eq!(model, before);
     // Also in the same entry. The same id on another object is another call.
     let mut model = Model::default();
-    let other = CommitRecord {
+    let other = Commit {
         object: "b".into(),
         ..first.clone()
     };
@@ -79,7 +78,7 @@ fn outcomes_are_stored_for_committed_calls_only_and_outlive_their_object() {
     assert!(model.calls.outcomes.is_empty());
     model.apply(&[call("one", ABSENT, Change::Merge)], 6);
     let at = model.tag("a");
-    let delete = CommitRecord {
+    let delete = Commit {
         writes: Vec::new(),
         ..call("delete", at, Change::Delete)
     };
@@ -99,7 +98,7 @@ fn outcomes_are_stored_for_committed_calls_only_and_outlive_their_object() {
 #[test]
 fn commit_without_changes_stores_only_the_outcome() {
     let mut model = Model::default();
-    let keep = |base, id| CommitRecord {
+    let keep = |base, id| Commit {
         writes: Vec::new(),
         ..call(id, base, Change::Keep)
     };
@@ -124,7 +123,7 @@ fn commit_without_changes_stores_only_the_outcome() {
         CommitReply::Rejected(_)
     ));
     // unless the turn did not read the object. A commit with changes always depends on the object.
-    let unbound = |commit| CommitRecord {
+    let unbound = |commit| Commit {
         ignores_version: true,
         ..commit
     };
@@ -137,7 +136,7 @@ fn commit_without_changes_stores_only_the_outcome() {
 #[test]
 fn outcomes_count_until_they_expire_by_the_clock_of_the_log() {
     const HOUR_MS: u64 = 3_600_000;
-    let keep = |id, retention_ms| CommitRecord {
+    let keep = |id, retention_ms| Commit {
         outcome: Some(outcome("f", retention_ms)),
         ..call(id, ABSENT, Change::Keep)
     };

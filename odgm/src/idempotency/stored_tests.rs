@@ -7,20 +7,19 @@ use oprc_types::wire::{Invoked, Tag};
 
 use super::RetainedOutcomes as _;
 use super::stored::outcome_page;
-use crate::commit::{Change, CommitOutcome, CommitReply, StoredResult};
+use crate::commit::{Change, Commit, CommitOutcome, CommitReply, StoredResult};
 use crate::storage::PageRange;
-use crate::storage::records::CommitRecord;
 use crate::testing::{TestDataDir, apply_timed, commit};
 
 pub(crate) const HOUR: u64 = 3_600_000;
 
-pub(crate) fn call(invocation: &str) -> CommitRecord {
+pub(crate) fn call(invocation: &str) -> Commit {
     let payload = Some(Bytes::from(vec![7; 1_000]));
     let result = Some(StoredResult::Invoked(Invoked {
         payload,
         ..Invoked::default()
     }));
-    CommitRecord {
+    Commit {
         invocation: invocation.into(),
         outcome: Some(CommitOutcome {
             retention_ms: HOUR,

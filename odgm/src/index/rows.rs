@@ -4,11 +4,10 @@ use oprc_types::wire::{FieldWrite, Tag};
 
 use super::records::{ClassIndexes, StoredIndex};
 use super::values::IndexValues;
-use crate::commit::{Change, Head};
+use crate::commit::{Change, Commit, Head};
 use crate::error::OdgmError;
 use crate::state_machine::committed_state::CommittedState;
 use crate::state_machine::state_write::StateWrite;
-use crate::storage::records::CommitRecord;
 
 /// Counted for each index in which a commit may move its object: each replica deletes one row and writes another.
 pub(super) const ROW_OVERHEAD_BYTES: usize = 256;
@@ -34,7 +33,7 @@ pub struct ObjectWrite<'a> {
 /// deletion of the old one has no effect.
 pub(crate) fn write_index_rows<'a>(
     state: &impl CommittedState,
-    commit: &'a CommitRecord,
+    commit: &'a Commit,
     before: Option<Head>,
     after: Option<Head>,
     writes: &mut Vec<StateWrite<'a>>,

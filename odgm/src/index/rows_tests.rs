@@ -13,13 +13,12 @@ use proptest::prelude::*;
 use super::keys::push_field;
 use super::records::{ClassIndexes, StoredIndex};
 use super::rows::{ObjectWrite, ROW_OVERHEAD_BYTES, index_work, write_index_rows};
-use crate::commit::{Change, CommitReply, StoredOutcome};
+use crate::commit::{Change, Commit, CommitReply, StoredOutcome};
 use crate::error::OdgmError;
 use crate::objects::record::ObjectRecord;
 use crate::state_machine::apply_tests::any_commit;
 use crate::state_machine::committed_state::CommittedState;
 use crate::state_machine::test_model::Model;
-use crate::storage::records::CommitRecord;
 use crate::testing::commit;
 
 fn index(number: u64, fields: &[&str]) -> StoredIndex {
@@ -180,7 +179,7 @@ fn commit_reads_each_field_once_for_all_indexes() {
 #[test]
 fn work_of_a_commit_includes_the_fields_that_it_does_not_write() {
     const ROWS: usize = 16 * (ROW_OVERHEAD_BYTES + "d#/a0d#/bd#/ct".len());
-    let work = |model: &Model, commit: CommitRecord| {
+    let work = |model: &Model, commit: Commit| {
         let write = ObjectWrite {
             class: 1,
             object: "a",
@@ -216,7 +215,7 @@ proptest! {
         let mut model = indexed();
         for (index, commit) in (1..).zip(commits) {
             let base = model.tag(&commit.object);
-            let commit = CommitRecord { term: 1, revision: 1, base, hold: None, ..commit };
+            let commit = Commit { term: 1, revision: 1, base, hold: None, ..commit };
             let replies = model.apply(&[commit], index);
             prop_assert!(matches!(replies[0], CommitReply::Committed(_)));
             check(&model);

@@ -2,9 +2,8 @@
 
 use super::object_locks::{LOCK_BYTES_MAX, LOCKS_MAX, ObjectLocks};
 use super::records::{LockChange, ObjectLock};
-use crate::commit::{Change, Rejection};
+use crate::commit::{Change, Commit, Rejection};
 use crate::error::OdgmError;
-use crate::storage::records::CommitRecord;
 
 /// The room divided by this is reserved for each class: 1,024 turns and 1 MiB.
 const RESERVE_DIVISOR: u64 = 64;
@@ -23,7 +22,7 @@ pub(crate) struct LockWrite<'a> {
 /// Begins, continues or ends the lock of a commit's object. [`check_lock`] has permitted it. `now_ms` reads the partition's clock.
 pub(crate) fn apply_lock<'a>(
     state: &impl ObjectLocks,
-    commit: &'a CommitRecord,
+    commit: &'a Commit,
     now_ms: impl FnOnce() -> Result<u64, OdgmError>,
 ) -> Result<Option<Box<LockWrite<'a>>>, OdgmError> {
     let Some(change) = &commit.hold else {
@@ -52,7 +51,7 @@ pub(crate) fn apply_lock<'a>(
 }
 
 /// Returns why a commit may not take effect because of a lock. `None` if it may.
-pub(crate) fn check_lock(state: &impl ObjectLocks, commit: &CommitRecord) -> Option<Rejection> {
+pub(crate) fn check_lock(state: &impl ObjectLocks, commit: &Commit) -> Option<Rejection> {
     let held = state.lock_header(commit.class, &commit.object);
     let continued = commit.hold.as_ref().and_then(LockChange::continued);
     if let Some(id) = continued {
@@ -76,7 +75,7 @@ pub(crate) fn check_lock(state: &impl ObjectLocks, commit: &CommitRecord) -> Opt
 
 /// Whether the commit only stores the outcome of a call that did nothing to the object, such as one that was
 /// cancelled. The holder may have been told that a timer exists, so no other commit may cancel it.
-fn leaves_object(commit: &CommitRecord) -> bool {
+fn leaves_object(commit: &Commit) -> bool {
     commit.change == Change::Keep as i32 && commit.ignores_version && commit.cancels.is_empty()
 }
 

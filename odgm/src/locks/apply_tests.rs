@@ -7,10 +7,9 @@ use oprc_types::wire::Tag;
 
 use super::object_locks::{LOCK_BYTES_MAX, LOCKS_MAX};
 use super::{BeginLock, LockChange, NewInputs, ObjectLock, ReplaceTurn};
-use crate::commit::{Change, CommitOutcome, CommitReply, Rejection, StoredResult};
+use crate::commit::{Change, Commit, CommitOutcome, CommitReply, Rejection, StoredResult};
 use crate::messaging::{ReadyKey, SettleMessage};
 use crate::state_machine::test_model::Model;
-use crate::storage::records::CommitRecord;
 use crate::testing::commit;
 
 const ABSENT: Tag = Tag {
@@ -23,8 +22,8 @@ const MESSAGE: ReadyKey = ReadyKey {
     nth: 1,
 };
 
-fn lock_change(base: Tag, hold: LockChange) -> CommitRecord {
-    CommitRecord {
+fn lock_change(base: Tag, hold: LockChange) -> Commit {
+    Commit {
         invocation: "holder".into(),
         hold: Some(hold),
         ..commit("a", base, Change::Keep, &[])
@@ -41,9 +40,9 @@ fn begin(id: u64) -> LockChange {
     })
 }
 
-fn outcome_of(invocation: &str) -> CommitRecord {
+fn outcome_of(invocation: &str) -> Commit {
     let result = Some(StoredResult::TooLarge(1));
-    CommitRecord {
+    Commit {
         invocation: invocation.into(),
         outcome: Some(CommitOutcome {
             retention_ms: 100,
@@ -104,7 +103,7 @@ fn held_object_is_changed_only_by_its_holder() {
     );
     assert_eq!(model, held);
     model.apply(&[commit("b", ABSENT, Change::Merge, &[])], 5); // another object
-    let end = CommitRecord {
+    let end = Commit {
         hold: Some(LockChange::End(7)),
         ..commit("a", base, Change::Merge, &[("x", Some("2"))])
     };
@@ -124,7 +123,7 @@ fn held_object_is_changed_only_by_its_holder() {
 fn hold_is_seen_by_later_commits_of_its_entry() {
     let mut model = Model::default();
     let write = commit("a", ABSENT, Change::Merge, &[]);
-    let end = CommitRecord {
+    let end = Commit {
         hold: Some(LockChange::End(7)),
         ..write.clone()
     };
@@ -150,7 +149,7 @@ fn next_turn_holds_the_object_in_the_entry_that_ends_the_lock() {
     model.apply(&[commit("a", ABSENT, Change::Merge, &[])], 1);
     let base = model.tag("a");
     model.apply(&[lock_change(base, begin(7))], 2);
-    let end = CommitRecord {
+    let end = Commit {
         hold: Some(LockChange::End(7)),
         ..commit("a", base, Change::Merge, &[])
     };
@@ -158,7 +157,7 @@ fn next_turn_holds_the_object_in_the_entry_that_ends_the_lock() {
         version: base.version + 1,
         ..base
     };
-    let begin = CommitRecord {
+    let begin = Commit {
         invocation: "next".into(),
         ..lock_change(next, begin(8))
     };
@@ -176,7 +175,7 @@ fn next_turn_holds_the_object_in_the_entry_that_ends_the_lock() {
     );
     assert_eq!(model.inputs.len(), 1);
     // If the first turn does not end, the next one cannot begin.
-    let late = CommitRecord {
+    let late = Commit {
         invocation: "late".into(),
         ..lock_change(next, LockChange::End(7))
     };
@@ -191,13 +190,13 @@ fn turn_is_finished_by_the_code_that_began_it() {
     let mut model = Model::default();
     model.apply(&[lock_change(ABSENT, begin(7))], 1);
     model.apply(
-        &[CommitRecord {
+        &[Commit {
             revision: 9,
             ..commit("b", ABSENT, Change::Merge, &[])
         }],
         2,
     );
-    let end = CommitRecord {
+    let end = Commit {
         hold: Some(LockChange::End(7)),
         ..commit("a", ABSENT, Change::Merge, &[])
     };
@@ -256,7 +255,7 @@ fn call_is_cancelled_unless_it_took_effect_or_holds_the_object() {
     );
     model.apply(&[lock_change(ABSENT, LockChange::End(7))], 4);
     // A call that was cancelled cannot begin to hold the object.
-    let late = CommitRecord {
+    let late = Commit {
         invocation: "waiting".into(),
         ..lock_change(ABSENT, begin(8))
     };
@@ -276,7 +275,7 @@ fn message_of_an_object_lock_is_settled_by_that_turn_only() {
         ..ObjectLock::default()
     };
     model.held.insert((1, "a".into()), held);
-    let settle = CommitRecord {
+    let settle = Commit {
         settle: Some(SettleMessage {
             key: MESSAGE,
             ..SettleMessage::default()
@@ -287,7 +286,7 @@ fn message_of_an_object_lock_is_settled_by_that_turn_only() {
         rejected(&model.apply(std::slice::from_ref(&settle), 1)),
         Some(Rejection::Locked)
     );
-    let end = CommitRecord {
+    let end = Commit {
         object: "a".into(),
         hold: Some(LockChange::End(7)),
         ..settle
@@ -302,7 +301,7 @@ fn message_of_an_object_lock_is_settled_by_that_turn_only() {
 /// The holder was told that the timer exists. Without it, the commit that ends the lock would be rejected forever.
 #[test]
 fn timer_of_a_held_object_is_not_cancelled_from_outside() {
-    let cancel = CommitRecord {
+    let cancel = Commit {
         cancels: vec!["timer".into()],
         ignores_version: true,
         ..commit("a", ABSENT, Change::Keep, &[])
@@ -331,8 +330,8 @@ fn insert_lock(model: &mut Model, bytes: u64) {
     );
 }
 
-fn begin_in(class: u64, object: &str) -> CommitRecord {
-    CommitRecord {
+fn begin_in(class: u64, object: &str) -> Commit {
+    Commit {
         class,
         object: object.into(),
         ..lock_change(ABSENT, begin(7))
@@ -360,7 +359,7 @@ fn class_at_its_share_begins_no_hold_and_others_do() {
         inputs: "more".into(),
     });
     for change in [more, LockChange::End(1)] {
-        let commit = CommitRecord {
+        let commit = Commit {
             object: "large".into(),
             ..lock_change(ABSENT, change)
         };

@@ -90,10 +90,9 @@ mod tests {
     use oprc_types::wire::Tag;
 
     use super::*;
-    use crate::commit::{Change, CommitReply, Rejection};
+    use crate::commit::{Change, Commit, CommitReply, Rejection};
     use crate::locks::{BeginLock, LockChange};
     use crate::messaging::MessageStore as _;
-    use crate::storage::records::CommitRecord;
     use crate::testing::{TestDataDir, applied, apply_at, commit};
 
     #[test]
@@ -110,7 +109,7 @@ mod tests {
             applied(
                 &group,
                 index,
-                CommitRecord {
+                Commit {
                     class,
                     hold: Some(hold),
                     ..unchanged
@@ -130,7 +129,7 @@ mod tests {
     fn fence_and_timers_do_not_read_the_object_lock() {
         let dir = TestDataDir::new();
         let group = dir.group(1);
-        let with_lock = |hold| CommitRecord {
+        let with_lock = |hold| Commit {
             hold,
             ..commit("a", Tag::default(), Change::Keep, &[])
         };
@@ -179,7 +178,7 @@ mod tests {
             applied(
                 &group,
                 id,
-                CommitRecord {
+                Commit {
                     class,
                     hold,
                     ..unchanged

@@ -445,7 +445,7 @@ impl Partition {
     /// Commits a change of messages that concerns no object, so that only `record.term` and the settled message are checked.
     async fn commit_messages(&self, mut record: Commit) -> Result<CommitReply, Problem> {
         record.change = Change::Keep as i32;
-        match self.commit_record(record).await? {
+        match self.commit(record).await? {
             CommitReply::Rejected(Rejection::Term { .. }) => Err(not_leader(None)),
             reply => Ok(reply),
         }

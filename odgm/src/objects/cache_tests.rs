@@ -9,14 +9,14 @@ use rand::{Rng as _, SeedableRng as _};
 use rocksdb::WriteBatch;
 
 use super::*;
-use crate::commit::{Change, CommitReply, Head, INCARNATION_POSITION_BITS};
+use crate::commit::{Change, Commit, CommitReply, Head, INCARNATION_POSITION_BITS};
 use crate::objects::apply::next_head;
 use crate::objects::reader::Reader;
 use crate::purge::records::PurgeClass;
 use crate::state_machine::ClassUsage;
 use crate::state_machine::CommittedState as _;
 use crate::storage::GroupState;
-use crate::storage::records::{AppliedRecord, CommitRecord};
+use crate::storage::records::AppliedRecord;
 use crate::testing::{TestDataDir, applied, apply_at, commit, fields, id, pairs};
 
 const ENTRIES: u64 = 300;
@@ -50,7 +50,7 @@ fn any_commit(
     object: &str,
     base: Tag,
     expected: &mut BTreeMap<String, String>,
-) -> CommitRecord {
+) -> Commit {
     let others = [Change::Replace, Change::Recreate, Change::Delete];
     let change = *others
         .get(rng.random_range(0..12))

@@ -24,6 +24,7 @@ use oprc_types::wire::{ClassStorage, Quota, StorageLimit};
 
 use super::handle::Partition;
 use crate::catalog::SharedCatalog;
+use crate::commit::Commit;
 use crate::error::OdgmError;
 use crate::events::OLD_VALUES_BYTES_MAX;
 use crate::idempotency::{is_under_client_key, outcome_usage};
@@ -31,7 +32,6 @@ use crate::locks::LockChange;
 use crate::state_machine::{ClassUsage, CommittedState as _, object_bytes_after};
 use crate::storage::StateDb;
 use crate::storage::commit_growth::{Growth, growth, omit_details};
-use crate::storage::records::CommitRecord;
 use crate::{ReadyKey, SettleAction};
 
 /// A class may store this many times the space that is still available. So one class can fill 4/5 of the disk, two classes 4/9
@@ -79,7 +79,7 @@ impl Partition {
     ///
     /// # Errors
     /// `disk-full` or `overloaded`. The database cannot be read.
-    pub(super) fn admit(&self, commit: &mut CommitRecord) -> Result<(), Problem> {
+    pub(super) fn admit(&self, commit: &mut Commit) -> Result<(), Problem> {
         match self.check_disk(commit) {
             Err(_) if omit_details(commit) => self.check_disk(commit)?,
             checked => checked?,
@@ -123,7 +123,7 @@ impl Partition {
         class_storage(self.state().db(), &self.log.catalog, class)
     }
 
-    fn check_disk(&self, commit: &CommitRecord) -> Result<(), Problem> {
+    fn check_disk(&self, commit: &Commit) -> Result<(), Problem> {
         match growth(commit) {
             None => Ok(()),
             Some(Growth::Deletion) if self.state().db().disk.has_room_for_replication() => Ok(()),
@@ -134,7 +134,7 @@ impl Partition {
     /// Whether a limit that the class has reached applies to a commit.
     fn is_refused(
         &self,
-        commit: &CommitRecord,
+        commit: &Commit,
         limit: StorageLimit,
         storage: &ClassStorage,
     ) -> Result<bool, OdgmError> {

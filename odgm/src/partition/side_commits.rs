@@ -37,7 +37,7 @@ impl Partition {
                 ..Commit::default()
             };
             fill(&mut record);
-            match self.commit_record(record).await? {
+            match self.commit(record).await? {
                 // A new revision of the class was committed since it was read.
                 CommitReply::Rejected(Rejection::Revision { .. }) => {}
                 CommitReply::Rejected(Rejection::Term { .. }) => return Err(not_leader(None)),

@@ -119,10 +119,6 @@ impl Partition {
         self.submit(commit).await?.reply().await
     }
 
-    pub(crate) async fn commit_record(&self, commit: Commit) -> Result<CommitReply, Problem> {
-        self.commit(commit).await
-    }
-
     /// Submits a commit without waiting for its reply. Commits are applied in the order in which they are
     /// submitted. A large commit first waits until its class has few bytes in flight.
     ///

@@ -9,7 +9,7 @@ use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::wire::Tag;
 
 use super::*;
-use crate::commit::{Change, CommitReply, Rejection};
+use crate::commit::{Change, Commit, CommitReply, Rejection};
 use crate::locks::{BeginLock, LockChange};
 use crate::messaging::keys::{self as message_keys, KeyParts as _};
 use crate::messaging::{
@@ -17,7 +17,7 @@ use crate::messaging::{
     ReadyKey, purge_timers, send,
 };
 use crate::purge::reads::{locked_objects, timers_of_classes, unpurged_classes};
-use crate::storage::records::{AppliedRecord, CommitRecord, LogIdRecord};
+use crate::storage::records::{AppliedRecord, LogIdRecord};
 use crate::testing::{TestDataDir, applied, apply_at, commit, message_entry};
 
 /// Applies a step of a purge as the entry at `index`.
@@ -48,8 +48,8 @@ fn records(group: &GroupState, class: u64) -> usize {
         .len()
 }
 
-fn create(class: u64, object: &str) -> CommitRecord {
-    CommitRecord {
+fn create(class: u64, object: &str) -> Commit {
+    Commit {
         class,
         ..commit(object, Tag::default(), Change::Merge, &[("x", Some("1"))])
     }
@@ -62,7 +62,7 @@ fn purged_class_is_empty_and_rejects_commits() {
     for (index, class) in (1..).zip([1, 2, 3]) {
         let tag = applied(&group, index, create(class, "a"));
         let second = commit("a", tag, Change::Replace, &[("x", Some("2"))]);
-        applied(&group, index + 10, CommitRecord { class, ..second });
+        applied(&group, index + 10, Commit { class, ..second });
     }
     assert_eq!(unpurged_classes(&group,).unwrap(), [1, 2, 3]);
     let step = PurgeClass {
@@ -108,7 +108,7 @@ fn object_of_a_turn_that_ends_during_the_purge_is_deleted() {
         id: 7,
         ..BeginLock::default()
     });
-    let begin = CommitRecord {
+    let begin = Commit {
         class: 2,
         hold: Some(hold),
         ..commit("a", Tag::default(), Change::Keep, &[])
@@ -124,7 +124,7 @@ fn object_of_a_turn_that_ends_during_the_purge_is_deleted() {
     applied(
         &group,
         3,
-        CommitRecord {
+        Commit {
             hold: Some(LockChange::End(7)),
             ..create(2, "a")
         },
@@ -274,7 +274,7 @@ fn object_locks_of_one_entry_have_a_limited_size_with_their_timers() {
             ..BeginLock::default()
         }));
         let unchanged = commit(object, Tag::default(), Change::Keep, &[]);
-        applied(&group, id, CommitRecord { hold, ..unchanged });
+        applied(&group, id, Commit { hold, ..unchanged });
     }
     let count = |bytes| locked_objects(&group, 1, 9, bytes).unwrap().len();
     assert_eq!([300, 299, 1].map(count), [3, 2, 1]);

@@ -9,11 +9,11 @@ use super::entry_applier::EntryApplier;
 use super::log_codec::log_id;
 use super::shared_log_tests::{LOG, checksum, flush, open, split, three_partitions, value};
 use super::types::{Command, RaftEntry, Reply};
-use crate::commit::{Change, CommitOutcome, CommitReply, Rejection};
+use crate::commit::{Change, Commit, CommitOutcome, CommitReply, Rejection};
 use crate::error::OdgmError;
 use crate::storage::records::{
-    CommitBatch, CommitPart, CommitRecord, CrossPartitionCommit, LogIdRecord, PartitionCommits,
-    SharedCommits, SharedOperation,
+    CommitBatch, CommitPart, CrossPartitionCommit, LogIdRecord, PartitionCommits, SharedCommits,
+    SharedOperation,
 };
 use crate::testing::{TestDataDir, commit};
 
@@ -26,7 +26,7 @@ fn tag(version: u64) -> Tag {
 }
 
 /// Changes `a` if it has this version.
-fn set(version: u64, value: &str) -> CommitRecord {
+fn set(version: u64, value: &str) -> Commit {
     commit("a", tag(version), Change::Merge, &[("x", Some(value))])
 }
 
@@ -41,7 +41,7 @@ fn outdated(version: u64) -> CommitReply {
 }
 
 /// An entry with a batch for each of the partitions 1, 2 and 3. `together` has the indexes of batch and commit of each part.
-fn entry(batches: [Vec<CommitRecord>; 3], together: &[&[(u32, u32)]]) -> SharedCommits {
+fn entry(batches: [Vec<Commit>; 3], together: &[&[(u32, u32)]]) -> SharedCommits {
     let partitions = (1..)
         .zip(batches)
         .map(|(partition, commits)| PartitionCommits {
@@ -176,7 +176,7 @@ async fn repeated_call_changes_no_partition() {
             retention_ms: 60_000,
             ..CommitOutcome::default()
         });
-        let first = CommitRecord {
+        let first = Commit {
             outcome,
             ..set(version, value)
         };

@@ -14,10 +14,10 @@ use super::log_codec::log_id;
 use super::shared_log_tests::{self, LOG, install, receive};
 use super::snapshot::SnapshotData;
 use super::types::{Command, RaftEntry};
-use crate::commit::Change;
+use crate::commit::{Change, Commit};
 use crate::events::{EventFilter, read_events};
 use crate::objects::reader::Reader;
-use crate::storage::records::{CommitBatch, CommitRecord, LogIdRecord};
+use crate::storage::records::{CommitBatch, LogIdRecord};
 use crate::storage::{DatabaseSnapshot, StateView};
 use crate::testing::{TestDataDir, commit, commits_to, fields, pairs};
 
@@ -28,7 +28,7 @@ fn open(dir: &TestDataDir) -> EntryApplier {
     shared_log_tests::open(dir, LOG)
 }
 
-async fn apply(machine: &mut EntryApplier, index: u64, commits: Vec<CommitRecord>) {
+async fn apply(machine: &mut EntryApplier, index: u64, commits: Vec<Commit>) {
     let command = Command::from(commits_to(PARTITION, CommitBatch { commits, now_ms: 0 }));
     let entry = RaftEntry {
         log_id: log_id(LogIdRecord { term: 1, index }),
@@ -40,7 +40,7 @@ async fn apply(machine: &mut EntryApplier, index: u64, commits: Vec<CommitRecord
         .unwrap();
 }
 
-fn create(object: &str, value: &str) -> Vec<CommitRecord> {
+fn create(object: &str, value: &str) -> Vec<Commit> {
     vec![commit(
         object,
         Tag::default(),

@@ -12,7 +12,7 @@ use rand::{Rng as _, SeedableRng as _};
 use rocksdb::WriteBatch;
 
 use super::*;
-use crate::commit::{Change, CommitOutcome, StoredResult};
+use crate::commit::{Change, Commit, CommitOutcome, StoredResult};
 use crate::messaging::{Message, OutgoingMessage};
 use crate::objects::garbage_collector;
 use crate::objects::reader::Reader;
@@ -22,7 +22,7 @@ use crate::raft::log_codec::log_id;
 use crate::raft::shared_log_tests::{LOG, checksum, install, open};
 use crate::raft::types::RaftEntry;
 use crate::storage::GroupState;
-use crate::storage::records::{CommitBatch, CommitRecord, LogIdRecord};
+use crate::storage::records::{CommitBatch, LogIdRecord};
 use crate::testing::{TestDataDir, commit, commits_to, id};
 
 const PARTITION: u64 = 1;
@@ -117,7 +117,7 @@ impl Replica {
 }
 
 /// A commit to one of a few objects, with an outcome and a message or timer. `reader` has the state before it.
-fn any_commit(rng: &mut StdRng, reader: &Reader, index: u64) -> CommitRecord {
+fn any_commit(rng: &mut StdRng, reader: &Reader, index: u64) -> Commit {
     let object = format!("o{}", rng.random_range(0..6));
     let base = reader
         .head(1, &id(&object))
@@ -156,7 +156,7 @@ fn any_commit(rng: &mut StdRng, reader: &Reader, index: u64) -> CommitRecord {
     } else {
         1_000 * (index + 50)
     };
-    CommitRecord {
+    Commit {
         invocation: format!("i{index}"),
         outcome: Some(CommitOutcome {
             retention_ms,
@@ -219,11 +219,11 @@ async fn each_damaged_record_changes_the_checksum_unless_it_is_local() {
     let mut replica = Replica::open(TestDataDir::new());
     let rng = &mut StdRng::seed_from_u64(1);
     let reader = Reader::newest(replica.group.clone());
-    let kept = CommitRecord {
+    let kept = Commit {
         object: "kept".into(),
         ..any_commit(rng, &reader, 1)
     };
-    let kept = CommitRecord {
+    let kept = Commit {
         change: Change::Merge as i32,
         ..kept
     };

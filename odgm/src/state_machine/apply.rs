@@ -25,7 +25,7 @@ use super::class_usage::object_bytes_after;
 use super::committed_state::CommittedState;
 use super::entry_state::EntryState;
 use super::state_write::StateWrite;
-use crate::commit::{Change, CommitReply, Head, Rejection};
+use crate::commit::{Change, Commit, CommitReply, Head, Rejection};
 use crate::error::OdgmError;
 use crate::events::{AppliedCommit, commit_event};
 use crate::index::rows::write_index_rows;
@@ -33,7 +33,6 @@ use crate::locks::{LockChange, ObjectLocks, apply_lock, check_lock};
 use crate::messaging;
 use crate::messaging::{MessageTransaction, ReadyKey};
 use crate::objects::apply::next_head;
-use crate::storage::records::CommitRecord;
 
 /// Applies a commit that has passed the fences. Returns the object's version after it. `old_values_bytes` is the size of the old
 /// values that it may still read. `new_number` was never used before in this partition; a new object takes it as its
@@ -41,7 +40,7 @@ use crate::storage::records::CommitRecord;
 pub(super) fn apply_to<'a>(
     state: &mut EntryState<'_, 'a, impl CommittedState + ObjectLocks>,
     messages: &mut MessageTransaction<'_>,
-    commit: &'a CommitRecord,
+    commit: &'a Commit,
     old_values_bytes: &mut usize,
     new_number: u64,
     writes: &mut Vec<StateWrite<'a>>,
@@ -88,7 +87,7 @@ pub(super) fn apply_to<'a>(
 pub(super) fn check_commit(
     state: &(impl CommittedState + ObjectLocks),
     messages: &MessageTransaction<'_>,
-    commit: &CommitRecord,
+    commit: &Commit,
     term: u64,
 ) -> Result<Option<CommitReply>, OdgmError> {
     let begins_lock = matches!(commit.hold, Some(LockChange::Begin(_)));
@@ -127,7 +126,7 @@ pub(super) fn check_commit(
 }
 
 /// The message that the turn was run for, if the commit settles it or begins to hold it.
-fn message_of(commit: &CommitRecord) -> Option<ReadyKey> {
+fn message_of(commit: &Commit) -> Option<ReadyKey> {
     match (&commit.settle, &commit.hold) {
         (Some(settle), _) => Some(settle.key),
         (None, Some(LockChange::Begin(begin))) => begin.message,
@@ -139,7 +138,7 @@ fn message_of(commit: &CommitRecord) -> Option<ReadyKey> {
 /// may have fired since.
 fn has_cancelled_timers(
     messages: &MessageTransaction<'_>,
-    commit: &CommitRecord,
+    commit: &Commit,
 ) -> Result<bool, OdgmError> {
     for name in &commit.cancels {
         if !messaging::has_timer(messages, commit.class, &commit.object, name)? {
@@ -149,10 +148,7 @@ fn has_cancelled_timers(
     Ok(true)
 }
 
-fn apply_messages(
-    messages: &mut MessageTransaction<'_>,
-    commit: &CommitRecord,
-) -> Result<(), OdgmError> {
+fn apply_messages(messages: &mut MessageTransaction<'_>, commit: &Commit) -> Result<(), OdgmError> {
     // A commit that begins a lock only checks that the timers exist. Its turn cancels them when it ends.
     let begins_lock = matches!(commit.hold, Some(LockChange::Begin(_)));
     for name in commit.cancels.iter().filter(|_| !begins_lock) {

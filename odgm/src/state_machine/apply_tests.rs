@@ -12,12 +12,12 @@ use super::apply_batch;
 use super::entry_state::EntryState;
 use super::state_write::StateWrite;
 use super::test_model::Model;
-use crate::commit::{Change, CommitOutcome, CommitReply, Head, Rejection, StoredResult};
+use crate::commit::{Change, Commit, CommitOutcome, CommitReply, Head, Rejection, StoredResult};
 use crate::events::OLD_VALUES_BYTES_MAX;
 use crate::locks::{BeginLock, LockChange, NewInputs};
 use crate::messaging::MessageTransaction;
 use crate::objects::apply::EntryObject;
-use crate::storage::records::{CommitBatch, CommitRecord};
+use crate::storage::records::CommitBatch;
 use crate::testing::{NoMessages, commit};
 
 fn committed(incarnation: u64, version: u64) -> CommitReply {
@@ -61,7 +61,7 @@ fn first_write_creates_the_object_and_the_next_increments_its_version() {
 #[test]
 fn commit_of_another_term_is_rejected() {
     let mut model = Model::default();
-    let stale = CommitRecord {
+    let stale = Commit {
         term: 7,
         ..commit("a", ABSENT, Change::Merge, &[("x", Some("1"))])
     };
@@ -75,7 +75,7 @@ fn commit_of_another_term_is_rejected() {
 #[test]
 fn commit_of_an_older_revision_is_rejected() {
     let mut model = Model::default();
-    let at = |revision, object| CommitRecord {
+    let at = |revision, object| Commit {
         revision,
         ..commit(object, ABSENT, Change::Merge, &[])
     };
@@ -127,13 +127,13 @@ fn commit_on_another_base_is_rejected() {
 fn fences_are_checked_in_order() {
     let mut model = Model::default();
     model.apply(
-        &[CommitRecord {
+        &[Commit {
             revision: 3,
             ..commit("a", ABSENT, Change::Merge, &[])
         }],
         5,
     );
-    let all_wrong = CommitRecord {
+    let all_wrong = Commit {
         term: 9,
         ..commit("a", ABSENT, Change::Merge, &[])
     };
@@ -212,7 +212,7 @@ fn recreated_object_has_only_new_fields_and_a_new_incarnation() {
 #[test]
 fn deleting_an_absent_object_has_no_effect() {
     let mut model = Model::default();
-    let commits = [CommitRecord {
+    let commits = [Commit {
         revision: 0,
         ..commit("a", ABSENT, Change::Delete, &[])
     }];
@@ -256,7 +256,7 @@ fn commit_sees_earlier_commits_of_its_entry() {
 
 #[test]
 fn unknown_change_is_an_error() {
-    let unknown = CommitRecord {
+    let unknown = Commit {
         change: 99,
         ..commit("a", ABSENT, Change::Merge, &[])
     };
@@ -268,7 +268,7 @@ fn unknown_change_is_an_error() {
     assert!(apply_batch(&Model::default(), &mut messages, &batch, 1, 5).is_err());
 }
 
-pub(crate) fn any_commit() -> impl Strategy<Value = CommitRecord> {
+pub(crate) fn any_commit() -> impl Strategy<Value = Commit> {
     let tag = (0..3_u64, 0..4_u64).prop_map(|(incarnation, version)| Tag {
         incarnation: incarnation << 12,
         version,
@@ -287,7 +287,7 @@ pub(crate) fn any_commit() -> impl Strategy<Value = CommitRecord> {
                 .iter()
                 .map(|(key, value)| (key.as_str(), value.as_deref()))
                 .collect();
-            CommitRecord {
+            Commit {
                 term,
                 revision,
                 hold,
@@ -329,8 +329,8 @@ pub(crate) fn outcome(fingerprint: &'static str, retention_ms: u64) -> CommitOut
     }
 }
 
-pub(crate) fn call(invocation: &str, base: Tag, change: Change) -> CommitRecord {
-    CommitRecord {
+pub(crate) fn call(invocation: &str, base: Tag, change: Change) -> Commit {
+    Commit {
         invocation: invocation.into(),
         outcome: Some(outcome("f", 100)),
         ..commit("a", base, change, &[("x", Some("1"))])

@@ -6,9 +6,8 @@
 use std::collections::BTreeSet;
 
 use super::committed_state::CommittedState;
-use crate::commit::{Change, Head};
+use crate::commit::{Change, Commit, Head};
 use crate::error::OdgmError;
-use crate::storage::records::CommitRecord;
 
 /// Approximate size of the record of a head or a field, without object id, field key and value.
 const RECORD_OVERHEAD_BYTES: usize = 48;
@@ -79,7 +78,7 @@ impl ClassUsage {
 /// to have had the mean size of those before it. All replicas make the same error, and it ends when the object is replaced or deleted.
 pub(crate) fn object_bytes_after(
     state: &impl CommittedState,
-    commit: &CommitRecord,
+    commit: &Commit,
     before: Option<Head>,
     bytes_left: &mut usize,
 ) -> Result<u64, OdgmError> {

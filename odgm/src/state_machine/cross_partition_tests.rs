@@ -8,9 +8,9 @@ use oprc_types::wire::Tag;
 use proptest::prelude::*;
 
 use super::test_model::Model;
-use crate::commit::{Change, CommitReply, Rejection};
+use crate::commit::{Change, Commit, CommitReply, Rejection};
 use crate::locks::{BeginLock, LockChange};
-use crate::storage::records::{CommitBatch, CommitRecord};
+use crate::storage::records::CommitBatch;
 use crate::testing::commit;
 
 const ABSENT: Tag = Tag {
@@ -19,7 +19,7 @@ const ABSENT: Tag = Tag {
 };
 const OBJECTS: usize = 6;
 
-fn set(object: &str, base: Tag, value: &str) -> CommitRecord {
+fn set(object: &str, base: Tag, value: &str) -> Commit {
     commit(object, base, Change::Merge, &[("x", Some(value))])
 }
 
@@ -54,7 +54,7 @@ fn one_outdated_object_rejects_all() {
     let before = model.clone();
     for outdated in [
         set("b", ABSENT, "2"),
-        CommitRecord {
+        Commit {
             term: 9,
             ..set("b", current, "2")
         },
@@ -81,7 +81,7 @@ fn held_object_rejects_all() {
         turn: "turn".into(),
         ..BeginLock::default()
     };
-    let hold = CommitRecord {
+    let hold = Commit {
         hold: Some(LockChange::Begin(begin)),
         invocation: "holder".into(),
         ..commit("b", ABSENT, Change::Keep, &[])
@@ -96,7 +96,7 @@ fn held_object_rejects_all() {
 #[test]
 fn newest_revision_of_a_class_remains() {
     let mut model = Model::default();
-    let of = |revision, object| CommitRecord {
+    let of = |revision, object| Commit {
         revision,
         ..set(object, ABSENT, "1")
     };

@@ -12,7 +12,7 @@ use super::class_usage::ClassUsage;
 use super::committed_state::CommittedState;
 use super::cross_partition::apply_cross_partition;
 use super::state_write::StateWrite;
-use crate::commit::{CommitReply, StoredOutcome};
+use crate::commit::{Commit, CommitReply, StoredOutcome};
 use crate::error::OdgmError;
 use crate::events::StoredEvent;
 use crate::idempotency::{Bucket, OutcomeWrite, RetainedOutcomes, StoredOutcomeRecord};
@@ -21,7 +21,7 @@ use crate::locks::{LockHeader, LockTotals, LockWrite, ObjectLock, ObjectLocks};
 use crate::messaging::{MessageTransaction, ReadyKey};
 use crate::objects::apply::EntryObject;
 use crate::objects::record::ObjectRecord;
-use crate::storage::records::{CommitBatch, CommitPart, CommitRecord, CrossPartitionCommit};
+use crate::storage::records::{CommitBatch, CommitPart, CrossPartitionCommit};
 use crate::testing::NoMessages;
 
 /// Applies all commits of a batch. Returns all writes, and one reply for each commit. Changes of messages are added to `messages`.
@@ -265,13 +265,13 @@ impl Model {
         self.usage.retain(|_, usage| !usage.is_zero());
     }
 
-    pub(crate) fn apply(&mut self, commits: &[CommitRecord], index: u64) -> Vec<CommitReply> {
+    pub(crate) fn apply(&mut self, commits: &[Commit], index: u64) -> Vec<CommitReply> {
         self.apply_at(commits, index, 0)
     }
 
     pub(crate) fn apply_at(
         &mut self,
-        commits: &[CommitRecord],
+        commits: &[Commit],
         index: u64,
         now_ms: u64,
     ) -> Vec<CommitReply> {
@@ -293,7 +293,7 @@ impl Model {
     }
 
     /// Applies commits that take effect together. Returns the reply of the first one.
-    pub(crate) fn apply_together(&mut self, commits: &[CommitRecord], index: u64) -> CommitReply {
+    pub(crate) fn apply_together(&mut self, commits: &[Commit], index: u64) -> CommitReply {
         let batch = CommitBatch {
             commits: commits.to_vec(),
             ..CommitBatch::default()

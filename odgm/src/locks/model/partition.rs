@@ -8,12 +8,12 @@ use oprc_types::wire::{Invoked, Tag};
 
 use super::guest::{ACCOUNTS, Outcome};
 use super::run::Call;
-use crate::commit::{Change, CommitOutcome, CommitReply, StoredOutcome, StoredResult};
+use crate::commit::{Change, Commit, CommitOutcome, CommitReply, StoredOutcome, StoredResult};
 use crate::locks::{LockChange, ObjectLock};
 use crate::messaging::MessageTransaction;
 use crate::state_machine::test_model::Model;
 use crate::state_machine::{CommittedState as _, apply_batch};
-use crate::storage::records::{CommitBatch, CommitRecord};
+use crate::storage::records::CommitBatch;
 use crate::testing::{NoMessages, commit};
 
 /// The id of the account in its partition.
@@ -59,7 +59,7 @@ impl Partition {
     }
 
     /// Applies a commit as an entry of the current term.
-    pub(super) fn apply(&mut self, record: CommitRecord, now_ms: u64) -> CommitReply {
+    pub(super) fn apply(&mut self, record: Commit, now_ms: u64) -> CommitReply {
         self.last_index += 1;
         let batch = CommitBatch {
             commits: vec![record],
@@ -82,7 +82,7 @@ impl Partition {
     pub(super) fn begin_revision(&mut self, revision: u64, now_ms: u64) {
         let other = commit("other", Tag::default(), Change::Keep, &[]);
         let reply = self.apply(
-            CommitRecord {
+            Commit {
                 term: self.term,
                 revision,
                 ..other
@@ -93,7 +93,7 @@ impl Partition {
     }
 
     /// Applies a commit as if nothing were held.
-    pub(super) fn apply_without_locks(&mut self, record: CommitRecord, now_ms: u64) -> CommitReply {
+    pub(super) fn apply_without_locks(&mut self, record: Commit, now_ms: u64) -> CommitReply {
         let held = Rc::make_mut(&mut self.store)
             .held
             .remove(&(CLASS, ACCOUNT.into()));
@@ -135,8 +135,8 @@ impl Partition {
     }
 
     /// A commit of a turn that has read the account at `base`.
-    pub(super) fn record(term: u64, revision: u64, base: Tag, call: &Call) -> CommitRecord {
-        CommitRecord {
+    pub(super) fn record(term: u64, revision: u64, base: Tag, call: &Call) -> Commit {
+        Commit {
             term,
             revision,
             invocation: call.id.to_string(),
@@ -146,12 +146,12 @@ impl Partition {
 
     /// Adds what the turn ends with.
     pub(super) fn end(
-        record: CommitRecord,
+        record: Commit,
         call: &Call,
         outcome: Outcome,
         balance: Option<i32>,
-    ) -> CommitRecord {
-        let mut record = CommitRecord {
+    ) -> Commit {
+        let mut record = Commit {
             outcome: Some(stored(call, outcome)),
             ..record
         };
@@ -187,7 +187,7 @@ impl Partition {
 }
 
 /// Whether a commit continues or ends this lock.
-pub(super) fn continues(record: &CommitRecord, held: &ObjectLock) -> bool {
+pub(super) fn continues(record: &Commit, held: &ObjectLock) -> bool {
     record.hold.as_ref().and_then(LockChange::continued) == Some(held.id)
 }
 

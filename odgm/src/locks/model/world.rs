@@ -12,9 +12,8 @@ use super::events::{ClientCall, Event, Faults, Rule, RunKey};
 use super::guest::{self, ACCOUNTS, Answer, Next, Outcome};
 use super::partition::{Partition, continues, read};
 use super::run::{AwaitedCall, Call, Run};
-use crate::commit::{CommitReply, Rejection, StoredOutcome};
+use crate::commit::{Commit, CommitReply, Rejection, StoredOutcome};
 use crate::locks::{BeginLock, LockChange, NewInputs};
-use crate::storage::records::CommitRecord;
 
 /// No run and no message lives longer than this.
 const TICK_MS: u64 = 200;
@@ -289,7 +288,7 @@ impl World {
         let record = Partition::record(key.term, run.revision, run.base, &run.call);
         let reply = self.commit(
             key.account,
-            CommitRecord {
+            Commit {
                 hold: Some(change),
                 ..record
             },
@@ -303,7 +302,7 @@ impl World {
         let balance = (own_change != 0).then_some(run.balance + own_change);
         let record = Partition::record(key.term, run.revision, run.base, &run.call);
         let record = Partition::end(record, &run.call, outcome, balance);
-        let record = CommitRecord {
+        let record = Commit {
             hold: run.hold.map(LockChange::End),
             ..record
         };
@@ -320,7 +319,7 @@ impl World {
             return Ok(());
         };
         let record = Partition::record(key.term, run.revision, run.base, &run.call);
-        let record = CommitRecord {
+        let record = Commit {
             hold: run.hold.map(LockChange::End),
             ..record
         };
@@ -357,7 +356,7 @@ impl World {
         }
         let callee = &self.partitions[call.account];
         let record = Partition::record(callee.term, callee.revision(), callee.tag(), &call);
-        let record = CommitRecord {
+        let record = Commit {
             ignores_version: true,
             ..Partition::end(record, &call, None, None)
         };
@@ -404,7 +403,7 @@ impl World {
     }
 
     /// Applies a commit, and checks that it leaves an account alone that another turn holds.
-    fn commit(&mut self, account: usize, record: CommitRecord) -> Result<CommitReply, String> {
+    fn commit(&mut self, account: usize, record: Commit) -> Result<CommitReply, String> {
         let partition = &mut self.partitions[account];
         let held = partition
             .held()

@@ -8,9 +8,9 @@ use oprc_types::wire::Tag;
 use super::records::{BALANCE, CLASS, NO_CLASS, read_change, read_lock};
 use super::transaction::TransactionId;
 use super::transfers::{ACCOUNTS, accounts_of};
-use crate::commit::{Change, CommitReply};
+use crate::commit::{Change, Commit, CommitReply};
 use crate::state_machine::test_model::Model;
-use crate::storage::records::{CommitBatch, CommitRecord};
+use crate::storage::records::CommitBatch;
 use crate::testing::commit;
 
 #[derive(Clone)]
@@ -71,7 +71,7 @@ impl Partition {
     }
 
     /// Applies commits together, as an entry of the current term.
-    pub(super) fn apply(&mut self, commits: Vec<CommitRecord>) -> CommitReply {
+    pub(super) fn apply(&mut self, commits: Vec<Commit>) -> CommitReply {
         self.last_index += 1;
         let batch = CommitBatch {
             commits,
@@ -90,7 +90,7 @@ impl Partition {
     }
 
     /// The transaction that holds an account, and the change that it has stored.
-    pub(super) fn prepared_change(&self, account: usize) -> Option<(TransactionId, CommitRecord)> {
+    pub(super) fn prepared_change(&self, account: usize) -> Option<(TransactionId, Commit)> {
         let held = self.store.held.get(&(CLASS, account.to_string()))?;
         Some(read_change(&held.turn))
     }

@@ -6,9 +6,8 @@ use oprc_types::wire::{Invoked, Tag};
 use prost::Message as _;
 
 use super::transaction::{LockedAccount, TransactionId};
-use crate::commit::{Change, CommitOutcome, StoredResult};
+use crate::commit::{Change, Commit, CommitOutcome, StoredResult};
 use crate::locks::{BeginLock, LockChange};
-use crate::storage::records::CommitRecord;
 use crate::testing::commit;
 
 /// The class of the accounts.
@@ -54,14 +53,14 @@ pub(super) fn read_lock(turn: &Bytes) -> (TransactionId, &[u8]) {
 }
 
 /// The stored change of a held account.
-pub(super) fn read_change(turn: &Bytes) -> (TransactionId, CommitRecord) {
+pub(super) fn read_change(turn: &Bytes) -> (TransactionId, Commit) {
     let (transaction, change) = read_lock(turn);
-    (transaction, CommitRecord::decode(change).unwrap())
+    (transaction, Commit::decode(change).unwrap())
 }
 
 impl LockedAccount {
     /// Changes the account.
-    pub(super) fn commit(&self, transaction: TransactionId) -> CommitRecord {
+    pub(super) fn commit(&self, transaction: TransactionId) -> Commit {
         if self.change == 0 {
             return self.keep(transaction);
         }
@@ -73,7 +72,7 @@ impl LockedAccount {
             Change::Merge,
             &[(BALANCE, Some(&balance))],
         );
-        CommitRecord {
+        Commit {
             term: self.term,
             invocation: transaction.name(),
             ..changed
@@ -81,9 +80,9 @@ impl LockedAccount {
     }
 
     /// Only checks that the account is as it was.
-    pub(super) fn keep(&self, transaction: TransactionId) -> CommitRecord {
+    pub(super) fn keep(&self, transaction: TransactionId) -> Commit {
         let unchanged = commit(&self.account.to_string(), self.tag, Change::Keep, &[]);
-        CommitRecord {
+        Commit {
             term: self.term,
             invocation: transaction.name(),
             ..unchanged
@@ -91,9 +90,9 @@ impl LockedAccount {
     }
 
     /// Holds the account, and stores its change.
-    pub(super) fn prepare(&self, transaction: TransactionId) -> CommitRecord {
+    pub(super) fn prepare(&self, transaction: TransactionId) -> Commit {
         let change = self.commit(transaction).encode_to_vec();
-        CommitRecord {
+        Commit {
             hold: Some(transaction.begin_lock(&change)),
             ..self.keep(transaction)
         }
@@ -101,7 +100,7 @@ impl LockedAccount {
 }
 
 /// Adds the outcome of the client's call to the commit of its account.
-pub(super) fn with_outcome(commit: CommitRecord, call: u8, succeeds: bool) -> CommitRecord {
+pub(super) fn with_outcome(commit: Commit, call: u8, succeeds: bool) -> Commit {
     let result = if succeeds {
         StoredResult::Invoked(Invoked::default())
     } else {
@@ -112,7 +111,7 @@ pub(super) fn with_outcome(commit: CommitRecord, call: u8, succeeds: bool) -> Co
         result: Some(result),
         ..CommitOutcome::default()
     };
-    CommitRecord {
+    Commit {
         invocation: call.to_string(),
         outcome: Some(outcome),
         ..commit
@@ -128,18 +127,18 @@ pub(super) fn is_success(outcome: &CommitOutcome) -> bool {
 pub(super) fn end_lock(
     transaction: TransactionId,
     term: u64,
-    change: CommitRecord,
+    change: Commit,
     is_committed: bool,
-) -> CommitRecord {
+) -> Commit {
     let hold = Some(LockChange::End(transaction.hold()));
     if is_committed {
-        return CommitRecord {
+        return Commit {
             term,
             hold,
             ..change
         };
     }
-    CommitRecord {
+    Commit {
         term,
         hold,
         change: Change::Keep as i32,
@@ -149,33 +148,29 @@ pub(super) fn end_lock(
 }
 
 /// Stores the decision to commit, until the branches in `partitions` have followed.
-pub(super) fn decision(
-    transaction: TransactionId,
-    term: u64,
-    partitions: &[usize],
-) -> CommitRecord {
+pub(super) fn decision(transaction: TransactionId, term: u64, partitions: &[usize]) -> Commit {
     let partitions: Vec<u8> = partitions
         .iter()
         .map(|partition| *partition as u8)
         .collect();
-    CommitRecord {
+    Commit {
         hold: Some(transaction.begin_lock(&partitions)),
         ..decision_object(transaction, term)
     }
 }
 
 /// Deletes the decision.
-pub(super) fn delete_decision(transaction: TransactionId, term: u64) -> CommitRecord {
-    CommitRecord {
+pub(super) fn delete_decision(transaction: TransactionId, term: u64) -> Commit {
+    Commit {
         hold: Some(LockChange::End(transaction.hold())),
         ..decision_object(transaction, term)
     }
 }
 
-fn decision_object(transaction: TransactionId, term: u64) -> CommitRecord {
+fn decision_object(transaction: TransactionId, term: u64) -> Commit {
     let name = transaction.name();
     let object = commit(&name, Tag::default(), Change::Keep, &[]);
-    CommitRecord {
+    Commit {
         term,
         class: NO_CLASS,
         revision: 0,

@@ -5,8 +5,7 @@ use super::records::{delete_decision, end_lock};
 use super::transaction::{Branch, BranchKey, Host, Loss, TransactionId};
 use super::transfers::partition_of;
 use super::world::World;
-use crate::commit::CommitReply;
-use crate::storage::records::CommitRecord;
+use crate::commit::{Commit, CommitReply};
 
 impl World {
     /// The branches that can follow a decision, the records that can be deleted, and the accounts that can be unlocked.
@@ -123,7 +122,7 @@ impl World {
         self.commit_alone(partition, end_lock(transaction, term, change, is_committed))
     }
 
-    fn commit_alone(&mut self, partition: usize, commit: CommitRecord) -> Result<(), String> {
+    fn commit_alone(&mut self, partition: usize, commit: Commit) -> Result<(), String> {
         match self.commit(partition, vec![commit]) {
             CommitReply::Committed(_) => Ok(()),
             reply => Err(format!("a lock does not end: {reply:?}")),

@@ -8,9 +8,8 @@ use super::events::{Event, Faults, Rule};
 use super::partition::Partition;
 use super::transaction::{Branch, BranchKey, Host, Loss, Run, TransactionId};
 use super::transfers::{ACCOUNTS, PARTITIONS, Transfer};
-use crate::commit::CommitReply;
+use crate::commit::{Commit, CommitReply};
 use crate::state_machine::model_checker::EventModel;
-use crate::storage::records::CommitRecord;
 
 /// The state of everything.
 #[derive(Clone)]
@@ -71,11 +70,7 @@ impl World {
     }
 
     /// Applies commits together, as an entry of the partition's current term.
-    pub(super) fn commit(
-        &mut self,
-        partition: usize,
-        mut commits: Vec<CommitRecord>,
-    ) -> CommitReply {
+    pub(super) fn commit(&mut self, partition: usize, mut commits: Vec<Commit>) -> CommitReply {
         let ignores_term = self.is_removed(Rule::SameTerm);
         let partition = &mut self.partitions[partition];
         for commit in commits.iter_mut().filter(|_| ignores_term) {

@@ -20,4 +20,3 @@ pub(crate) use self::shared_logs::{
     SharedOperation, SplitLog,
 };
 pub(crate) use self::verification::{VerificationRecord, VerifyReplicas};
-pub(crate) use crate::commit::Commit as CommitRecord;

@@ -27,19 +27,19 @@ const OCTETS: &str = "application/octet-stream";
 /// The path below the classes, the media type, the body, and the most allocations. Each write has a log entry of its own, whose
 /// allocations concurrent calls would share.
 const CALLS: [(&str, &str, &str, usize); 4] = [
-    ("Echo/functions/echo", OCTETS, "hello", 60),
+    ("Echo/functions/echo", OCTETS, "hello", 55),
     (
         "Counter/objects/a/invoke/increment",
         JSON,
         r#"{"by":1}"#,
-        190,
+        160,
     ),
-    ("Counter/objects/a/invoke/value", JSON, "{}", 70),
+    ("Counter/objects/a/invoke/value", JSON, "{}", 72),
     (
         "Account/objects/a/invoke/transfer",
         JSON,
         r#"{"to":"b","amount":1}"#,
-        400,
+        325,
     ),
 ];
 const ROUNDS: usize = 100;

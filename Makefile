@@ -15,7 +15,7 @@ help:
 	@echo 'make build          build target/oprc'
 	@echo 'make dist           build a release in target/dist: optimised binary, SBOM, content of the container image'
 	@echo 'make guests         build the guest examples into target/guests/'
-	@echo 'make bench          measure a new server against a bare HTTP handler (ARGS="--clients 1,16,64")'
+	@echo 'make bench          measure a new server against a bare HTTP handler'
 	@echo 'make bench-compare  compare it with etcd, workerd, Restate and PostgreSQL, if they are installed'
 	@echo 'make lint           check formatting, and run clippy'
 	@echo 'make fmt            format the code'
@@ -67,9 +67,10 @@ fmt:
 dist: setup
 	@scripts/dist
 
+bench: ARGS = calls
 bench bench-compare: setup guests
-	@scripts/build --config scripts/optimised.toml
-	@scripts/$@ $(ARGS)
+	@scripts/build --config scripts/optimised.toml --bin bare-handler
+	@tests/bench/compare $(ARGS)
 
 docs: build
 	target/oprc reference > docs/reference/cli.md

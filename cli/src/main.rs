@@ -164,7 +164,6 @@ async fn run(cli: Cli) -> Result<(), Failure> {
         Command::Bench(args) => bench::run(args).await,
         Command::Completions(args) => completion::print_script(&args),
         Command::Man(args) => manual_pages::run(&args),
-        Command::BareEcho => bench::serve_bare_handler().await,
         Command::Reference => cli_reference_page::print(),
     }
 }

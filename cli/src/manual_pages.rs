@@ -78,7 +78,7 @@ mod tests {
         let titles: Vec<_> = pages(&root).into_iter().map(title).collect();
         assert_eq!(titles[0], "oprc");
         assert!(
-            titles.contains(&"oprc-deploy") && !titles.contains(&"oprc-bare-echo"),
+            titles.contains(&"oprc-deploy") && !titles.contains(&"oprc-reference"),
             "{titles:?}"
         );
         assert!(
@@ -113,6 +113,6 @@ mod tests {
         }
         assert_eq!(title(find("key create").unwrap()), "oprc-key-create");
         assert!(matches!(find("key fly"), Err(Failure::Usage(why)) if why.contains("key fly")));
-        assert!(find("bare-echo").is_err() && find("create").is_err());
+        assert!(find("reference").is_err() && find("create").is_err());
     }
 }

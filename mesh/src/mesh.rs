@@ -25,7 +25,7 @@ use crate::transport::session::MeshSession;
 use crate::transport::traffic_class::TrafficClass;
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::Problem;
-use oprc_types::id::NodeId;
+use oprc_types::id::{ClassName, NodeId, ObjectId};
 use oprc_types::wire::{Answer, LeaderAnnouncement, Leadership, Op, Revision};
 
 /// How long [`Mesh::close`] waits for running requests.
@@ -160,6 +160,16 @@ impl Mesh {
                 .node
                 .ping(self.node.peer_routes.get(node), node, deadline)
                 .await
+    }
+
+    /// Whether this process is a host, and knows that another one leads the object.
+    pub fn is_led_elsewhere(&self, class: &ClassName, object: &ObjectId) -> bool {
+        let is_other = |me| {
+            let catalog = self.directory().catalog();
+            let partition = catalog.locate(catalog.class(class.as_str())?, class, object)?;
+            Some(self.directory().leader(partition.group)? != me)
+        };
+        self.node.id.and_then(is_other) == Some(true)
     }
 
     /// What this process knows of the cluster.

@@ -39,10 +39,12 @@ pub struct OdgmConfig {
     /// Replicas of each partition of the default grid, if there are enough hosts. Only the founder's value
     /// counts.
     pub replicas: u32,
+    /// Number of partitions of the default grid. It is fixed when the cluster is founded, and a host with another number does not
+    /// start. `None` accepts that of the cluster, and founds one with the default.
+    pub partitions: Option<u32>,
     /// Number of logs that the partitions of the default grid share at first. Only the founder's value counts.
     pub logs: u32,
-    /// Whether this host splits a shared log that it leads: if the log is large, or if its machine is busy and that of another
-    /// replica is idle.
+    /// Whether this host splits a shared log that it leads: if the log is large, or if its calls need much processor time.
     pub split_logs: bool,
     /// A log is large if its partitions together use more disk space than this.
     pub split_log_bytes: u64,
@@ -74,6 +76,7 @@ impl OdgmConfig {
             zone: String::new(),
             joining: JoinConfig::Alone,
             replicas: 3,
+            partitions: None,
             logs: 1,
             split_logs: true,
             split_log_bytes: SPLIT_LOG_MIB_DEFAULT * MIB_U64,

@@ -21,6 +21,7 @@ use crate::catalog::CATALOG_GROUP;
 use crate::catalog::client::Catalog;
 use crate::cluster::bootstrap::{Bootstrap, join_cluster, wait_for_rejection};
 use crate::cluster::leadership_drain::{drain, led_groups};
+use crate::cluster::load_statistics::ProcessorMonitor;
 use crate::cluster::peers::peer_requests::PeerRequests;
 use crate::error::{OdgmError, blocking};
 use crate::messaging::while_leading;
@@ -43,6 +44,7 @@ pub struct Odgm {
     pub(crate) peer_requests: PeerRequests,
     pub(crate) backup: Arc<HostBackup>,
     pub(crate) bootstrap: Bootstrap,
+    pub(crate) processor: Arc<ProcessorMonitor>,
     pub(crate) is_ready: AtomicBool,
     pub(crate) stalled: watch::Sender<Vec<StalledReplica>>,
     /// The background tasks, which end after `stop`.
@@ -190,7 +192,7 @@ impl Odgm {
 
     /// Processor time that all processes of this machine have used in the last minute, in percent. `None` if it is unknown.
     pub fn processor_percent(&self) -> Option<u32> {
-        self.context.rpc.loads().own()
+        self.processor.percent()
     }
 
     /// The partition of a Raft group, if it is on this host.

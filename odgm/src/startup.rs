@@ -140,6 +140,7 @@ impl OpenedDataDir {
                 last_foreign_host: AtomicU64::new(0),
             },
             backup,
+            processor: Arc::default(),
             is_ready: AtomicBool::new(false),
             stalled: watch::Sender::default(),
             bootstrap: Bootstrap {
@@ -248,7 +249,7 @@ fn spawn_cluster_tasks(odgm: &Odgm) {
         me: odgm.node_id(),
         partitions: odgm.partitions.clone(),
         catalog: odgm.catalog.clone(),
-        rpc: odgm.context.rpc.clone(),
+        processor: odgm.processor.clone(),
         live_hosts,
         split_log_bytes: config.split_logs.then_some(config.split_log_bytes),
     };

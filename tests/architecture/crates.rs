@@ -16,6 +16,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("oprc-types", &[]),
     ("oprc-tls", &[]),
     ("oprc-test-runner", &[]),
+    ("oprc-bare-handler", &[]),
     ("oprc-telemetry", &["oprc-types"]),
     ("oprc-mesh", &["oprc-types", "oprc-telemetry"]),
     ("oprc-odgm", &["oprc-types", "oprc-telemetry", "oprc-mesh"]),
@@ -57,8 +58,11 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("wasmtime-wasi", &["oprc-wasm"]),
     ("wasmtime-wasi-http", &["oprc-wasm"]),
     ("zenoh", &["oprc-mesh"]),
-    // the gateway's server, the host's health port, the baseline of `oprc bench`
-    ("axum", &["oprc-gateway", "oprc-host", "oprc"]),
+    // the gateway's server, the host's health port, the test server, the baseline of benchmarks
+    (
+        "axum",
+        &["oprc-gateway", "oprc-host", "oprc", "oprc-bare-handler"],
+    ),
     // the tests have a client of their own
     ("tonic", &["oprc-gateway", "oprc-tests"]),
     ("rmcp", &["oprc-gateway"]),

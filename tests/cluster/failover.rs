@@ -19,7 +19,7 @@ fn calls_resume_after_a_kill_over_quic() {
 }
 
 /// `OPRC_FAILOVER_KILLS` sets the number of kills. The test prints the median and the maximum failover time.
-/// `scripts/bench-compare failover` measures them on an idle machine.
+/// `tests/bench/compare failover` measures them on an idle machine.
 async fn kill_leaders(plan: Plan) {
     let kills =
         std::env::var("OPRC_FAILOVER_KILLS").map_or(3, |text| text.parse().expect("a number"));

@@ -57,7 +57,7 @@ for target in (client.functions(), client.object("alice")):
     error = failure(target.echo_u8, 256)
     assert error.code == "invalid" and "u8" in error.detail, error
 
-counters = getattr(counter_client, counter_name)(url)
+counters = getattr(counter_client, counter_name)(f"http://127.0.0.1:1,{url}")  # the first server is dead
 once = counters.object("a", idempotency_key="order-4711")
 assert [once.increment(5), once.increment(5)] == [5, 5]
 assert [counters.object("a").increment(5), counters.object("a").increment(5)] == [10, 15]

@@ -89,6 +89,56 @@ fn two_gateways() {
     });
 }
 
+/// `oprc up` joins a cluster if it has the same number of partitions. Its gateway says whether another host leads.
+#[test]
+fn hosts_are_their_own_gateways() {
+    run(async {
+        let server = Server::start(Kind::Apart).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let class = Class::deploy(&server, "Own", guests::counter(), "").await;
+        let (port, dir) = (free_port(), server.scratch().join("second"));
+        let start = |partitions: u32| {
+            let line = format!(
+                "up --listen 127.0.0.1:{port} --mesh-listen tcp/127.0.0.1:{} --join {} --partitions {partitions} --data-dir",
+                free_port(),
+                server.mesh_endpoint()
+            );
+            let args = line.split(' ').chain(dir.to_str()).map(str::to_owned);
+            let args: Vec<_> = args.chain(server.secret().args()).collect();
+            Process::spawn("second host", &args, &dir.with_extension("log"))
+        };
+        let mut refused = start(32);
+        assert!(!refused.ended(PATIENCE).await.success());
+        assert!(
+            refused.log().contains("was created with 16"),
+            "{}",
+            refused.log()
+        );
+
+        let _second = start(16);
+        let http = Http::to(port);
+        eventually("the second host knows the class", || async {
+            (http.get(class.path()).try_send().await.ok()?.status == 200).then_some(())
+        })
+        .await;
+        let object = class.through(&http).object("o");
+        let reply = object.invoke("increment", json!({ "by": 1 })).await;
+        assert_eq!(reply.expect(200).header("oprc-leader"), Some("elsewhere"));
+
+        let dead_first = format!("http://127.0.0.1:1,http://127.0.0.1:{port}");
+        let address = format!("{}/o", class.name);
+        let call = [
+            "invoke",
+            &address,
+            "increment",
+            "[1]",
+            "--server",
+            &dead_first,
+        ];
+        assert_eq!(server.cli(&call).await.json(), 2);
+    });
+}
+
 /// Starts a router that joins the server's host. Returns it with its endpoint.
 pub(crate) fn router_joining(server: &Server) -> (Process, String) {
     let endpoint = format!("tcp/127.0.0.1:{}", free_port());

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::str::FromStr;
 
 use clap::{Args, ValueEnum};
 use reqwest::Url;
@@ -16,9 +17,9 @@ pub(crate) const DEFAULT_SERVER: &str = "http://127.0.0.1:8080";
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = SERVER_HEADING)]
 pub(crate) struct ClientArgs {
-    /// URL of the server
-    #[arg(long, env = "OPRC_SERVER", value_name = "URL", default_value = DEFAULT_SERVER, value_parser = server_url)]
-    pub(crate) server: Url,
+    /// URL of the server, or several of one cluster with commas between them
+    #[arg(long, env = "OPRC_SERVER", value_name = "URL", default_value = DEFAULT_SERVER)]
+    pub(crate) server: Servers,
     /// API key or JWT
     ///
     /// Other users of this machine can read the command line: prefer the environment variable or --key-file.
@@ -55,6 +56,46 @@ pub(crate) struct ClientArgs {
     pub(crate) output: Format,
 }
 
+/// The gateways of one cluster: at least one.
+#[derive(Debug, Clone)]
+pub(crate) struct Servers(Vec<Url>);
+
+impl Servers {
+    pub(crate) fn first(&self) -> &Url {
+        &self.0[0]
+    }
+
+    pub(crate) fn all(&self) -> &[Url] {
+        &self.0
+    }
+}
+
+impl From<Url> for Servers {
+    fn from(url: Url) -> Self {
+        Self(vec![url])
+    }
+}
+
+impl FromStr for Servers {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let urls: Vec<Url> = text.split(',').map(server_url).collect::<Result<_, _>>()?;
+        let is_alike = |url: &Url| url.scheme() == urls[0].scheme() && url.path() == urls[0].path();
+        if !urls.iter().all(is_alike) {
+            return Err("the URLs may differ only in host and port".to_owned());
+        }
+        Ok(Self(urls))
+    }
+}
+
+impl fmt::Display for Servers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let urls: Vec<_> = self.0.iter().map(Url::as_str).collect();
+        f.write_str(&urls.join(","))
+    }
+}
+
 /// Output format of client commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
@@ -87,7 +128,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-pub(super) fn server_url(text: &str) -> Result<Url, String> {
+fn server_url(text: &str) -> Result<Url, String> {
     let url = Url::parse(text)
         .ok()
         .filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());

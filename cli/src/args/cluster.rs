@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use oprc_types::limits::GRID_PARTITIONS_MAX;
 
 use super::client::ClientArgs;
 use crate::duration;
 
-/// How a host joins its cluster. A host that already belongs to one ignores these flags.
+/// How a host joins its cluster.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Cluster")]
 pub(crate) struct ClusterArgs {
@@ -20,6 +21,14 @@ pub(crate) struct ClusterArgs {
     /// Replicas of each partition of the shared grid; takes effect when the cluster is created
     #[arg(long, env = "OPRC_REPLICAS", value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=7))]
     pub(crate) replicas: u32,
+    /// Failure zone of this host; replicas of a partition are placed in different zones
+    #[arg(long, env = "OPRC_ZONE", value_name = "ZONE", default_value = "")]
+    pub(crate) zone: String,
+    /// Partitions of the shared grid; at most this many hosts can share its calls [default: 16]
+    ///
+    /// The number is fixed when the cluster is created. A host that is given another number does not start.
+    #[arg(long, env = "OPRC_PARTITIONS", value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=i64::from(GRID_PARTITIONS_MAX)))]
+    pub(crate) partitions: Option<u32>,
     /// Time after which the replicas of an unreachable host are replaced
     #[arg(long, env = "OPRC_REPLACE_AFTER", value_name = "DURATION", default_value = "5m", value_parser = duration::parse)]
     pub(crate) replace_after: Duration,

@@ -101,8 +101,11 @@ pub(crate) enum LogFormat {
 
 /// The commands of `oprc`.
 #[derive(Debug, Subcommand)]
+#[allow(clippy::large_enum_variant, reason = "a process has one command")]
 pub(crate) enum Command {
     /// Run a complete server in one process: host, catalog and gateway
+    ///
+    /// With --mesh-listen and --join it is a host of a cluster that is its own gateway.
     Up(UpArgs),
     /// Run a host, which stores objects and executes their methods
     Host(HostArgs),
@@ -211,7 +214,7 @@ pub(crate) enum Command {
     ///
     /// Calls and writes of objects are not recorded. With `--output json`, each line is one record.
     Audit(AuditArgs),
-    /// Measure a running server against a bare HTTP handler or other systems
+    /// Measure the rate and the latency of calls on a running server
     Bench(BenchArgs),
     /// Print a shell completion script
     ///
@@ -219,9 +222,6 @@ pub(crate) enum Command {
     Completions(CompletionsArgs),
     /// Print the manual page of oprc or of a command
     Man(ManArgs),
-    /// Run the bare HTTP handler that `bench` measures against
-    #[command(hide = true)]
-    BareEcho,
     /// Print the reference page of the command line
     #[command(hide = true)]
     Reference,
@@ -283,7 +283,6 @@ impl Command {
             | Self::TestServerProcess(_)
             | Self::Completions(_)
             | Self::Man(_)
-            | Self::BareEcho
             | Self::Reference => None,
         }
     }

@@ -51,15 +51,17 @@ pub(crate) use backup::{
     ArchiveArgs, BackupAction, BackupArgs, BackupDirArgs, CreateBackupArgs, PruneArchiveArgs,
     RestoreArgs, RestoreObjectsArgs,
 };
-pub(crate) use bench::{BenchArgs, Peer, Workload};
+pub(crate) use bench::BenchArgs;
 pub(crate) use call_listings::{CallsArgs, CallsListing};
 pub(crate) use class_config::{ConfigAction, ConfigArgs, SecretArgs};
 pub(crate) use class_suspension::{
     ClassUpgradeArgs, SuspensionAction, SuspensionArgs, SuspensionState,
 };
-pub(crate) use client::{ClientArgs, DEFAULT_SERVER, Format, SERVER_HEADING};
+pub(crate) use client::{ClientArgs, DEFAULT_SERVER, Format, SERVER_HEADING, Servers};
 pub(crate) use client_code::{ClientCodeArgs, ClientLanguage};
-pub(crate) use cluster::{NodeAction, NodeArgs, PartitionAction, PartitionArgs, VerifyArgs};
+pub(crate) use cluster::{
+    ClusterArgs, NodeAction, NodeArgs, PartitionAction, PartitionArgs, VerifyArgs,
+};
 pub(crate) use command::{Cli, Command, LogFormat};
 pub(crate) use compiler::CompilerArgs;
 pub(crate) use dead_letters::{DeadLetterAction, DeadLettersArgs};

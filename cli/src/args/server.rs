@@ -16,7 +16,7 @@ use super::traces::TraceArgs;
 /// The data directory of a host, by default.
 pub(crate) const DEFAULT_DATA_DIR: &str = ".oprc";
 
-/// `oprc up`: a host without peers, and a gateway.
+/// `oprc up`: a host and a gateway.
 #[derive(Debug, Args)]
 pub(crate) struct UpArgs {
     #[command(flatten)]
@@ -25,6 +25,8 @@ pub(crate) struct UpArgs {
     pub(crate) compiler: CompilerArgs,
     #[command(flatten)]
     pub(crate) gateway: GatewayArgs,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
 }
 
 /// `oprc host`.
@@ -35,9 +37,6 @@ pub(crate) struct HostArgs {
     /// Address that serves /healthz, /readyz and /metrics [default: none]
     #[arg(long, env = "OPRC_HEALTH_LISTEN", value_name = "ADDR")]
     pub(crate) health_listen: Option<SocketAddr>,
-    /// Failure zone of this host; replicas of a partition are placed in different zones
-    #[arg(long, env = "OPRC_ZONE", value_name = "ZONE", default_value = "")]
-    pub(crate) zone: String,
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
     #[command(flatten)]
@@ -69,7 +68,7 @@ pub(crate) struct GatewayArgs {
     pub(crate) limits: LimitArgs,
     #[command(flatten)]
     pub(crate) traces: TraceArgs,
-    /// Mesh endpoint on which this process accepts connections, such as those of Zenoh clients [default: none]
+    /// Mesh endpoint on which this process accepts connections, from other hosts or Zenoh clients [default: none]
     #[arg(
         long,
         env = "OPRC_MESH_LISTEN",
@@ -141,7 +140,7 @@ pub(crate) struct StoreArgs {
         hide_short_help = true
     )]
     pub(crate) logs: u32,
-    /// Split a shared log that this host leads if it is large, or if this machine is busy and that of another replica is idle
+    /// Split a shared log that this host leads if it is large, or if its calls need much processor time
     #[arg(long, env = "OPRC_SPLIT_LOGS", value_name = "BOOL", default_value_t = true, action = ArgAction::Set, hide_short_help = true)]
     pub(crate) split_logs: bool,
     /// Disk space of the partitions that share a log, beyond which the log is split

@@ -1,10 +1,12 @@
-//! A measured server: its address, and requests to it as they are sent.
+//! A measured system: its servers, and requests to it as they are sent.
 
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use futures::future::try_join_all;
 use reqwest::Url;
 
+use super::connection::{Route, Server};
 use crate::args::ClientArgs;
 use crate::client::credentials;
 use crate::failure::Failure;
@@ -12,39 +14,28 @@ use crate::failure::Failure;
 /// Where requests go, and what each of them contains.
 #[derive(Debug, Clone)]
 pub(super) struct Endpoint {
-    pub(super) address: SocketAddr,
-    /// The value of the header `host`.
-    host: String,
+    pub(super) route: Route,
     /// The value of the header `authorization`.
     authorization: Option<String>,
 }
 
 impl Endpoint {
-    /// A server that needs no credentials.
-    pub(super) fn new(address: SocketAddr) -> Self {
-        Self {
-            address,
-            host: address.to_string(),
-            authorization: None,
-        }
-    }
-
-    /// The server that the flags name.
+    /// The servers that the flags name.
     ///
     /// # Errors
-    /// Its URL is not for plain HTTP, its name has no address, or the credentials are not valid.
+    /// A URL is not for plain HTTP, its name has no address, or the credentials are not valid.
     pub(super) async fn resolve(client: &ClientArgs) -> Result<Self, Failure> {
-        let endpoint = Self::at(&client.server).await?;
+        let servers = try_join_all(client.server.all().iter().map(Self::at)).await?;
         let credentials = credentials(client)?;
         let authorization = credentials.and_then(|value| value.to_str().map(str::to_owned).ok());
         Ok(Self {
+            route: Route::new(servers),
             authorization,
-            ..endpoint
         })
     }
 
-    /// The server at a URL. It gets no credentials.
-    pub(super) async fn at(server: &Url) -> Result<Self, Failure> {
+    /// The server at a URL.
+    async fn at(server: &Url) -> Result<Server, Failure> {
         if server.scheme() != "http" {
             let reason = format!(
                 "cannot measure {server}: `oprc bench` needs a server with a URL that begins with http://"
@@ -65,23 +56,21 @@ impl Endpoint {
         let address = *found
             .first()
             .ok_or_else(|| Failure::Bench(format!("{name} has no address")))?;
-        Ok(Self {
+        Ok(Server {
             address,
-            host: format!("{name}:{port}"),
-            authorization: None,
+            host_header: format!("host: {name}:{port}\r\n"),
         })
     }
 
-    /// A request as it is sent.
+    /// A request as it is sent, but without the header `host`, which depends on the server.
     pub(super) fn request(&self, method: &str, path: &str, media_type: &str, body: &[u8]) -> Bytes {
         let authorization = self.authorization.as_ref();
         let authorization = authorization
             .map(|value| format!("authorization: {value}\r\n"))
             .unwrap_or_default();
         let head = format!(
-            "{method} {path} HTTP/1.1\r\nhost: {}\r\ncontent-type: {media_type}\r\naccept: {media_type}\r\n\
+            "{method} {path} HTTP/1.1\r\ncontent-type: {media_type}\r\naccept: {media_type}\r\n\
              {authorization}content-length: {}\r\n\r\n",
-            self.host,
             body.len()
         );
         Bytes::from([head.as_bytes(), body].concat())
@@ -95,11 +84,10 @@ mod tests {
     #[test]
     fn request_has_headers_and_body() {
         let endpoint = Endpoint {
-            address: ([127, 0, 0, 1], 80).into(),
-            host: "h:80".to_owned(),
+            route: Route::new(Vec::new()),
             authorization: Some("Bearer x".to_owned()),
         };
-        let text = "PUT /a HTTP/1.1\r\nhost: h:80\r\ncontent-type: x/y\r\naccept: x/y\r\nauthorization: Bearer x\r\n\
+        let text = "PUT /a HTTP/1.1\r\ncontent-type: x/y\r\naccept: x/y\r\nauthorization: Bearer x\r\n\
                     content-length: 2\r\n\r\nhi";
         assert_eq!(
             &endpoint.request("PUT", "/a", "x/y", b"hi")[..],

@@ -1,7 +1,6 @@
 //! Closed-loop load: each client has a connection and sends the next request after the response to the last
 //! one.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -10,7 +9,7 @@ use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
 use hdrhistogram::Histogram;
 
-use crate::bench::connection::Connection;
+use crate::bench::connection::{Connections, Route};
 use crate::failure::Failure;
 use crate::problem::{self, Problem};
 
@@ -26,7 +25,7 @@ const CREATING_CLIENTS_MIN: u32 = 64;
 /// The requests to a server. Each client sends them in a cycle, beginning at a different one.
 #[derive(Debug, Clone)]
 pub(super) struct Target {
-    pub(super) address: SocketAddr,
+    pub(super) route: Route,
     pub(super) requests: Arc<[Bytes]>,
     /// Requests that a client sends one after the other: no client begins between them.
     pub(super) sequence: usize,
@@ -34,9 +33,9 @@ pub(super) struct Target {
 
 impl Target {
     /// Requests that are independent of each other.
-    pub(super) fn new(address: SocketAddr, requests: Vec<Bytes>) -> Self {
+    pub(super) fn new(route: Route, requests: Vec<Bytes>) -> Self {
         Self {
-            address,
+            route,
             requests: requests.into(),
             sequence: 1,
         }
@@ -141,16 +140,15 @@ impl Sample {
     }
 }
 
-/// The clients of one server. They connect anew for each run, because a server may close idle connections while other
-/// systems are measured.
+/// The clients of a measurement. They connect anew for each run.
 pub(super) struct Clients {
     target: Target,
-    /// For each client, the index of its next request.
-    positions: Vec<usize>,
+    /// For each client, its server and the index of its next request.
+    positions: Vec<(Route, usize)>,
 }
 
 struct LoadClient {
-    connection: Connection,
+    connection: Connections,
     /// Index of the next request.
     next: usize,
 }
@@ -161,19 +159,21 @@ impl Clients {
         let first = |number| number * sequences / clients as usize * target.sequence;
         Self {
             target: target.clone(),
-            positions: (0..clients as usize).map(first).collect(),
+            positions: (0..clients as usize)
+                .map(|number| (target.route.clone(), first(number)))
+                .collect(),
         }
     }
 
     /// Connects, and then sends requests from all clients until one of the limits is reached.
     pub(super) async fn run(&mut self, time: Duration, requests: u64) -> Result<Sample, Failure> {
-        let address = self.target.address;
-        let connections = try_join_all(self.positions.iter().map(|_| Connection::open(address)))
+        let routes = self.positions.iter().map(|(route, _)| route.clone());
+        let connections = try_join_all(routes.map(Connections::open))
             .await
-            .map_err(|error| Failure::Bench(format!("cannot connect to {address}: {error}")))?;
+            .map_err(|error| Failure::Bench(format!("cannot connect to {error}")))?;
         let limit = Arc::new(RunLimit::new(time, requests));
         let clients = connections.into_iter().zip(&self.positions);
-        let tasks = clients.map(|(connection, &next)| {
+        let tasks = clients.map(|(connection, &(_, next))| {
             let mut client = LoadClient { connection, next };
             let requests = self.target.requests.clone();
             let limit = limit.clone();
@@ -188,7 +188,7 @@ impl Clients {
             let done = done.map_err(|error| Failure::Bench(format!("a client failed: {error}")))?;
             let (sample, client) = done?;
             all.add_parallel(sample);
-            *position = client.next;
+            *position = (client.connection.route, client.next);
         }
         Ok(all)
     }
@@ -222,14 +222,13 @@ pub(super) async fn send_once(target: &Target, clients: &[u32]) -> Result<(), Fa
     let connections = clients.iter().copied().fold(CREATING_CLIENTS_MIN, u32::max);
     let clients = (0..connections).map(|_| {
         let Target {
-            address, requests, ..
+            route, requests, ..
         } = target.clone();
         let next = next.clone();
         tokio::spawn(async move {
-            let failed = |error: std::io::Error| {
-                Failure::Bench(format!("a connection to {address} failed: {error}"))
-            };
-            let mut connection = Connection::open(address).await.map_err(failed)?;
+            let failed =
+                |error: std::io::Error| Failure::Bench(format!("a connection failed: {error}"));
+            let mut connection = Connections::open(route).await.map_err(failed)?;
             while let Some(request) = requests.get(next.fetch_add(1, Ordering::Relaxed)) {
                 let (status, body) = connection.call(request).await.map_err(failed)?;
                 if !is_success(status) {

@@ -1,4 +1,4 @@
-//! Requests of random objects: transfers, and what `--call`, `--post` and `--get` describe.
+//! Requests of random objects: what `--call`, `--post` and `--get` describe.
 
 use oprc_types::id::ClassName;
 use rand::rngs::StdRng;
@@ -8,23 +8,18 @@ use super::endpoint::Endpoint;
 use super::load::{Target, send_once};
 use crate::args::BenchArgs;
 use crate::call_template::{RequestTemplate, fill};
-use crate::client::{JSON, api_url};
+use crate::client::{JSON, OCTETS, api_url};
 use crate::failure::Failure;
 
 /// Random choices that are prepared before the measurement. Clients repeat them when all are used up.
 const CHOICES: usize = 1 << 17;
-/// Each run chooses the same objects, so that runs can be compared.
-const SEED: u64 = 1;
 
-/// Requests that each client sends one after the other, with two other objects each time. `zipf` is the exponent of
-/// Zipf's law.
-pub(super) fn target(
-    endpoint: &Endpoint,
-    templates: &[RequestTemplate],
-    objects: u32,
-    zipf: f64,
-) -> Target {
-    let mut objects = RandomObjects::new(objects, zipf);
+/// Requests that each client sends one after the other, with two other objects each time.
+pub(super) fn target(args: &BenchArgs, endpoint: &Endpoint) -> Target {
+    let templates = templates(args);
+    let media_type = if args.raw { OCTETS } else { JSON };
+    // With a fixed seed, a short run would find all its objects in the caches that the last one has filled.
+    let mut objects = RandomObjects::new(args.objects, args.zipf, rand::random());
     let mut requests = Vec::with_capacity(CHOICES * templates.len());
     for _ in 0..CHOICES {
         let choice = objects.choose_two();
@@ -35,7 +30,7 @@ pub(super) fn target(
                     endpoint.request(
                         method,
                         &fill(path, choice),
-                        JSON,
+                        media_type,
                         fill(body, choice).as_bytes(),
                     )
                 }),
@@ -43,14 +38,14 @@ pub(super) fn target(
     }
     Target {
         sequence: templates.len(),
-        ..Target::new(endpoint.address, requests)
+        ..Target::new(endpoint.route.clone(), requests)
     }
 }
 
-/// The requests of `--post`, `--get` or `--call`, and a name for them.
-pub(super) fn templates(args: &BenchArgs) -> (String, Vec<RequestTemplate>) {
+/// The requests of `--post`, `--get` or `--call`.
+fn templates(args: &BenchArgs) -> Vec<RequestTemplate> {
     if let Some(request) = args.request() {
-        return (request.path.clone(), vec![request.clone()]);
+        return vec![request.clone()];
     }
     let requests = args.calls.iter().map(|call| {
         let path = object_path(
@@ -61,8 +56,7 @@ pub(super) fn templates(args: &BenchArgs) -> (String, Vec<RequestTemplate>) {
         );
         RequestTemplate::post(path, call.payload.clone())
     });
-    let methods: Vec<_> = args.calls.iter().map(|call| call.method.as_str()).collect();
-    (methods.join(", "), requests.collect())
+    requests.collect()
 }
 
 /// Creates objects with these fields, a JSON object. The path and the fields can have placeholders for their numbers.
@@ -71,7 +65,6 @@ pub(super) async fn create_objects(
     endpoint: &Endpoint,
     path: &str,
     fields: &str,
-    objects: u32,
 ) -> Result<(), Failure> {
     let body = format!("{{\"fields\":{fields}}}");
     let request = |object| {
@@ -83,7 +76,10 @@ pub(super) async fn create_objects(
         )
     };
     send_once(
-        &Target::new(endpoint.address, (0..objects).map(request).collect()),
+        &Target::new(
+            endpoint.route.clone(),
+            (0..args.objects).map(request).collect(),
+        ),
         &args.clients,
     )
     .await
@@ -97,7 +93,7 @@ pub(super) fn object_path(
     below: &[&str],
 ) -> String {
     let object = ["classes", class.as_str(), "objects", object];
-    api_url(&args.client.server, &[&object[..], below].concat())
+    api_url(args.client.server.first(), &[&object[..], below].concat())
         .path()
         .to_owned()
 }
@@ -110,13 +106,13 @@ struct RandomObjects {
 }
 
 impl RandomObjects {
-    fn new(objects: u32, exponent: f64) -> Self {
+    fn new(objects: u32, exponent: f64, seed: u64) -> Self {
         let sums = (1..=objects).scan(0.0, |sum, n| {
             *sum += f64::from(n).powf(-exponent);
             Some(*sum)
         });
         Self {
-            rng: StdRng::seed_from_u64(SEED),
+            rng: StdRng::seed_from_u64(seed),
             sums: sums.collect(),
         }
     }
@@ -148,7 +144,7 @@ mod tests {
 
     /// How often the first of 1,000 objects is chosen in 10,000 pairs.
     fn uses_of_the_first(exponent: f64) -> usize {
-        let mut objects = RandomObjects::new(1_000, exponent);
+        let mut objects = RandomObjects::new(1_000, exponent, 1);
         let pairs: Vec<_> = (0..10_000).map(|_| objects.choose_two()).collect();
         assert!(
             pairs
@@ -170,6 +166,6 @@ mod tests {
 
     #[test]
     fn single_object_is_both() {
-        assert_eq!(RandomObjects::new(1, 1.5).choose_two(), [0, 0]);
+        assert_eq!(RandomObjects::new(1, 1.5, 1).choose_two(), [0, 0]);
     }
 }

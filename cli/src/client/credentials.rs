@@ -15,7 +15,7 @@ pub(super) fn with_certificates(
     mut builder: ClientBuilder,
     args: &ClientArgs,
 ) -> Result<ClientBuilder, Failure> {
-    if args.server.scheme() != "https" {
+    if args.server.first().scheme() != "https" {
         // Otherwise the client reads the authorities of the system, and fails on a machine without any.
         return Ok(builder.tls_certs_only([]));
     }

@@ -1,5 +1,7 @@
 //! Sends requests and reads their responses: JSON, bytes or an event stream.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,12 +16,14 @@ use super::credentials::{credentials, with_certificates};
 use super::server_wait;
 use super::sse::{Event, Parser};
 use super::upload::Upload;
-use crate::args::ClientArgs;
+use crate::args::{ClientArgs, Servers};
 use crate::failure::{Failure, innermost};
 use crate::problem::Problem;
 
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const OCTETS: &str = "application/octet-stream";
+/// The response header of a host that does not lead the called object.
+pub(crate) const LEADER: &str = "oprc-leader";
 const EVENT_STREAM: &str = "text/event-stream";
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -66,11 +70,13 @@ struct EndEvent {
     detail: String,
 }
 
-/// A client of one server.
+/// A client of one cluster. It stays with a server until that fails or says that another host leads, and then takes the next one.
 #[derive(Clone)]
 pub(crate) struct Client {
     http: reqwest::Client,
-    server: Url,
+    servers: Servers,
+    /// The index of the server that gets the next request.
+    current: Arc<AtomicUsize>,
 }
 
 impl Client {
@@ -96,7 +102,7 @@ impl Client {
     fn build(args: &ClientArgs, builder: reqwest::ClientBuilder) -> Result<Self, Failure> {
         #[cfg(test)]
         crate::crypto_provider::install();
-        let server = &args.server;
+        let server = args.server.first();
         let builder = with_certificates(builder, args)?;
         let credentials = credentials(args)?.map(|value| (AUTHORIZATION, value));
         let http = builder
@@ -111,8 +117,13 @@ impl Client {
             })?;
         Ok(Self {
             http,
-            server: server.clone(),
+            servers: args.server.clone(),
+            current: Arc::default(),
         })
+    }
+
+    fn server(&self) -> &Url {
+        &self.servers.all()[self.current.load(Ordering::Relaxed)]
     }
 
     /// A request to `/api/v1/` and `path`, whose segments are percent-encoded here. It accepts JSON.
@@ -123,7 +134,7 @@ impl Client {
     /// The same with another accepted media type.
     pub(crate) fn request_as(&self, method: Method, path: &[&str], accept: &str) -> RequestBuilder {
         self.http
-            .request(method, api_url(&self.server, path))
+            .request(method, api_url(self.server(), path))
             .header(ACCEPT, accept)
     }
 
@@ -132,7 +143,7 @@ impl Client {
     /// # Errors
     /// It cannot, or there is no connection.
     pub(crate) async fn check_ready(&self) -> Result<(), Failure> {
-        self.send(self.http.get(url_below(&self.server, &["readyz"])))
+        self.send(self.http.get(url_below(self.server(), &["readyz"])))
             .await
             .map(drop)
     }
@@ -250,13 +261,45 @@ impl Client {
         &self,
         build: impl Fn() -> RequestBuilder,
     ) -> Result<reqwest::Response, Failure> {
-        let retry = server_wait::Retry::new(&self.server);
+        let retry = server_wait::Retry::new(self.server());
+        let servers = self.servers.all();
+        let mut failures = 0;
+        // The error of an attempt that may have taken effect. Later refused connections must not hide it.
+        let mut uncertain = None;
         loop {
-            match build().send().await {
-                Ok(response) => return Ok(response),
-                Err(error) if retry.applies_to(&error) => retry.pause().await,
-                Err(error) => return Err(self.connection_failure(error)),
+            let index = self.current.load(Ordering::Relaxed);
+            let pass_over = || {
+                self.current
+                    .store((index + 1) % servers.len(), Ordering::Relaxed);
+            };
+            let mut request = build()
+                .build()
+                .map_err(|error| self.connection_failure(error))?;
+            let mut url = servers[index].clone();
+            url.set_path(request.url().path());
+            url.set_query(request.url().query());
+            *request.url_mut() = url;
+            let is_repeatable = is_repeatable(&request);
+            let error = match self.http.execute(request).await {
+                Ok(response) => {
+                    if response.headers().contains_key(LEADER) {
+                        pass_over();
+                    }
+                    return Ok(response);
+                }
+                Err(error) => error,
+            };
+            failures += 1;
+            let may_try_next = failures < servers.len() && (error.is_connect() || is_repeatable);
+            if !may_try_next {
+                if !retry.applies_to(&error) {
+                    return Err(uncertain.unwrap_or_else(|| self.connection_failure(error)));
+                }
+                retry.pause().await;
+            } else if !error.is_connect() {
+                uncertain = Some(self.connection_failure(error));
             }
+            pass_over();
         }
     }
 
@@ -298,7 +341,7 @@ impl Client {
     }
 
     fn connection_failure(&self, source: reqwest::Error) -> Failure {
-        let server = self.server.clone();
+        let server = self.server().clone();
         let source = source.without_url();
         if source.is_connect() {
             Failure::Unreachable { server, source }
@@ -323,10 +366,17 @@ impl Client {
     /// The failure for a response that an oprc gateway does not send.
     pub(crate) fn unexpected_response(&self, detail: &str) -> Failure {
         Failure::Protocol {
-            server: self.server.clone(),
+            server: self.server().clone(),
             detail: detail.to_owned(),
         }
     }
+}
+
+/// Whether a request takes effect only once if it arrives twice. Only objects store outcomes; functions do not.
+fn is_repeatable(request: &reqwest::Request) -> bool {
+    let is_method_call = request.url().path().rsplit('/').nth(1) == Some("invoke");
+    let has_key = request.headers().contains_key("idempotency-key");
+    request.method() == Method::GET || (is_method_call && has_key)
 }
 
 /// The URL of an API path.

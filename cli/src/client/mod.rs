@@ -8,6 +8,6 @@ mod sse;
 mod upload;
 
 pub(crate) use credentials::credentials;
-pub(crate) use http_client::{Client, JSON, OCTETS, Response, StreamEnd, api_url};
+pub(crate) use http_client::{Client, JSON, LEADER, OCTETS, Response, StreamEnd, api_url};
 pub(crate) use sse::Event;
 pub(crate) use upload::Upload;

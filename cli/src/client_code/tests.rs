@@ -190,6 +190,23 @@ fn debug_output_omits_the_api_key() {
 }
 
 #[tokio::test]
+async fn client_passes_over_a_dead_server_and_stays_with_the_leader() {
+    let mut urls = vec!["http://127.0.0.1:1".to_owned()];
+    for (header, result) in [("oprc-leader", "1"), ("x-other", "2")] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        urls.push(format!("http://{}", listener.local_addr().unwrap()));
+        let handler = move || async move { ([(header, "elsewhere")], result) };
+        tokio::spawn(async move { axum::serve(listener, Router::new().fallback(handler)).await });
+    }
+    crate::crypto_provider::install();
+    let http = reqwest::Client::builder().no_proxy().build().unwrap();
+    let client = EveryTypeClient::new(&urls.join(",")).with_http(http);
+    for server in [1, 2, 2] {
+        assert_eq!(client.object("alice").add(0).await.unwrap(), server);
+    }
+}
+
+#[tokio::test]
 async fn retries_have_the_same_idempotency_key() {
     let (client, keys) = serve(vec![
         UNAVAILABLE,

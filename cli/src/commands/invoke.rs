@@ -43,6 +43,12 @@ pub(crate) async fn run(args: InvokeArgs) -> Result<(), Failure> {
         .header(CONTENT_TYPE, media_type);
     if let Some(key) = &args.idempotency_key {
         request = request.header("Idempotency-Key", key);
+    } else if args.address.object.is_some() && args.client.server.all().len() > 1 {
+        // With a key, the call can be repeated at the next server if one fails.
+        request = request.header(
+            "Idempotency-Key",
+            format!("{:032x}", rand::random::<u128>()),
+        );
     }
     if let Some(timeout) = args.timeout {
         request = request.header(

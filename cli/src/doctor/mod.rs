@@ -32,7 +32,7 @@ pub(crate) async fn run(args: DoctorArgs, config: Option<PathBuf>) -> Result<(),
         server_command,
         client,
     } = args;
-    let is_default_server = client.server.as_str().trim_end_matches('/') == DEFAULT_SERVER;
+    let is_default_server = client.server.to_string().trim_end_matches('/') == DEFAULT_SERVER;
     let is_server_expected = data_dir.is_none() || !is_default_server;
     let settings = settings::check(config, server_command);
     let mut findings = Vec::new();

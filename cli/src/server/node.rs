@@ -8,13 +8,14 @@ use std::sync::Arc;
 use oprc_gateway::MetricSources;
 use oprc_host::{Host, HostConfig, SecretKeys};
 use oprc_mesh::{Mesh, MeshConfig};
-use oprc_odgm::{Odgm, OdgmConfig};
+use oprc_odgm::{JoinConfig, Odgm, OdgmConfig};
 use oprc_types::access::ClassPatterns;
 use oprc_types::id::NodeId;
 
 use super::raft_threads::RaftThreads;
+use super::signals::Signals;
 use super::{compiler_program, mesh_config};
-use crate::args::{CompilerArgs, StoreArgs};
+use crate::args::{ClusterArgs, CompilerArgs, LinkArgs, StoreArgs};
 use crate::default_data_dir;
 use crate::failure::Failure;
 
@@ -29,7 +30,7 @@ pub(super) struct Node {
 
 impl Node {
     /// Opens the data directory, joins the mesh under its node id, starts the object store and serves
-    /// requests of the mesh. The host belongs to its cluster only after [`Self::ready`].
+    /// requests of the mesh. The host belongs to its cluster only after [`Self::join`].
     pub(super) async fn start(
         config: OdgmConfig,
         compiler_args: &CompilerArgs,
@@ -83,12 +84,21 @@ impl Node {
         })
     }
 
-    /// Waits until this host belongs to its cluster.
-    pub(super) async fn ready(&self) -> Result<(), Failure> {
-        self.threads
-            .enter(self.odgm.ready())
-            .await
-            .map_err(|error| Failure::operation("joining the cluster", error))
+    /// Waits until this host belongs to its cluster. Closes it after an error, or if a signal arrives first: then the result is `None`.
+    pub(super) async fn join(self, signals: &mut Signals) -> Result<Option<Self>, Failure> {
+        let has_joined = tokio::select! {
+            joined = self.threads.enter(self.odgm.ready()) => joined.map(|()| true),
+            signal = signals.next() => {
+                tracing::info!(signal, "stopping before the host joined a cluster");
+                Ok(false)
+            }
+        };
+        if matches!(has_joined, Ok(true)) {
+            return Ok(Some(self));
+        }
+        self.close().await;
+        has_joined.map_err(|error| Failure::operation("joining the cluster", error))?;
+        Ok(None)
     }
 
     pub(super) fn id(&self) -> NodeId {
@@ -146,8 +156,18 @@ fn id_in_use(node: NodeId, data_dir: &Path) -> Failure {
 }
 
 /// The settings of the object store from its flags.
-pub(super) fn store_config(store: StoreArgs) -> OdgmConfig {
+pub(super) fn store_config(store: StoreArgs, cluster: ClusterArgs, links: &LinkArgs) -> OdgmConfig {
     OdgmConfig {
+        joining: match cluster.bootstrap_expect {
+            Some(hosts) => JoinConfig::Expect(hosts),
+            None if links.join.is_empty() => JoinConfig::Alone,
+            None => JoinConfig::Join,
+        },
+        zone: cluster.zone,
+        replicas: cluster.replicas,
+        partitions: cluster.partitions,
+        replace_after: cluster.replace_after,
+        verify_interval: cluster.verify_interval,
         block_cache_mib: store.block_cache_mib as usize,
         logs: store.logs,
         split_logs: store.split_logs,

@@ -1,4 +1,4 @@
-//! `oprc up`: a host and a gateway in one process.
+//! `oprc up`: a host and a gateway in one process, alone or as a member of a cluster.
 
 use std::fmt::Write as _;
 use std::io::{ErrorKind, Write as _};
@@ -50,7 +50,8 @@ pub(crate) async fn run_until(
     panic_hook::abort_on_mesh_panic();
     let files = OpenFiles::raise_limit()?;
     let secret_keys = secret_keys::read(&args.store)?;
-    let store = files.limit_databases(node::store_config(args.store));
+    let store = node::store_config(args.store, args.cluster, &args.gateway.mesh.links);
+    let store = files.limit_databases(store);
     let data_dir = store.data_dir.clone();
     let compiler = args.compiler;
     let args = args.gateway;
@@ -61,17 +62,18 @@ pub(crate) async fn run_until(
     let limits = args.limits.config()?;
     let scheme = if tls.is_some() { "https" } else { "http" };
     check_port(args.listen).await?;
-    let node = Node::start(
-        store,
-        &compiler,
-        secret_keys,
-        mesh,
-        None,
-        RaftThreads::of_requests(),
-    )
-    .await?;
+    let is_isolated =
+        mesh.listen.is_empty() && mesh.connect.is_empty() && mesh.zenoh_config.is_none();
+    let threads = if is_isolated {
+        RaftThreads::of_requests()
+    } else {
+        RaftThreads::start()?
+    };
+    let node = Node::start(store, &compiler, secret_keys, mesh, None, threads).await?;
+    let Some(node) = node.join(&mut signals).await? else {
+        return Ok(());
+    };
     let started = async {
-        node.ready().await?;
         // the data directory exists and is locked by now, so the root key can be created in it
         let access = authentication::access(&args.access, args.listen, Some(&data_dir))?;
         let config = GatewayConfig {

@@ -75,7 +75,7 @@ async fn deploy_project(dir: &Path, server: &str) -> Result<Vec<ClassName>, Fail
     let server = Url::parse(server)
         .map_err(|error| Failure::operation("connecting to the server", error))?;
     let client = ClientArgs {
-        server,
+        server: server.into(),
         key: None,
         key_file: None,
         ca: None,

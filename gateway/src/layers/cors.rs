@@ -46,6 +46,7 @@ pub(super) fn rules(origins: &CorsOrigins) -> Option<CorsLayer> {
             HeaderName::from_static("oprc-version"),
             HeaderName::from_static("oprc-invocation-id"),
             HeaderName::from_static("oprc-stale-ms"),
+            HeaderName::from_static("oprc-leader"),
             HeaderName::from_static("idempotency-replayed"),
             HeaderName::from_static("preference-applied"),
         ])

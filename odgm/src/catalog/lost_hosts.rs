@@ -81,6 +81,7 @@ mod tests {
                 expect: 4,
                 replicas: 3,
                 logs,
+                partitions: 16,
             },
             0,
         );

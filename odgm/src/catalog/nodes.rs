@@ -3,7 +3,6 @@
 use oprc_types::catalog::{Founding, Grid, Node, NodeState, PartitionInfo};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
-use oprc_types::limits::DEFAULT_GRID_PARTITIONS;
 
 use super::change_set::{Accepted, ChangeSet, CommandResult, put, unchanged};
 use super::old_copies::check_start;
@@ -74,7 +73,7 @@ pub(super) fn set_node(state: &CatalogState, node: &Node, index: u64) -> Command
             let replicas = founding.replicas.max(1);
             changes.add_grid(
                 DEFAULT_GRID,
-                DEFAULT_GRID_PARTITIONS,
+                founding.partitions.max(1),
                 founding.logs,
                 replicas,
                 &live,

@@ -138,13 +138,6 @@ pub(super) fn split_log(
         .filter(|info| moved.contains(&info.group))
     {
         info.next_log = new_log;
-        if let Some(at) = info
-            .desired_nodes
-            .iter()
-            .position(|node| *node == split.leader)
-        {
-            info.desired_nodes[..=at].rotate_right(1);
-        }
     }
     changes.put(CatalogItem::Grid(grid));
     changes.changed()

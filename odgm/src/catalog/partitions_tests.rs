@@ -18,6 +18,7 @@ const THREE: Founding = Founding {
     expect: 3,
     replicas: 3,
     logs: 16,
+    partitions: 16,
 };
 
 type CommandReply = Result<CatalogReply, Problem>;

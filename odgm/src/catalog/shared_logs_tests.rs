@@ -19,6 +19,7 @@ fn founded() -> TestCatalog {
         expect: 3,
         replicas: 3,
         logs: 2,
+        partitions: 16,
     };
     TestCatalog::founded(founding, 3)
 }
@@ -133,21 +134,20 @@ fn split_moves_half_of_the_partitions_when_the_new_log_reports() {
 }
 
 #[test]
-fn split_by_load_moves_the_chosen_partitions_to_the_chosen_leader() {
+fn split_by_load_moves_the_chosen_partitions() {
     let mut catalog = founded();
     report(&mut catalog, 17);
     report(&mut catalog, 18);
-    let split = |log, moved: &[u64], leader| {
+    let split = |log, moved: &[u64]| {
         let moved = moved.to_vec();
         CatalogCommand::SplitLog(SplitLogCommand {
             log,
             partitions: 8,
             moved,
-            leader,
         })
     };
     for not_possible in [&[1, 2][..], &[2, 9]] {
-        let rejected = catalog.run(&split(17, not_possible, 3));
+        let rejected = catalog.run(&split(17, not_possible));
         assert_eq!(
             rejected.unwrap_err().kind(),
             Code::Conflict,
@@ -155,10 +155,9 @@ fn split_by_load_moves_the_chosen_partitions_to_the_chosen_leader() {
         );
     }
     let before = catalog.view().log(17).unwrap().desired_nodes.clone();
-    let leader = before[2];
-    catalog.run(&split(17, &[2, 7], leader)).unwrap();
+    catalog.run(&split(17, &[2, 7])).unwrap();
     assert_eq!(catalog.view().logs()[&17].desired_nodes, before);
-    let second = catalog.run(&split(18, &[10], leader));
+    let second = catalog.run(&split(18, &[10]));
     assert_eq!(
         second.unwrap_err().kind(),
         Code::Conflict,
@@ -171,11 +170,7 @@ fn split_by_load_moves_the_chosen_partitions_to_the_chosen_leader() {
     assert_eq!(users[&19], [2, 7]);
     let view = catalog.view();
     assert_eq!(view.logs()[&17].desired_nodes, before);
-    assert_eq!(
-        view.logs()[&19].desired_nodes,
-        [leader, before[0], before[1]]
-    );
-    catalog.run(&split(18, &[10], leader)).unwrap();
+    assert_eq!(view.logs()[&19].desired_nodes, before);
 }
 
 #[test]

@@ -69,6 +69,7 @@ impl TestCatalog {
                 expect: 1,
                 replicas: 1,
                 logs: 1,
+                partitions: 16,
             },
             nodes,
         )

@@ -1,8 +1,8 @@
 //! Decides which log a host splits: a busy one, so that several machines share the load, or a large one, so that its
 //! snapshots stay small.
 //!
-//! The host that leads the log decides, from the load of the last minute and the sizes of its own replicas. On one machine
-//! all hosts see the same processor load, so none of them finds an idle machine.
+//! The host that leads the log decides, from what it has measured itself. It only divides the partitions: `placement/` then spreads
+//! replicas and leaders of the logs over the hosts.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,20 +11,19 @@ use std::time::Duration;
 use oprc_types::catalog::{CatalogView, NodeState, PartitionInfo};
 use oprc_types::id::NodeId;
 
-use super::load_statistics::ProcessorLoad;
+use super::load_statistics::GuestWork;
 use crate::catalog::records::SplitLogCommand;
 use crate::raft::Members;
 
-/// A machine is busy from this processor load on.
-const BUSY_PERCENT_MIN: u32 = 80;
-/// A machine is idle up to this processor load. Hosts on one machine measure minutes that begin up to 10 s apart, so their
-/// loads can differ by a sixth. The two limits are further apart than that.
-const IDLE_PERCENT_MAX: u32 = 50;
-/// A partition has traffic from this number of commits on.
-const COMMITS_PER_MINUTE_MIN: u64 = 60;
-/// Time between two splits. A new log gets its preferred leader after half a minute, and one more minute later all loads
-/// show the effect.
-const INTERVAL_MIN: Duration = Duration::from_mins(5);
+/// Interval in which the work of guests is measured.
+pub(super) const WORK_INTERVAL: Duration = Duration::from_secs(2);
+/// The guests of a busy log use this much processor time in an interval: a fifth of a core. The utilisation of the machine is no
+/// measure, because hosts can share one, or run in containers with limits.
+const BUSY_TIME_MIN: Duration = Duration::from_millis(400);
+/// The mean processor time of a run in a busy log. More logs make smaller batches, which costs lighter calls more than they gain.
+const HEAVY_RUN_MIN: Duration = Duration::from_micros(500);
+/// A log is split after this number of busy intervals in a row, because a split cannot be undone.
+const BUSY_INTERVALS_MIN: u32 = 4;
 /// Entries that a voter may lack when its log is split. Those of a busy log are always some entries behind.
 const LAG_ENTRIES_MAX: u64 = 64;
 
@@ -62,205 +61,143 @@ impl Replication {
 /// The logs that a host leads, by number.
 pub(super) type LedLogs = BTreeMap<u64, Replication>;
 
-/// What a host knows about the load of the last minute.
-#[derive(Debug, Clone)]
-pub(super) struct ClusterLoad {
-    pub(crate) own: ProcessorLoad,
-    /// The processor load of the other hosts' machines, in percent.
-    pub(super) machines: BTreeMap<u64, u32>,
-    /// The commits per minute of each partition that this host leads.
-    pub(crate) commits: BTreeMap<u64, u64>,
-    /// Time since the cluster got its newest log.
-    pub(super) since_last_split: Duration,
+/// What a host knows about the work of its guests.
+#[derive(Debug, Default)]
+pub(super) struct Load {
+    /// The processor time of each partition in the last interval, in microseconds.
+    micros: BTreeMap<u64, u64>,
+    /// For each log, the number of intervals in a row in which it has been busy.
+    busy_intervals: BTreeMap<u64, u32>,
 }
 
-impl ClusterLoad {
-    /// Whether this machine is busy, at least half of that with this host.
-    fn is_busy(&self) -> bool {
-        let ProcessorLoad {
-            machine_percent,
-            process_percent,
-        } = self.own;
-        machine_percent >= BUSY_PERCENT_MIN && process_percent * 2 >= machine_percent
+impl Load {
+    /// Records the work of each partition in one [`WORK_INTERVAL`].
+    pub(super) fn record(&mut self, view: &CatalogView, work: &BTreeMap<u64, GuestWork>) {
+        let mut logs = BTreeMap::<u64, GuestWork>::new();
+        let before = std::mem::take(self).busy_intervals;
+        for info in view.partitions() {
+            let work = work.get(&info.group).copied().unwrap_or_default();
+            let micros = work.processor_time.as_micros() as u64;
+            self.micros.insert(info.group, micros);
+            let sum = logs.entry(info.log).or_default();
+            sum.runs += work.runs;
+            sum.processor_time += work.processor_time;
+        }
+        for (log, work) in logs {
+            if work.processor_time >= BUSY_TIME_MIN.max(HEAVY_RUN_MIN * work.runs) {
+                let intervals = before.get(&log).unwrap_or(&0) + 1;
+                self.busy_intervals.insert(log, intervals);
+            }
+        }
     }
-}
-
-/// What a host knows about the sizes of its replicas.
-#[derive(Debug, Clone)]
-pub(super) struct StoredSizes {
-    /// The estimated size of each partition on this host.
-    pub(crate) bytes: BTreeMap<u64, u64>,
-    /// A log is split if its partitions together are larger.
-    pub(super) log_bytes_max: u64,
-    /// The hosts that seem to be alive.
-    pub(super) live_hosts: BTreeSet<NodeId>,
 }
 
 /// A log that could be split.
 struct Candidate {
     log: u64,
-    /// The host that should lead the new log; 0 for the leader of the old one.
-    leader: u64,
-    partitions: Vec<WeightedPartition>,
-}
-
-struct WeightedPartition {
-    number: u64,
-    /// What the split divides evenly: commits per minute, or bytes.
-    weight: u64,
+    /// The number and the weight of each partition. The weight is what a split divides evenly: processor time, or bytes.
+    partitions: Vec<(u64, u64)>,
 }
 
 impl Candidate {
-    fn new(view: &CatalogView, log: u64, leader: u64, weights: &BTreeMap<u64, u64>) -> Self {
+    fn new(view: &CatalogView, log: u64, weights: &BTreeMap<u64, u64>) -> Self {
         let partitions = view.partitions().filter(|info| info.log == log);
-        let partitions = partitions.map(|info| WeightedPartition {
-            number: info.group,
-            weight: weights.get(&info.group).copied().unwrap_or(0),
-        });
-        Self {
-            log,
-            leader,
-            partitions: partitions.collect(),
-        }
+        let weighted = |number| (number, weights.get(&number).copied().unwrap_or(0));
+        let partitions = partitions.map(|info| weighted(info.group)).collect();
+        Self { log, partitions }
     }
 
     fn weight(&self) -> u64 {
-        self.partitions
-            .iter()
-            .map(|partition| partition.weight)
-            .sum()
+        self.partitions.iter().map(|(_, weight)| weight).sum()
     }
 
-    fn has_divisible_traffic(&self) -> bool {
-        let has_traffic =
-            |partition: &&WeightedPartition| partition.weight >= COMMITS_PER_MINUTE_MIN;
-        self.partitions.iter().filter(has_traffic).count() >= 2
-    }
-
-    fn into_split(self) -> SplitLogCommand {
+    /// The first split on the way to as few logs as possible with at most `partitions_max` partitions and about the same weight
+    /// each. If that takes three logs, it divides the weight 1 to 2. The log must have more than `partitions_max` partitions.
+    fn into_split(mut self, partitions_max: usize) -> SplitLogCommand {
+        let (first, _) = self.partitions[0];
+        let all_logs = self.partitions.len().div_ceil(partitions_max);
+        let logs = [all_logs / 2, all_logs.div_ceil(2)];
+        let mut sides = [Vec::new(), Vec::new()];
+        let mut weights = [0, 0];
+        self.partitions.sort_by_key(|(_, weight)| Reverse(*weight));
+        for (number, weight) in &self.partitions {
+            let fullness = |side: usize| {
+                let is_full = sides[side].len() == logs[side] * partitions_max;
+                let weight = weights[side] / logs[side] as u64;
+                (is_full, weight, sides[side].len())
+            };
+            let side = usize::from(fullness(1) < fullness(0));
+            weights[side] += weight;
+            sides[side].push(*number);
+        }
+        let [one, other] = sides;
         SplitLogCommand {
             log: self.log,
             partitions: self.partitions.len() as u64,
-            moved: half_to_move(&self.partitions),
-            leader: self.leader,
+            // The first partition must stay in its log.
+            moved: if one.contains(&first) { other } else { one },
         }
     }
 }
 
 /// The logs that `me` may split now: those that it leads and should lead, and whose replicas are complete. There are none
 /// while any log is being split.
-fn own_logs<'v>(
-    view: &'v CatalogView,
+///
+/// All hosts of the log must be `alive`: a host that misses a split needs a snapshot of both logs.
+pub(super) fn splittable_logs(
+    view: &CatalogView,
     me: NodeId,
     led: &LedLogs,
-) -> impl Iterator<Item = (u64, &'v PartitionInfo)> {
+    alive: &BTreeSet<NodeId>,
+) -> Vec<u64> {
     let may_split = !view.partitions().any(PartitionInfo::is_changing_log);
-    view.logs().into_iter().filter(move |(log, info)| {
+    let mut logs = view.logs();
+    logs.retain(|log, info| {
         may_split
             && info.desired_nodes.first() == Some(&me.0)
             && info.is_settled()
+            && info.desired_hosts().all(|node| alive.contains(&node))
             && led.get(log).is_some_and(|log| log.is_complete(me, info))
-    })
+    });
+    logs.into_keys().collect()
 }
 
-/// Returns the split of the largest log of `me` that exceeds the limit and has more than one partition.
-///
-/// All hosts of the log must be alive: a host that misses a split needs a snapshot of both logs. There is no pause between
-/// two splits, because the size of a partition does not depend on its log.
+/// Returns the split of the largest of `logs` that exceeds `bytes_max` and has more than one partition. `bytes` has the size of each
+/// partition.
 pub(super) fn choose_split_by_size(
     view: &CatalogView,
-    me: NodeId,
-    led: &LedLogs,
-    sizes: &StoredSizes,
+    logs: &[u64],
+    bytes: &BTreeMap<u64, u64>,
+    bytes_max: u64,
 ) -> Option<SplitLogCommand> {
-    let is_alive = |node| sizes.live_hosts.contains(&node);
-    own_logs(view, me, led)
-        .filter(|(_, info)| info.desired_hosts().all(is_alive))
-        .map(|(log, _)| Candidate::new(view, log, 0, &sizes.bytes))
-        .filter(|log| log.partitions.len() >= 2 && log.weight() > sizes.log_bytes_max)
-        .max_by_key(Candidate::weight)
-        .map(Candidate::into_split)
+    let candidates = logs.iter().map(|log| Candidate::new(view, *log, bytes));
+    let largest = candidates
+        .filter(|log| log.partitions.len() >= 2 && log.weight() > bytes_max)
+        .max_by_key(Candidate::weight)?;
+    let partitions_max = largest.partitions.len() - 1;
+    Some(largest.into_split(partitions_max))
 }
 
-/// Returns the split that the host `me` should request because of its load. There is one if all of this is true:
-/// - The machine of `me` is busy, and that of another replica is idle.
-/// - At least two partitions of the log have traffic.
-/// - No log is being split, and the last split was at least [`INTERVAL_MIN`] ago.
-///
-/// Of several logs, the one with the most commits is split.
+/// Returns the split of `log` if all of this is true:
+/// - It has been busy for [`BUSY_INTERVALS_MIN`], and no single partition has had three quarters of the work.
+/// - It has more than one host's part of the partitions of its grid.
+/// - The grid has fewer logs than there are hosts. Leaders are balanced by their number, so one log for each host is the aim.
 pub(super) fn choose_split_by_load(
     view: &CatalogView,
-    me: NodeId,
-    led: &LedLogs,
-    load: &ClusterLoad,
+    log: u64,
+    load: &Load,
 ) -> Option<SplitLogCommand> {
-    if load.since_last_split < INTERVAL_MIN || !load.is_busy() {
-        return None;
-    }
-    let candidate = |(log, info): (u64, &PartitionInfo)| {
-        let leader = idle_host(view, me, info, load)?;
-        Some(Candidate::new(view, log, leader, &load.commits))
-    };
-    own_logs(view, me, led)
-        .filter_map(candidate)
-        .filter(Candidate::has_divisible_traffic)
-        .max_by_key(Candidate::weight)
-        .map(Candidate::into_split)
-}
-
-/// The host of another replica whose machine is idle, and the least busy of all. It leads no more logs than `me`: leaders
-/// are balanced by their number, so `me` would soon lead the new log again.
-fn idle_host(
-    view: &CatalogView,
-    me: NodeId,
-    info: &PartitionInfo,
-    load: &ClusterLoad,
-) -> Option<u64> {
-    let logs = view.logs();
-    let leads = |node: u64| {
-        logs.values()
-            .filter(|info| info.desired_nodes.first() == Some(&node))
-            .count()
-    };
-    let is_idle = |node: &NodeId| {
-        load.machines
-            .get(&node.0)
-            .is_some_and(|percent| *percent <= IDLE_PERCENT_MAX)
-            && view
-                .node(*node)
-                .is_some_and(|node| node.state() == NodeState::Live)
-            && leads(node.0) <= leads(me.0)
-    };
-    let idle = info.desired_hosts().filter(is_idle);
-    idle.min_by_key(|node| load.machines.get(&node.0))
-        .map(|node| node.0)
-}
-
-/// Divides partitions into two halves with about the same weight. Returns the one without the first partition,
-/// which stays in its log.
-fn half_to_move(partitions: &[WeightedPartition]) -> Vec<u64> {
-    #[derive(Default)]
-    struct Half {
-        weight: u64,
-        partitions: Vec<u64>,
-    }
-    let mut by_weight: Vec<&WeightedPartition> = partitions.iter().collect();
-    by_weight.sort_by_key(|partition| Reverse(partition.weight));
-    let mut halves = [Half::default(), Half::default()];
-    for partition in by_weight {
-        if let Some(lighter) = halves
-            .iter_mut()
-            .min_by_key(|half| (half.weight, half.partitions.len()))
-        {
-            lighter.weight += partition.weight;
-            lighter.partitions.push(partition.number);
-        }
-    }
-    let halves = halves.into_iter().map(|half| half.partitions);
-    halves
-        .filter(|half| !half.contains(&partitions[0].number))
-        .flatten()
-        .collect()
+    let is_busy = *load.busy_intervals.get(&log)? >= BUSY_INTERVALS_MIN;
+    let mut grids = view.grids.iter().map(|grid| &grid.partitions);
+    let grid = grids.find(|partitions| partitions.iter().any(|info| info.log == log))?;
+    let logs: BTreeSet<u64> = grid.iter().map(|info| info.log).collect();
+    let nodes = view.nodes.iter();
+    let hosts = nodes.filter(|node| node.state() == NodeState::Live).count();
+    let partitions_max = grid.len().div_ceil(hosts.max(1));
+    let log = Candidate::new(view, log, &load.micros);
+    let heaviest = log.partitions.iter().map(|(_, weight)| weight).max()?;
+    let is_divisible = log.partitions.len() > partitions_max && heaviest * 4 < log.weight() * 3;
+    (is_busy && is_divisible && logs.len() < hosts).then(|| log.into_split(partitions_max))
 }
 
 #[cfg(test)]

@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use oprc_types::error::{Execution, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{Consistency, EventPage, ReplicaStatus};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::{SemaphorePermit, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::leadership::HostLeaderships;
 use super::local_log::LocalLog;
 use super::problems::{majority_is_full, no_quorum, not_leader, proposal_failed};
+use crate::cluster::load_statistics::GuestWork;
 use crate::error::OdgmError;
 use crate::events::{EventFilter, EventWaiter, read_events};
 use crate::index::query::QueryReader;
@@ -32,6 +34,7 @@ pub struct Partition {
     is_serving: watch::Sender<bool>,
     /// This host may have proposed that the partition moves to another log, which may then have another leader.
     is_leaving: AtomicBool,
+    guest_work: Mutex<GuestWork>,
     /// Ends [`Self::follow`].
     left: CancellationToken,
     pub(crate) senders: SenderLocks,
@@ -47,6 +50,7 @@ impl Partition {
             leader: Arc::default(),
             is_serving: watch::Sender::new(false),
             is_leaving: AtomicBool::new(false),
+            guest_work: Mutex::default(),
             left: CancellationToken::new(),
             senders: SenderLocks::default(),
         }
@@ -79,6 +83,18 @@ impl Partition {
 
     pub(crate) fn state(&self) -> &Arc<GroupState> {
         &self.state
+    }
+
+    /// Counts a run of guest code for an object of this partition. Logs with much of that are split.
+    pub fn count_guest_run(&self, processor_time: Duration) {
+        let mut work = self.guest_work.lock();
+        work.runs = work.runs.saturating_add(1);
+        work.processor_time += processor_time;
+    }
+
+    /// The runs that were counted since the last call.
+    pub(crate) fn take_guest_work(&self) -> GuestWork {
+        std::mem::take(&mut self.guest_work.lock())
     }
 
     /// The partition's number.

@@ -14,7 +14,6 @@ use tokio::time::Instant;
 
 use super::rpc_messages::Heartbeat;
 use crate::cluster::clock::HostClock;
-use crate::cluster::load_statistics::MachineLoads;
 
 /// The heartbeats that this host sends and receives.
 pub(super) struct HostHeartbeats {
@@ -23,7 +22,6 @@ pub(super) struct HostHeartbeats {
     started: Instant,
     received: Mutex<HashMap<u64, LastContact>>,
     clock: HostClock,
-    loads: MachineLoads,
 }
 
 /// The last contact to another host.
@@ -41,16 +39,11 @@ impl HostHeartbeats {
             started: Instant::now(),
             received: Mutex::default(),
             clock: HostClock::new(),
-            loads: MachineLoads::default(),
         }
     }
 
     pub(super) fn clock(&self) -> &HostClock {
         &self.clock
-    }
-
-    pub(super) fn loads(&self) -> &MachineLoads {
-        &self.loads
     }
 
     /// A heartbeat of this host, for the current time.
@@ -60,7 +53,6 @@ impl HostHeartbeats {
             process: self.process,
             at_ms,
             system_ms: clock::now_ms(),
-            processor_percent: self.loads.own(),
         }
     }
 
@@ -70,11 +62,9 @@ impl HostHeartbeats {
         // hosts also send heartbeats to themselves
         if let Some(heartbeat) = heartbeat.filter(|heartbeat| heartbeat.process != self.process) {
             self.clock.record(from, heartbeat.system_ms);
-            self.loads.record(from, heartbeat.processor_percent, at);
         }
         let heartbeat = heartbeat.map(|heartbeat| Heartbeat {
             system_ms: 0,
-            processor_percent: None,
             ..heartbeat
         });
         let mut received = self.received.lock();
@@ -110,7 +100,6 @@ impl HostHeartbeats {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use super::*;
 
@@ -138,21 +127,6 @@ mod tests {
                 .is_some_and(|sent| sent <= Instant::now() && sent + Duration::from_secs(1) > start)
         );
         assert_eq!(two.sent_at(first), None, "another process has sent it");
-    }
-
-    #[test]
-    fn heartbeat_reports_the_processor_load() {
-        let one = HostHeartbeats::new();
-        let two = HostHeartbeats::new();
-        one.loads().set_own(Some(70));
-        let start = Instant::now();
-        two.record(1, Some(one.own()));
-        one.record(1, Some(one.own()));
-        assert_eq!(two.loads().reported(start), BTreeMap::from([(1, 70)]));
-        assert!(
-            one.loads().reported(start).is_empty(),
-            "a host does not count as another one"
-        );
     }
 
     #[test]

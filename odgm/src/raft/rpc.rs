@@ -26,7 +26,6 @@ use super::rpc_client::{Destination, HELD_BACK, RpcClient};
 use super::rpc_messages::{Body, GroupMessage, UNKNOWN_REQUEST};
 use super::snapshot_sender::SnapshotSenders;
 use crate::cluster::clock::HostClock;
-use crate::cluster::load_statistics::MachineLoads;
 
 /// A host sends each other host this many heartbeats in one lease.
 const HEARTBEATS_PER_LEASE: u32 = 4;
@@ -127,11 +126,6 @@ impl RaftRpc {
     /// The clock of this host.
     pub(crate) fn clock(&self) -> &HostClock {
         self.client.heartbeats().clock()
-    }
-
-    /// The processor load of this host's machine and of the others.
-    pub(crate) fn loads(&self) -> &MachineLoads {
-        self.client.heartbeats().loads()
     }
 
     pub(super) fn snapshot_senders(&self) -> &SnapshotSenders {

@@ -188,9 +188,6 @@ pub(super) struct Heartbeat {
     /// The sender's system clock, in milliseconds since the Unix epoch; 0 in a heartbeat that is returned.
     #[prost(uint64, tag = "3")]
     pub(super) system_ms: u64,
-    /// The processor load of the sender's machine, in percent; absent if it is unknown, and in a heartbeat that is returned.
-    #[prost(uint32, optional, tag = "4")]
-    pub(super) processor_percent: Option<u32>,
 }
 
 /// Reply to [`Append`].

@@ -97,6 +97,13 @@ impl Cluster {
         cluster
     }
 
+    /// Adds a host to the cluster.
+    pub(crate) async fn add_host(&mut self, dir: &TempDir) {
+        let host = start_host(&self.network, dir, 1).await;
+        timeout(TIMEOUT, host.ready()).await.unwrap().unwrap();
+        self.hosts.push(host);
+    }
+
     /// The host that leads a group, and the others.
     async fn roles(&self, group: u64) -> (Arc<Odgm>, Vec<Arc<Odgm>>) {
         let leads = |host: &&Arc<Odgm>| {

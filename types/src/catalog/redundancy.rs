@@ -151,6 +151,7 @@ mod tests {
                 expect,
                 replicas,
                 logs: 1,
+                partitions: 16,
             });
             Redundancy::of(&view, |_| true, |_, _| false).with_one_copy
         };

@@ -65,6 +65,9 @@ pub struct Founding {
     /// Number of logs that the partitions of the grid `default` share at first.
     #[prost(uint32, tag = "4")]
     pub logs: u32,
+    /// Number of partitions of the default grid.
+    #[prost(uint32, tag = "5")]
+    pub partitions: u32,
 }
 
 /// A host of the cluster.

@@ -79,13 +79,19 @@ PaintError = TypedDict("PaintError", {
 
 
 class EveryTypeClient:
-    """A client of one server. It has no state, so threads can share it."""
+    """A client of one cluster. Threads can share it."""
 
     def __init__(self, url: str, *, api_key: str | None = None, timeout: float = 10.0) -> None:
-        """`timeout` is the time for a call with all its retries, in seconds."""
-        self._url = url.rstrip("/")
+        """`url` can be several URLs with commas between them. The client stays with a server until that fails or says that
+        another host leads, and then takes the next one. `timeout` is the time for a call with all its retries, in seconds."""
+        self._urls = [one.strip().rstrip("/") for one in url.split(",")]
+        self._current = 0
         self._api_key = api_key
         self._timeout = timeout
+
+    def _pass_over(self, server: int) -> None:
+        if self._current == server:  # otherwise another call has done it
+            self._current = (server + 1) % len(self._urls)
 
     def object(self, id: str, *, timeout: float | None = None, idempotency_key: str | None = None) -> EveryType:
         """The methods of an object.
@@ -166,7 +172,6 @@ class EveryType:
             "Content-Type": "application/json",
             "Idempotency-Key": self._idempotency_key or str(uuid.uuid4()),
         }
-        url = f"{self._client._url}/api/v1/{path}"
         is_repeatable = readonly or self._target != "functions"
         end = time.monotonic() + self._timeout
         pause = 0.1
@@ -174,13 +179,19 @@ class EveryType:
         while True:
             left = max(end - time.monotonic(), 0.001)
             headers["X-Request-Timeout-Ms"] = str(min(max(int(left * 1000), 1), 120_000))
+            server = self._client._current
+            url = f"{self._client._urls[server]}/api/v1/{path}"
             request = urllib.request.Request(url, body, headers, method=verb)
             if self._client._api_key is not None:
                 request.add_unredirected_header("Authorization", f"Bearer {self._client._api_key}")
             try:
-                return _send(request, left + 1)
+                value, is_led_elsewhere = _send(request, left + 1)
+                if is_led_elsewhere:
+                    self._client._pass_over(server)
+                return value
             except CallError as failure:
                 if failure._can_retry:
+                    self._client._pass_over(server)
                     failure.may_have_taken_effect |= is_uncertain
                 is_uncertain = failure.may_have_taken_effect
                 wait = max(pause * random.uniform(0.5, 1), failure._retry_after)
@@ -213,8 +224,8 @@ class WorkflowCall(Generic[_T]):
         self._target._request("POST", f"invocations/{self.id}/cancel")
 
 
-def _send(request: urllib.request.Request, timeout: float) -> Any:
-    """Sends a request once. Returns the JSON of the response, or None if it is empty."""
+def _send(request: urllib.request.Request, timeout: float) -> tuple[Any, bool]:
+    """Sends a request once. Returns the JSON of the response, or None if it is empty, and whether another host leads."""
     try:
         try:
             response = urllib.request.urlopen(request, timeout=timeout)
@@ -233,7 +244,7 @@ def _send(request: urllib.request.Request, timeout: float) -> Any:
     except ValueError:
         document = None
     if status < 300 and (document is not None or body in (b"", b"null")):
-        return document
+        return document, "Oprc-Leader" in headers
     raise _problem(status, headers, document if isinstance(document, dict) else {})
 
 

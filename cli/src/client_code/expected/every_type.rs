@@ -17,6 +17,7 @@
 use std::collections::hash_map::RandomState;
 use std::fmt;
 use std::hash::{BuildHasher as _, Hasher as _};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
@@ -197,11 +198,13 @@ pub struct PaintError {
     pub note: f32,
 }
 
-/// A client of one server. Its clones share the connections.
+/// A client of one cluster. Its clones share the connections.
 #[derive(Clone)]
 pub struct EveryTypeClient {
     http: reqwest::Client,
-    url: String,
+    urls: std::sync::Arc<[String]>,
+    /// The index of the server that gets the next request.
+    current: std::sync::Arc<std::sync::atomic::AtomicUsize>,
     api_key: Option<String>,
     timeout: Duration,
 }
@@ -209,14 +212,22 @@ pub struct EveryTypeClient {
 /// Omits the API key.
 impl fmt::Debug for EveryTypeClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("EveryTypeClient").field("url", &self.url).finish_non_exhaustive()
+        f.debug_struct("EveryTypeClient").field("urls", &self.urls).finish_non_exhaustive()
     }
 }
 
 impl EveryTypeClient {
+    /// `url` can be several URLs with commas between them. The client stays with a server until that fails or says that
+    /// another host leads, and then takes the next one.
     pub fn new(url: &str) -> Self {
-        let url = format!("{}/api/v1", url.trim_end_matches('/'));
-        Self { http: reqwest::Client::new(), url, api_key: None, timeout: Duration::from_secs(10) }
+        let urls = url.split(',').map(|one| one.trim().trim_end_matches('/').to_owned()).collect();
+        let current = std::sync::Arc::default();
+        Self { http: reqwest::Client::new(), urls, current, api_key: None, timeout: Duration::from_secs(10) }
+    }
+
+    /// Takes the next server, unless another call has done that already.
+    fn pass_over(&self, server: usize) {
+        let _ = self.current.compare_exchange(server, (server + 1) % self.urls.len(), Relaxed, Relaxed);
     }
 
     pub fn with_api_key(self, api_key: &str) -> Self {
@@ -236,16 +247,16 @@ impl EveryTypeClient {
     /// The methods of an object.
     pub fn object(&self, id: &str) -> EveryType {
         let id: String = id.bytes().map(path_character).collect();
-        self.target(format!("{}/classes/Every-type/objects/{id}/invoke", self.url), true)
+        self.target(format!("classes/Every-type/objects/{id}/invoke"), true)
     }
 
     /// The functions of the class. They have no object, so a call is only retried if it did not run.
     pub fn functions(&self) -> EveryType {
-        self.target(format!("{}/classes/Every-type/functions", self.url), false)
+        self.target("classes/Every-type/functions".to_owned(), false)
     }
 
-    fn target(&self, url: String, is_object: bool) -> EveryType {
-        EveryType { client: self.clone(), url, is_object, idempotency_key: None }
+    fn target(&self, path: String, is_object: bool) -> EveryType {
+        EveryType { client: self.clone(), path, is_object, idempotency_key: None }
     }
 }
 
@@ -253,7 +264,7 @@ impl EveryTypeClient {
 #[derive(Debug, Clone)]
 pub struct EveryType {
     client: EveryTypeClient,
-    url: String,
+    path: String,
     is_object: bool,
     idempotency_key: Option<String>,
 }
@@ -321,7 +332,7 @@ impl EveryType {
         arguments: [(&str, serde_json::Value); N],
     ) -> Result<WorkflowCall<T>, CallError> {
         let call: InvocationDocument = self.call_method(method, arguments, false).await?;
-        let target = self.client.target(format!("{}/invocations", self.client.url), true);
+        let target = self.client.target("invocations".to_owned(), true);
         Ok(WorkflowCall { id: call.id, target, result: std::marker::PhantomData })
     }
 
@@ -344,7 +355,8 @@ impl EveryType {
         let mut is_uncertain = false;
         loop {
             let left = end.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
-            let mut failure = match self.send_once(path, &key, body, left).await {
+            let server = self.client.current.load(Relaxed);
+            let mut failure = match self.send_once(server, path, &key, body, left).await {
                 Ok(result) => {
                     let unexpected = |error: serde_json::Error| {
                         CallError::new("unexpected-response", format!("result of {path}: {error}"), true, None)
@@ -354,6 +366,7 @@ impl EveryType {
                 Err(failure) => failure,
             };
             let Some(retry_after) = failure.retry_after else { return Err(failure) };
+            self.client.pass_over(server);
             failure.may_have_taken_effect |= is_uncertain;
             is_uncertain = failure.may_have_taken_effect;
             let wait = retry_after.max(pause.mul_f64(0.5 + (random() % 500) as f64 / 1000.0));
@@ -367,8 +380,8 @@ impl EveryType {
     }
 
     /// Sends a request once. Returns the JSON text of the result.
-    async fn send_once(&self, path: &str, key: &str, body: Option<&str>, left: Duration) -> Result<Vec<u8>, CallError> {
-        let url = format!("{}/{path}", self.url);
+    async fn send_once(&self, server: usize, path: &str, key: &str, body: Option<&str>, left: Duration) -> Result<Vec<u8>, CallError> {
+        let url = format!("{}/api/v1/{}/{path}", self.client.urls[server], self.path);
         let verb = if body.is_some() { reqwest::Method::POST } else { reqwest::Method::GET };
         let mut request = self.client.http.request(verb, &url).timeout(left + Duration::from_secs(1));
         if let Some(api_key) = &self.client.api_key {
@@ -390,6 +403,9 @@ impl EveryType {
         let status = response.status();
         let headers = response.headers().clone();
         let body = response.bytes().await.map_err(unreachable)?;
+        if headers.contains_key("Oprc-Leader") {
+            self.client.pass_over(server);
+        }
         if status.is_success() {
             return Ok(if body.is_empty() { b"null".to_vec() } else { body.to_vec() });
         }

@@ -57,25 +57,30 @@ export interface WorkflowCall<T> {
 
 // types
 
-/** A client of one server. */
+/** A client of one cluster. */
 export class MyClassClient {
-  readonly #url: string;
+  readonly #servers: CallTarget["servers"];
   readonly #options: ClientOptions;
 
+  /**
+   * `url` can be several URLs with commas between them. The client stays with a server until that fails or says that
+   * another host leads, and then takes the next one.
+   */
   constructor(url: string, options: ClientOptions = {}) {
-    this.#url = `${url.replace(/\/+$/, "")}/api/v1/classes/class-name`;
+    this.#servers = { urls: url.split(",").map((one) => one.trim().replace(/\/+$/, "")), current: 0 };
     this.#options = options;
   }
 
   /** The methods of an object. */
   object(id: string, options: CallOptions = {}): MyClass {
-    const url = `${this.#url}/objects/${encodeURIComponent(id)}/invoke`;
-    return new MyClass({ ...this.#options, ...options, url, isObject: true });
+    const path = `classes/class-name/objects/${encodeURIComponent(id)}/invoke`;
+    return new MyClass({ ...this.#options, ...options, servers: this.#servers, path, isObject: true });
   }
 
   /** The functions of the class. They have no object, so a call is only retried if it did not run. */
   functions(options: CallOptions = {}): MyClass {
-    return new MyClass({ ...this.#options, ...options, url: `${this.#url}/functions`, isObject: false });
+    const path = `classes/class-name/functions`;
+    return new MyClass({ ...this.#options, ...options, servers: this.#servers, path, isObject: false });
   }
 }
 
@@ -91,10 +96,10 @@ export class MyClass {
 
   /** Calls a method, or starts a workflow. */
   async #call(method: string, args: object, rules: CallRules = {}): Promise<any> {
-    const { url } = this.#target;
-    const value = await this.#request("POST", `${url}/${method}`, toJson(args), rules);
+    const { path } = this.#target;
+    const value = await this.#request("POST", `${path}/${method}`, toJson(args), rules);
     if (!rules.workflow) return fromJson(value, rules.result);
-    const location = `${url.slice(0, url.lastIndexOf("/api/v1/"))}/api/v1/invocations/${value.id}`;
+    const location = `invocations/${value.id}`;
     const result = async () => {
       let call = value;
       while (call.state !== "done" && call.state !== "failed") call = await this.#request("GET", `${location}?wait=5s`);
@@ -105,8 +110,8 @@ export class MyClass {
   }
 
   /** Sends a request until it has an outcome or the time is over. */
-  async #request(method: string, url: string, body: string | null = null, rules: CallRules = {}): Promise<any> {
-    const { isObject, apiKey, timeoutMs = 10_000, idempotencyKey = randomKey() } = this.#target;
+  async #request(method: string, path: string, body: string | null = null, rules: CallRules = {}): Promise<any> {
+    const { servers, isObject, apiKey, timeoutMs = 10_000, idempotencyKey = randomKey() } = this.#target;
     const headers: { [name: string]: string } = {
       "Accept": "application/json",
       "Content-Type": "application/json",
@@ -121,7 +126,13 @@ export class MyClass {
       headers["X-Request-Timeout-Ms"] = String(Math.min(Math.ceil(left), 120_000));
       const signal = AbortSignal.timeout(left + 1_000);
       const request = { method, headers, body, signal };
-      const { value, failure, retryAfterMs } = await send(url, request);
+      const server = servers.current;
+      const url = `${servers.urls[server]}/api/v1/${path}`;
+      const { value, failure, retryAfterMs, isLedElsewhere } = await send(url, request);
+      // Another call may have passed over this server already.
+      if ((isLedElsewhere || retryAfterMs !== undefined) && servers.current === server) {
+        servers.current = (server + 1) % servers.urls.length;
+      }
       if (failure === undefined) return value;
       if (retryAfterMs !== undefined) failure.mayHaveTakenEffect ||= isUncertain;
       isUncertain = failure.mayHaveTakenEffect;
@@ -137,7 +148,8 @@ export class MyClass {
 }
 
 interface CallTarget extends ClientOptions, CallOptions {
-  url: string;
+  servers: { urls: string[]; current: number };
+  path: string;
   isObject: boolean;
 }
 
@@ -156,6 +168,7 @@ type JsonRule = "bytes" | "integer" | { [member: string]: JsonRule };
 
 interface Attempt {
   value?: unknown;
+  isLedElsewhere?: boolean;
   failure?: CallError;
   /** Absent if a retry is useless. */
   retryAfterMs?: number;
@@ -184,7 +197,7 @@ async function send(url: string, request: RequestInit): Promise<Attempt> {
   } catch {
     json = undefined;
   }
-  if (response.ok && json !== undefined) return { value: json };
+  if (response.ok && json !== undefined) return { value: json, isLedElsewhere: response.headers.has("Oprc-Leader") };
   const { status, headers } = response;
   if (typeof json?.code !== "string") {
     // not from oprc, but from a proxy, for example

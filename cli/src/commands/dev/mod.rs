@@ -36,7 +36,7 @@ pub(crate) async fn run(args: DevArgs, config: Option<PathBuf>) -> Result<(), Fa
             dir.display()
         )));
     }
-    match free_address(&client.server).await {
+    match free_address(client.server.first()).await {
         Some(listen) => {
             let data_dir = dir.join(DEFAULT_DATA_DIR);
             default_data_dir::check(&data_dir)?;

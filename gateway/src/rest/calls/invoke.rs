@@ -1,7 +1,7 @@
 //! Calls of methods and functions over REST. The gateway forwards arguments and results as bytes; the host converts them from and to JSON.
 
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, StatusCode};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use oprc_types::access::Action;
@@ -30,6 +30,8 @@ use crate::openapi::header;
 
 /// Response header with the object's version after the call.
 const VERSION: HeaderName = HeaderName::from_static("oprc-version");
+/// Response header of a host that does not lead the object. It names no address: a client tries the next one that it was given.
+const LEADER: HeaderName = HeaderName::from_static("oprc-leader");
 /// Response header with the version of the class that ran.
 const CLASS_VERSION: HeaderName = HeaderName::from_static("oprc-class-version");
 
@@ -119,7 +121,15 @@ pub(crate) async fn serve(
         method: &path::parse(method)?,
     };
     let payload = payload(&parts.headers, body)?;
-    run(context, address, &parts.headers, payload, consistency).await
+    let mut response = run(context, address, &parts.headers, payload, consistency).await?;
+    if let Some(object) = &object
+        && context.state.mesh.is_led_elsewhere(&class, object)
+    {
+        response
+            .headers_mut()
+            .insert(LEADER, HeaderValue::from_static("elsewhere"));
+    }
+    Ok(response)
 }
 
 /// Call a method or function that the body names

@@ -1,6 +1,7 @@
 //! A method's run on its object: it reads the snapshot below its own writes, and its changes are buffered until the commit.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -253,6 +254,10 @@ impl ObjectAccess for TurnTransaction {
         } else {
             self.lease = Some(lease);
         }
+    }
+
+    fn record_processor_time(&self, time: Duration) {
+        self.snapshot.location.partition.count_guest_run(time);
     }
 
     fn record_memory(&self, class: &ClassName, bytes: usize) {

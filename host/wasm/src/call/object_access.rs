@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -28,6 +29,8 @@ pub trait ObjectAccess: Any + Send {
     fn object(&self) -> Option<(&ClassName, &ObjectId)> {
         None
     }
+    /// Reports the processor time of the run, when it has ended.
+    fn record_processor_time(&self, _time: Duration) {}
     /// The version that the turn started from. 0 if the object does not exist.
     fn version(&self) -> u64 {
         0

@@ -112,6 +112,7 @@ impl<'p> InstanceRun<'p> {
         // a call with wrong arguments has no instance
         if memory_bytes > 0 {
             access.record_memory(&call.class, memory_bytes);
+            access.record_processor_time(self.execution_time.used());
         }
         (result, access)
     }
@@ -122,6 +123,7 @@ impl<'p> InstanceRun<'p> {
         let StoreData { access, call, .. } = self.store.data_mut().replace_turn(idle);
         self.store.data_mut().memory.end_call();
         access.record_memory(&call.class, self.store.data().memory.bytes());
+        access.record_processor_time(self.execution_time.used());
         (IdleInstance::new(self.store, instance), access)
     }
 }

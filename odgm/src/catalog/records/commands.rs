@@ -146,9 +146,6 @@ pub(crate) struct SplitLogCommand {
     /// partition of the log must stay.
     #[prost(uint64, repeated, tag = "3")]
     pub(crate) moved: Vec<u64>,
-    /// The preferred leader of the new log; 0 for that of the old one.
-    #[prost(uint64, tag = "4")]
-    pub(crate) leader: u64,
 }
 
 /// Changes the state of a host.

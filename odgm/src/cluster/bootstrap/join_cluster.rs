@@ -9,6 +9,7 @@ use futures::future::join_all;
 use oprc_types::catalog::{CLUSTER_VERSION, Founding, Node};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
+use oprc_types::limits::DEFAULT_GRID_PARTITIONS;
 use oprc_types::wire::{BootstrapVote, Greeting, PeerOperation, PeerResult};
 use tokio::time::Instant;
 
@@ -298,6 +299,7 @@ impl Bootstrap {
             expect: self.config.joining.founders(),
             replicas: self.config.replicas,
             logs: self.config.logs,
+            partitions: self.config.partitions.unwrap_or(DEFAULT_GRID_PARTITIONS),
         };
         let mut log = WaitLog::default();
         while let Err(problem) = self.catalog.found(founding).await {
@@ -309,6 +311,20 @@ impl Bootstrap {
             tokio::time::sleep(ROUND).await;
         }
         Ok(())
+    }
+
+    /// Fails if this host was given another number of partitions than its cluster has.
+    fn check_partitions(&self) -> Result<(), OdgmError> {
+        let founded = self.catalog.view().founding.map(|it| it.partitions);
+        let Some((own, founded)) = self.config.partitions.zip(founded).filter(|(a, b)| a != b)
+        else {
+            return Ok(());
+        };
+        let detail = format!(
+            "this host has --partitions {own}, but its cluster was created with {founded}, which cannot change; omit the flag"
+        );
+        // Not a conflict, which would revoke the start that the catalog has just recorded.
+        Err(OdgmError::Catalog(Problem::new(Code::Invalid, detail)))
     }
 
     /// Adds this host to the catalog, and waits until the local copy shows it.
@@ -326,7 +342,7 @@ impl Bootstrap {
                 Ok(revision) => {
                     let deadline = Instant::now() + CATALOG;
                     if self.catalog.wait_for_revision(revision, deadline).await {
-                        return Ok(());
+                        return self.check_partitions();
                     }
                     log.log("this host has not received the catalog yet".into());
                 }

@@ -41,6 +41,8 @@ const STEPS_MAX: usize = 32;
 const PREFERRED_ALIVE: Duration = Duration::from_secs(10);
 /// if the current leader has led for this time.
 const PREFERRED_LED: Duration = Duration::from_secs(30);
+/// The same for [`PREFERRED_LED`] after a split. Then leaders change to spread the load, and not because one has failed.
+const LED_AFTER_SPLIT: Duration = Duration::from_secs(1);
 /// Time for another host to take over a leadership.
 const TRANSFER: Duration = Duration::from_secs(2);
 /// Stands for the plan among the numbers of busy groups.
@@ -58,6 +60,8 @@ pub(crate) struct Reconciler {
     step_permits: Arc<Semaphore>,
     /// One leadership is transferred at a time.
     transfer_permit: Arc<Semaphore>,
+    /// Until this time, a split of a log counts as recent.
+    split_recent_until: Instant,
     steps: JoinSet<()>,
 }
 
@@ -82,6 +86,7 @@ impl Reconciler {
             busy: BTreeMap::new(),
             step_permits: Arc::new(Semaphore::new(STEPS_MAX)),
             transfer_permit: Arc::new(Semaphore::new(1)),
+            split_recent_until: Instant::now(),
             steps: JoinSet::new(),
         }
     }
@@ -129,6 +134,9 @@ impl Reconciler {
     fn examine_groups(&mut self, groups: Vec<Arc<Group>>, view: &CatalogView) -> bool {
         let now = Instant::now();
         let led_before = std::mem::take(&mut self.led);
+        if view.partitions().any(PartitionInfo::is_changing_log) {
+            self.split_recent_until = now + PREFERRED_LED;
+        }
         let infos = view.logs();
         let mut is_waiting = false;
         for group in groups {
@@ -161,7 +169,7 @@ impl Reconciler {
                 None => is_waiting = true,
             }
         }
-        is_waiting || !self.busy.is_empty()
+        is_waiting || !self.busy.is_empty() || now < self.split_recent_until
     }
 
     fn observe(&self, group: &Group) -> ObservedState {
@@ -184,7 +192,9 @@ impl Reconciler {
     ) -> Option<u64> {
         let preferred = *info.desired_nodes.first()?;
         let led = self.led.get(&log)?;
-        let led_long = now.saturating_duration_since(led.since) >= PREFERRED_LED;
+        let led_for = now.saturating_duration_since(led.since);
+        let led_long = led_for >= PREFERRED_LED
+            || (led_for >= LED_AFTER_SPLIT && now < self.split_recent_until);
         let alive_long = self.liveness.alive_for(preferred, now) >= PREFERRED_ALIVE;
         let is_able =
             observed.members.voters.contains(&preferred) && observed.is_caught_up(preferred);

@@ -53,6 +53,7 @@ impl World {
             expect: hosts as u32,
             replicas: 3,
             logs: 16,
+            partitions: 16,
         };
         catalog.run(&CatalogCommand::Found(founding)).unwrap();
         let group = GroupModel {

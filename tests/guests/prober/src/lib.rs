@@ -142,6 +142,13 @@ impl Guest for Prober {
         }
     }
 
+    fn compute(steps: u64) -> i64 {
+        black_box((0..steps).fold(1u64, |hash, step| {
+            (hash ^ step).wrapping_mul(0x0100_0000_01b3)
+        }));
+        Self::add(1)
+    }
+
     fn nap(ms: u64) {
         dirty();
         println!("napping for {ms} ms in {}", context::invocation_id());

@@ -1,6 +1,6 @@
-# Functions that start other systems for scripts/bench-compare. Each sets the variable with the name of its system to the address for
-# `oprc bench --compare`. The systems have their default settings, with which a commit is durable before it is acknowledged. Source this
-# file after bench-servers.sh.
+# Functions that start other systems for tests/bench/compare. Each sets the variable with the name of its system to its
+# URL. The systems have their default settings, with which a commit is durable before it is acknowledged. Source this
+# file after servers.sh.
 
 # Debian installs PostgreSQL's programs in a directory of their own, which is not in PATH.
 command -v initdb >/dev/null || PATH+=:$(printf '%s\n' /usr/lib/postgresql/*/bin | sort --version-sort | tail -n 1)
@@ -25,11 +25,20 @@ await() {
 # Sends a JSON document to a URL.
 post() { curl --noproxy '*' --silent --fail --max-time 5 --header 'content-type: application/json' --data "$2" "$1"; }
 
+# Fails if it is not built.
+start_bare() {
+  [[ -x $bare_handler ]] || { say "the bare handler is not built: left out" && return 1; }
+  new_address
+  bare=http://$address
+  launch bare "$bare_handler" "$address"
+  await bare post "$bare/echo" '{}'
+}
+
 start_etcd() {
   local nodes=() clients=() n
   for n in 0 1 2; do
-    nodes+=("http://127.0.0.1:$(free_port)")
-    clients+=("http://127.0.0.1:$(free_port)")
+    new_address && nodes+=("http://$address")
+    new_address && clients+=("http://$address")
   done
   for n in 0 1 2; do
     launch "etcd$n" etcd --name "n$n" --data-dir "$place/etcd$n" --log-level error \
@@ -55,7 +64,7 @@ start_workerd() {
   listen=127.0.0.1:$(free_port)
   workerd=http://$listen
   mkdir "$place/workerd"
-  launch workerd workerd serve "$root/scripts/bench-peers/wrangler.json" --socket-addr "http=$listen" --data-dir "$place/workerd"
+  launch workerd workerd serve "$root/tests/bench/peers/wrangler.json" --socket-addr "http=$listen" --data-dir "$place/workerd"
   await workerd post "$workerd/0" '{"by": 1}'
 }
 
@@ -70,7 +79,7 @@ start_restate() {
   # Node looks for packages beside the file.
   modules=$(realpath "$(command -v restate-server)")
   ln -s "${modules%/@restatedev/*}" "$place/node_modules"
-  cp "$root/scripts/bench-peers/virtual-object.mjs" "$place"
+  cp "$root/tests/bench/peers/virtual-object.mjs" "$place"
   launch virtual-object env PORT="$service" RESTATE_LOGGING=WARN node "$place/virtual-object.mjs"
   await restate post "http://127.0.0.1:$admin/deployments" "{\"uri\": \"http://127.0.0.1:$service\"}"
   # Restate retries a failing handler without end, so a measurement would hang.
@@ -90,21 +99,33 @@ start_postgres() {
   fi
   PGPORT=$(free_port)
   export PGHOST=127.0.0.1 PGPORT PGUSER=postgres PGDATABASE=postgres
-  postgres="host=$PGHOST port=$PGPORT user=$PGUSER"
   "${as_postgres[@]}" initdb --pgdata="$data" --username=postgres --auth=trust --encoding=UTF8 --locale=C >"$place/initdb.log" 2>&1 ||
     die_with_log "$place/initdb.log" "initdb failed"
   launch postgres "${as_postgres[@]}" postgres -D "$data" -c listen_addresses=127.0.0.1 -c port="$PGPORT" -c unix_socket_directories=
   await postgres pg_isready
-  psql --no-psqlrc --quiet --set=ON_ERROR_STOP=1 "${@:2}" --file="$root/scripts/bench-peers/$1"
+  psql --no-psqlrc --quiet --set=ON_ERROR_STOP=1 "${@:2}" --file="$root/tests/bench/peers/$1"
 }
 
-# Measures queries of PostgreSQL, which `oprc bench` has no workload for. The standard input is a script of pgbench.
+# Measures one round of PostgreSQL. The standard input is a script of pgbench.
 postgres_load() {
   local output
   cat >"$place/load.pgbench"
   output=$(pgbench --no-vacuum --protocol=prepared --client="$clients" --jobs=2 --time="$seconds" --file="$place/load.pgbench" 2>&1) ||
     die "pgbench failed" "$output"
   printf '%s\t0\t-\n' "$(sed -n 's/^tps = \([0-9.]*\).*/\1/p' <<<"$output")"
+}
+
+postgres_transfers() {
+  local choice="random(1, $accounts)"
+  [[ $zipf == 0 ]] || choice="random_zipfian(1, $accounts, $zipf)"
+  postgres_load <<END
+\\set source $choice
+\\set target $choice
+\\if :source = :target
+\\set target :source % $accounts + 1
+\\endif
+SELECT transfer(:source, :target, 1);
+END
 }
 
 postgres_reads() {

@@ -1,4 +1,4 @@
-// The loads of `scripts/bench-compare jobs`, for the class of tests/guests/saga. Each prints its figures, separated by tabs.
+// The loads of `tests/bench/compare jobs`, for the class of tests/guests/saga. Each prints its figures, separated by tabs.
 //   node jobs.mjs steps URL oprc|restate SECONDS   steps per second
 //   node jobs.mjs waiting URL COUNT                nothing; ends when that many workflows wait
 //   node jobs.mjs tasks URL COUNT TOKENS_PER_S SECONDS MODEL_PORT PIDS

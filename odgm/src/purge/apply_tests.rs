@@ -71,7 +71,7 @@ fn purged_class_is_empty_and_rejects_commits() {
         ..PurgeClass::default()
     };
     purge(&group, 20, &step);
-    assert_eq!([1, 2, 3].map(|class| records(&group, class)), [3, 0, 3]);
+    assert_eq!([1, 2, 3].map(|class| records(&group, class)), [1, 0, 1]);
     assert_eq!(
         unpurged_classes(&group,).unwrap(),
         [1, 2, 3],

@@ -43,6 +43,7 @@ impl SurvivingHost {
             return Err(OdgmError::Catalog(problem));
         }
         let keep = KeepHost {
+            node,
             logs: groups_with_entries(&context.store)?.into_iter().collect(),
             ..KeepHost::default()
         };

@@ -219,7 +219,7 @@ mod fuzz_tests {
 
     use super::*;
 
-    const SEGMENT: &str = r#"{"mark":{"created_at_ms":9,"cluster_version":15,"origin":{"cluster":"a","time_ms":9},
+    const SEGMENT: &str = r#"{"mark":{"created_at_ms":9,"cluster_version":16,"origin":{"cluster":"a","time_ms":9},
         "logs":[{"log":0,"term":1,"index":5}],"components":[]},"entries":[]}"#;
 
     proptest! {

@@ -264,7 +264,7 @@ impl Client {
         let retry = server_wait::Retry::new(self.server());
         let servers = self.servers.all();
         let mut failures = 0;
-        // The error of an attempt that may have taken effect. Later refused connections must not hide it.
+        // The error of an attempt that may have taken effect. Later refusals must not hide it.
         let mut uncertain = None;
         loop {
             let index = self.current.load(Ordering::Relaxed);
@@ -285,7 +285,10 @@ impl Client {
                     if response.headers().contains_key(LEADER) {
                         pass_over();
                     }
-                    return Ok(response);
+                    let status = response.status();
+                    let is_refusal = status.is_server_error()
+                        || status == reqwest::StatusCode::TOO_MANY_REQUESTS;
+                    return uncertain.filter(|_| is_refusal).map_or(Ok(response), Err);
                 }
                 Err(error) => error,
             };

@@ -42,8 +42,10 @@ const MEMORIES_PER_SLOT: u32 = 2;
 const TABLES_PER_SLOT: u32 = 4;
 /// Stacks that the pool of the async engine has for each slot: that of a guest that waits, and one to pass it a result.
 const ASYNC_STACKS_PER_SLOT: u32 = 2;
-/// Bytes of a table that stay resident in a free slot. Overwriting them for the next turn is cheaper than returning them to the
+/// Bytes of a stack that stay resident in a free slot. Overwriting them for the next turn is cheaper than returning them to the
 /// system and faulting them in again. No permit counts them, and each slot that was ever used keeps them.
+const STACK_RESIDENT_BYTES: usize = 32 * KIB;
+/// The same for a table.
 const TABLE_RESIDENT_BYTES: usize = 128 * KIB;
 /// With this many free slots, a component takes over the slot of another one instead of an unused slot. This frees no memory.
 const WARM_SLOTS_MAX: u32 = 64;
@@ -96,11 +98,12 @@ pub(crate) fn new_async_engine(slots: u32, memory: TotalMemory) -> wasmtime::Res
     Engine::new(host_config(pool).concurrency_support(true))
 }
 
-/// Stacks are not zeroed, as is Wasmtime's default: a guest cannot read its stack, and zeroing costs each call a system call. So a
-/// free slot keeps the pages of its deepest stack, of which a guest can fill 512 KiB.
 fn host_config(pool: PoolingAllocationConfig) -> Config {
     let mut config = code_config();
-    config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool));
+    config
+        .allocation_strategy(InstanceAllocationStrategy::Pooling(pool))
+        // otherwise the pool never returns the pages of a stack
+        .async_stack_zeroing(true);
     config
 }
 
@@ -149,6 +152,7 @@ fn pool(slots: u32, memory: TotalMemory) -> PoolingAllocationConfig {
         .max_memory_size(MEMORY_MIB.cap as usize * MIB)
         .table_elements(TABLE_ELEMENTS_MAX)
         .max_unused_warm_slots(WARM_SLOTS_MAX)
+        .async_stack_keep_resident(STACK_RESIDENT_BYTES)
         .table_keep_resident(TABLE_RESIDENT_BYTES);
     // Without the scan, the pool would restore the start of each memory, changed or not. It needs Linux 6.7.
     if PoolingAllocationConfig::is_pagemap_scan_available() {
@@ -156,4 +160,55 @@ fn pool(slots: u32, memory: TotalMemory) -> PoolingAllocationConfig {
             .pagemap_scan(Enabled::Auto);
     }
     pool
+}
+
+#[cfg(test)]
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod tests {
+    use std::fs::File;
+    use std::os::unix::fs::FileExt as _;
+
+    use wasmtime::{Caller, Func, Instance, Module, Store};
+
+    use super::*;
+
+    /// Its start function writes to its memory, and calls the host from a deep recursion.
+    const DEEP_GUEST: &str = r#"(module
+        (import "" "bottom" (func $bottom))
+        (memory (export "memory") 1)
+        (func $descend (param $n i32)
+            (if (local.get $n)
+                (then (call $descend (i32.sub (local.get $n) (i32.const 1))))
+                (else (call $bottom)))
+            (i32.store (i32.const 0) (local.get $n)))
+        (func $start (call $descend (i32.const 4000)))
+        (start $start))"#;
+
+    /// Reads the bit "present" of a page; see `proc_pid_pagemap(5)`.
+    fn is_resident(address: usize) -> bool {
+        let mut entry = [0; 8];
+        let offset = address / (4 * KIB) * entry.len();
+        let pages = File::open("/proc/self/pagemap").unwrap();
+        pages.read_exact_at(&mut entry, offset as u64).unwrap();
+        u64::from_le_bytes(entry) >> 63 == 1
+    }
+
+    #[tokio::test]
+    async fn free_slot_does_not_keep_a_deep_stack() {
+        let engine = new_engine(1, TotalMemory::new(None)).unwrap();
+        let module = Module::new(&engine, wat::parse_str(DEEP_GUEST).unwrap()).unwrap();
+        let mut store = Store::new(&engine, 0_usize);
+        store.set_epoch_deadline(1);
+        let bottom = Func::wrap(&mut store, |mut caller: Caller<'_, usize>| {
+            let on_stack = std::hint::black_box(1_u8);
+            *caller.data_mut() = std::ptr::from_ref(&on_stack).addr();
+        });
+        Instance::new_async(&mut store, &module, &[bottom.into()])
+            .await
+            .unwrap();
+        let address = *store.data();
+        assert!(is_resident(address));
+        drop(store);
+        assert!(!is_resident(address));
+    }
 }

@@ -118,6 +118,8 @@ pub(crate) async fn take(
         } else {
             group.state().set_checkpoint(checkpoint);
         }
+        // A view that no snapshot takes would keep expired records on the disk.
+        has_work_left |= group.is_log_needed(needed_bytes);
         group.snapshot_and_purge(needed_bytes).await;
     }
     for group in groups {

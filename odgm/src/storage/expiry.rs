@@ -26,6 +26,8 @@ use crate::error::OdgmError;
 
 /// Interval at which all expiring records are compacted. `RocksDB` compacts only after writes, and a quiet host has none.
 const SWEEP_INTERVAL: Duration = Duration::from_hours(1);
+/// On a full disk, the pause between sweeps as a multiple of their duration. The compaction of deleted data needs that time.
+const SHORTAGE_PAUSE_FACTOR: u32 = 20;
 
 impl ScanSource<'_> {
     /// The number in the first field of a record; 0 if there is no record.
@@ -45,6 +47,7 @@ impl ScanSource<'_> {
 /// The last compaction of all expiring records.
 pub(super) struct Sweep {
     at: Instant,
+    took: Duration,
     horizons: Horizons,
 }
 
@@ -52,6 +55,7 @@ impl Sweep {
     pub(super) fn new() -> Self {
         Self {
             at: Instant::now(),
+            took: Duration::ZERO,
             horizons: Horizons::new(),
         }
     }
@@ -63,9 +67,12 @@ impl Sweep {
         stop: &CancellationToken,
     ) -> Result<(), OdgmError> {
         advance_horizons(state)?;
-        if self.at.elapsed() < SWEEP_INTERVAL && !state.disk.is_short() {
+        let is_urgent =
+            state.disk.is_short() && self.at.elapsed() >= self.took * SHORTAGE_PAUSE_FACTOR;
+        if self.at.elapsed() < SWEEP_INTERVAL && !is_urgent {
             return Ok(());
         }
+        let begun = Instant::now();
         state.flush_through(state.sequence())?;
         // The pending horizons may be an hour old. The second round makes the newest ones safe.
         advance_horizons(state)?;
@@ -74,6 +81,7 @@ impl Sweep {
         compact(state, horizons != self.horizons, stop)?;
         *self = Self {
             at: Instant::now(),
+            took: begun.elapsed(),
             horizons,
         };
         Ok(())

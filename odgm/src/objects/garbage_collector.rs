@@ -24,7 +24,7 @@ const BATCH_RECORDS: usize = 2_000;
 /// the keys of its fields also decompresses their values.
 const BATCH_BYTES: u64 = 16 * MIB_U64;
 /// From this number on, the fields of an object are deleted as one range. Many small ranges would slow down all reads.
-const RANGE_FIELDS_MIN: usize = SKIPPED_KEYS_MAX as usize;
+const RANGE_FIELDS_MIN: usize = 5 * SKIPPED_KEYS_MAX as usize;
 /// Delay before a group without garbage is searched again, so that a busy partition's garbage is collected in few rounds.
 const DELAY: Duration = Duration::from_millis(100);
 

@@ -23,7 +23,7 @@ use crate::storage::group_state::GroupState;
 use crate::storage::key_layout::KeySpace;
 use crate::storage::read_meter;
 use crate::storage::read_meter::LOOKUP_BYTES;
-use crate::storage::scan::{Scan, ScanSource};
+use crate::storage::scan::ScanSource;
 use crate::storage::state_key::StateKey;
 
 /// Fields that a listing of objects steps over before it seeks to the next object. A step is cheap and most
@@ -299,13 +299,11 @@ impl Reader {
         } else {
             end_of_object(space, class, after).max(first.clone())
         };
-        let mut records = self.scan(start, first)?;
+        let mut records = self.scan_source().prefix(first).starting_at(start);
         let mut page: Vec<ObjectEntry> = Vec::new();
         let mut steps = 0;
         let mut bytes = 0;
-        while let Some((key, value)) = records.item() {
-            read_meter::count(key.len() + value.len());
-            read_meter::check()?;
+        while let Some((key, value)) = records.next_record()? {
             bytes += value.len();
             let (_, parsed) = StateKey::parse(key)
                 .ok_or_else(|| OdgmError::corrupt("a state key", "its form"))?;
@@ -321,21 +319,16 @@ impl Reader {
                         tag: head.tag,
                     });
                     steps = 0;
-                    records.advance();
                 }
                 StateKey::Field { object, .. } if steps == STEPS_BEFORE_SEEK => {
                     steps = 0;
-                    records.seek(&end_of_object(space, class, &object));
+                    records.seek(end_of_object(space, class, &object));
                 }
                 _ => {
                     steps += 1;
-                    records.advance();
                 }
             }
         }
-        records
-            .status()
-            .map_err(OdgmError::database("read the state"))?;
         Ok((page, false))
     }
 
@@ -348,35 +341,15 @@ impl Reader {
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, OdgmError> {
         read_meter::check()?;
-        let file_bytes = read_meter::file_bytes();
-        let value = match &self.source {
-            Source::Newest(group) => group.db().get(key),
-            Source::Snapshot { snapshot, .. } => snapshot
-                .view()
-                .get_pinned(key)
-                .map_err(OdgmError::database("read the state")),
-        }?;
-        // An absent key that passes a filter costs the block of the next record.
-        let block_bytes = || (read_meter::file_bytes() - file_bytes) as usize;
-        read_meter::count(LOOKUP_BYTES + value.as_deref().map_or_else(block_bytes, <[u8]>::len));
+        let value = self.scan_source().get_bytes(key)?;
+        read_meter::count(LOOKUP_BYTES + value.as_deref().map_or(0, <[u8]>::len));
         Ok(value)
-    }
-
-    /// The records from `start` to the last one whose key begins with `prefix`, which must end within an id or a field's name.
-    fn scan(&self, start: Vec<u8>, mut prefix: Vec<u8>) -> Result<Scan<'_>, OdgmError> {
-        read_meter::check()?;
-        read_meter::count(LOOKUP_BYTES);
-        prefix.push(u8::MAX); // behind all text
-        Ok(self.scan_source().scan_between(start..prefix))
     }
 
     pub(crate) fn scan_source(&self) -> ScanSource<'_> {
         match &self.source {
             Source::Newest(group) => group.db().newest(),
-            Source::Snapshot { snapshot, .. } => ScanSource {
-                db: snapshot.db(),
-                snapshot: Some(snapshot.view()),
-            },
+            Source::Snapshot { snapshot, .. } => snapshot.source(),
         }
     }
 }

@@ -87,7 +87,7 @@ async fn delete_state(
     let partitions = context.store.partitions.claimed_by(group);
     let deletion = tokio::task::spawn_blocking(move || {
         for deleted in partitions.into_iter().chain([group]) {
-            state.delete_prefix(KeySpace::group_prefix(deleted).to_vec())?;
+            state.delete_prefix(&KeySpace::group_prefix(deleted))?;
         }
         state.flush_through(state.sequence())
     });

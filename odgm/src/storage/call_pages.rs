@@ -1,7 +1,4 @@
-//! Pages of the inbox in the state database, for listings.
-
-use super::group_state::GroupState;
-use crate::error::OdgmError;
+//! Pages of records, for listings.
 
 /// Which records a page contains.
 #[derive(Debug, Clone, Copy)]
@@ -21,48 +18,6 @@ pub struct RecordPage<T> {
     pub items: Vec<(Vec<u8>, T)>,
     /// There are more after the last item.
     pub more: bool,
-}
-
-/// How many of the first items have up to `bytes_max` together. The first one counts even if it is larger.
-pub(crate) fn count_within<T>(
-    items: &[T],
-    bytes_max: usize,
-    mut size: impl FnMut(&T) -> Result<usize, OdgmError>,
-) -> Result<usize, OdgmError> {
-    let mut bytes = 0;
-    for (count, item) in items.iter().enumerate() {
-        bytes += size(item)?;
-        if bytes > bytes_max {
-            return Ok(count.max(1));
-        }
-    }
-    Ok(items.len())
-}
-
-impl GroupState {
-    pub(crate) fn record_page<T>(
-        &self,
-        prefix: &[u8],
-        range: PageRange<'_>,
-        parse: impl Fn(&[u8]) -> Result<T, OdgmError>,
-    ) -> Result<RecordPage<T>, OdgmError> {
-        let start = [prefix, range.after, &[0]].concat(); // the least key after the position
-        let mut stored = self.db.newest().scan(start, prefix.to_vec());
-        let mut items = Vec::new();
-        let mut bytes = 0;
-        while let Some((key, value)) = stored.item() {
-            if items.len() == range.items || (bytes >= range.bytes && !items.is_empty()) {
-                return Ok(RecordPage { items, more: true });
-            }
-            bytes += value.len();
-            items.push((key[prefix.len()..].to_vec(), parse(value)?));
-            stored.advance();
-        }
-        stored
-            .status()
-            .map_err(OdgmError::database("read the state"))?;
-        Ok(RecordPage { items, more: false })
-    }
 }
 
 #[cfg(test)]

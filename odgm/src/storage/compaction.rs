@@ -1,57 +1,69 @@
 //! Compacts parts of the state with many deleted keys. `RocksDB` removes deleted keys only when it merges files, which may not
 //! happen for a long time.
 //!
+//! - A mass deletion has ended, and has left deleted keys in a large part of the state. No read has to find them first.
 //! - Reads find ranges in which they step over many deleted keys, such as the beginning of a queue that an object keeps in its
 //!   fields.
 //! - If the disk has too little space, deletions must free some. The host accepts no new data then, so `RocksDB` would merge
 //!   nothing by itself.
 //! - A blob file is deleted only when none of its values is in use. If much of the blob files is garbage, the remaining values
 //!   must move to new ones.
+//!
+//! `RocksDB` can mark files with dense deletions itself. That is not used: message queues leave such deletions in every flushed
+//! file, and each would be merged down to the last level, although their readers skip them. It also misses the write buffer.
 
+use std::iter::from_fn;
+use std::mem::replace;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rocksdb::{BottommostLevelCompaction, CompactOptions};
+use rocksdb::properties::NUM_DELETES_ACTIVE_MEM_TABLE;
+use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile};
 use tokio_util::sync::CancellationToken;
 
+use super::dense_deletions::SKIPPED_KEYS_MAX;
 use super::expiry::Sweep;
-use super::state_db::StateDb;
+use super::state_db::{EXPIRING_FAMILY, StateDb};
 use crate::error::OdgmError;
 
 /// The pause after a compaction is this much longer than the compaction.
 const PAUSE_FACTOR: u32 = 4;
 /// Size of the blob files that one compaction rewrites.
 const MOVED_BLOB_BYTES_MAX: u64 = 1024 * 1024 * 1024;
-/// Interval at which the space of deleted data is freed while the disk has too little.
-const SHORTAGE_INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A mass deletion has ended when the number of deleted keys changes by less than this between two checks.
+const QUIET_DELETIONS_MAX: u64 = 100;
+/// The compaction after a mass deletion may rewrite all files. This bounds its cost for each deleted key.
+const RECORDS_PER_DELETION_MAX: u64 = 16;
+
+/// What the task remembers between its checks.
+struct Compactor {
+    sweep: Sweep,
+    blob_percent: Option<u64>,
+    /// The deleted keys at the last check.
+    deletions: u64,
+    /// The deleted keys that the last compaction could not remove, because snapshots needed them.
+    kept_deletions: u64,
+}
 
 /// Compacts the state until `stop` is cancelled.
 pub(crate) async fn run(state: Arc<StateDb>, stop: CancellationToken) {
-    let mut blob_percent = None;
-    let sweep = Arc::new(Mutex::new(Sweep::new()));
+    let compactor = Arc::new(Mutex::new(Compactor::new()));
     loop {
         tokio::select! {
             () = state.dense_deletions.found() => {}
-            () = tokio::time::sleep(SHORTAGE_INTERVAL) => {}
+            () = tokio::time::sleep(CHECK_INTERVAL) => {}
             () = stop.cancelled() => return,
         }
         let begun = Instant::now();
         let database = state.clone();
         let stopped = stop.clone();
-        let sweep = sweep.clone();
-        let work = move || -> Result<_, OdgmError> {
-            sweep.lock().step(&database, &stopped)?;
-            compact_due(&database, &stopped)?;
-            let percent = blob_percent_to_move(&database);
-            if percent != blob_percent {
-                collect_blobs(&database, percent)?;
-            }
-            Ok(percent)
-        };
+        let compactor = compactor.clone();
+        let work = move || compactor.lock().check(&database, &stopped);
         match tokio::task::spawn_blocking(work).await {
-            Ok(Ok(percent)) => blob_percent = percent,
+            Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, "cannot free the space of deleted data"),
             Err(error) => tracing::warn!(%error, "a compaction of the state has panicked"),
         }
@@ -60,45 +72,76 @@ pub(crate) async fn run(state: Arc<StateDb>, stop: CancellationToken) {
     }
 }
 
-fn compact_due(state: &StateDb, stop: &CancellationToken) -> Result<(), OdgmError> {
-    if let Some(range) = state.dense_deletions.take() {
-        compact(state, range);
+impl Compactor {
+    fn new() -> Self {
+        Self {
+            sweep: Sweep::new(),
+            blob_percent: None,
+            deletions: 0,
+            kept_deletions: 0,
+        }
     }
-    if state.disk.is_short() {
-        free_deleted(state, stop)
-    } else {
+
+    /// Runs the compactions that are due. Blocks.
+    fn check(&mut self, state: &StateDb, stop: &CancellationToken) -> Result<(), OdgmError> {
+        self.sweep.step(state, stop)?;
+        // Ranges that are reported meanwhile wait for the pause.
+        let ranges: Vec<_> = from_fn(|| state.dense_deletions.take()).collect();
+        for range in ranges.into_iter().take_while(|_| !stop.is_cancelled()) {
+            compact(state, range);
+        }
+        let (deletions, records) = count_deletions(state)?;
+        let is_quiet =
+            replace(&mut self.deletions, deletions).abs_diff(deletions) < QUIET_DELETIONS_MAX;
+        self.kept_deletions = self.kept_deletions.min(deletions);
+        let tolerated = SKIPPED_KEYS_MAX.max(records / RECORDS_PER_DELETION_MAX);
+        if state.disk.is_short() || (is_quiet && deletions > self.kept_deletions + tolerated) {
+            free_deleted(state, stop)?;
+            self.kept_deletions = count_deletions(state)?.0;
+        }
+        let percent = blob_percent_to_move(state);
+        if percent != self.blob_percent {
+            collect_blobs(state, percent)?;
+            self.blob_percent = percent;
+        }
         Ok(())
     }
+}
+
+/// The table files, without those of expiring records, which [`Sweep`] compacts.
+fn main_files(state: &StateDb) -> Result<Vec<LiveFile>, OdgmError> {
+    let files = state.db.live_files();
+    let mut files = files.map_err(OdgmError::database("list the files of the state"))?;
+    files.retain(|file| file.column_family_name != EXPIRING_FAMILY);
+    Ok(files)
+}
+
+/// The deleted keys in files and in the write buffer, and all records in files.
+fn count_deletions(state: &StateDb) -> Result<(u64, u64), OdgmError> {
+    let files = main_files(state)?;
+    let buffered = state.db.property_int_value(NUM_DELETES_ACTIVE_MEM_TABLE);
+    let deletions = files.iter().map(|file| file.num_deletions);
+    let deletions = deletions.chain(buffered.ok().flatten()).sum();
+    Ok((deletions, files.iter().map(|file| file.num_entries).sum()))
 }
 
 /// Frees the space of deleted data: merges the files with deletions into those with the data. Blocks.
 fn free_deleted(state: &StateDb, stop: &CancellationToken) -> Result<(), OdgmError> {
     state.flush_through(state.sequence())?;
-    let files = state
-        .db
-        .live_files()
-        .map_err(OdgmError::database("list the files of the state"))?;
-    let mut ends: Vec<&Vec<u8>> = files
-        .iter()
-        .filter_map(|file| file.end_key.as_ref())
-        .collect();
-    ends.sort_unstable();
-    let mut options = CompactOptions::default();
-    options.set_exclusive_manual_compaction(false);
-    for file in files.iter().filter(|file| file.num_deletions > 0) {
-        let mut start = file.start_key.as_ref();
-        let range = start..=file.end_key.as_ref();
-        // In steps of about one file, because the disk must have space for the result of each step.
-        for end in ends
-            .iter()
-            .copied()
-            .filter(|end| range.contains(&Some(*end)))
+    let mut files = main_files(state)?;
+    files.sort_unstable_by(|left, right| left.end_key.cmp(&right.end_key));
+    // In steps of about one file, because the disk must have space for the result of each step.
+    let mut start = vec![0];
+    for (done, file) in files.iter().enumerate() {
+        let end = file.end_key.clone().unwrap_or_default();
+        let range = replace(&mut start, [&end[..], &[0]].concat())..end;
+        let deletes_here =
+            |other: &LiveFile| other.num_deletions > 0 && other.start_key <= file.end_key;
+        if range.start <= range.end
+            && files[done..].iter().any(deletes_here)
+            && !stop.is_cancelled()
         {
-            if stop.is_cancelled() {
-                return Ok(());
-            }
-            state.db.compact_range_opt(start, Some(end), &options);
-            start = Some(end);
+            compact(state, range);
         }
     }
     Ok(())
@@ -161,7 +204,7 @@ mod tests {
     use crate::commit::Change;
     use crate::objects::field_range::FieldRange;
     use crate::objects::reader::Reader;
-    use crate::storage::dense_deletions::SKIPPED_KEYS_MAX;
+    use crate::storage::read_meter::skipped_keys;
     use crate::testing::{TestDataDir, applied, commit, id};
 
     #[test]
@@ -195,6 +238,38 @@ mod tests {
         assert_eq!(first, keys[deleted + 1]);
         compact(&dir.store.state, range.unwrap());
         assert_eq!(first_field(), (first, None));
+    }
+
+    #[test]
+    fn listing_steps_over_nothing_after_a_mass_deletion() {
+        // Too few keys in each partition for a scan to report them; or enough, and the deletion may still go on.
+        for (count, checks) in [(SKIPPED_KEYS_MAX / 2, 2), (SKIPPED_KEYS_MAX + 1, 1)] {
+            let dir = TestDataDir::new();
+            let state = &dir.store.state;
+            let groups = [1, 2, 3].map(|id| dir.group(id));
+            for group in &groups {
+                // Only the last partition's deletions stay in the write buffer.
+                state.flush_through(state.sequence()).unwrap();
+                let mut batch = rocksdb::WriteBatch::default();
+                for number in 0..count {
+                    batch.delete(group.space().head(1, &number.to_string()));
+                }
+                state.write(batch).unwrap();
+            }
+            let skipped = || {
+                let before = skipped_keys();
+                for group in &groups {
+                    Reader::snapshot(group).objects(1, "", "", 1).unwrap();
+                }
+                skipped_keys() - before
+            };
+            let mut compactor = Compactor::new();
+            for _ in 0..checks {
+                assert_eq!(skipped(), 3 * count);
+                compactor.check(state, &CancellationToken::new()).unwrap();
+            }
+            assert_eq!(skipped(), 0);
+        }
     }
 
     #[test]

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use rocksdb::ReadOptions;
 use self_cell::self_cell;
 
 use super::scan::ScanSource;
-use super::state_db::{StateDb, StateIterator};
+use super::state_db::StateDb;
 
 type Borrowed<'db> = rocksdb::Snapshot<'db>;
 
@@ -34,17 +33,7 @@ impl DatabaseSnapshot {
     pub(crate) fn source(&self) -> ScanSource<'_> {
         ScanSource {
             db: self.db(),
-            snapshot: Some(self.view()),
+            snapshot: Some(self.borrow_dependent()),
         }
-    }
-
-    /// An iterator over the records of the snapshot.
-    pub(crate) fn records(&self, options: ReadOptions) -> StateIterator<'_> {
-        self.view().raw_iterator_opt(options)
-    }
-
-    /// The database's own snapshot, for reads.
-    pub(crate) fn view(&self) -> &rocksdb::Snapshot<'_> {
-        self.borrow_dependent()
     }
 }

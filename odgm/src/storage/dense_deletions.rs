@@ -5,20 +5,27 @@ use std::ops::Range;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// If a [scan](super::scan) steps over more deleted keys, its range is compacted. This number costs it a few milliseconds.
-pub(crate) const SKIPPED_KEYS_MAX: u64 = 10_000;
+/// If a [scan](super::scan) steps over more deleted keys, its range is compacted. This number costs it half a
+/// millisecond, and a listing pays that for each partition.
+pub(crate) const SKIPPED_KEYS_MAX: u64 = 2_000;
+/// Further ranges are found again by later reads.
+const RANGES_MAX: usize = 256;
 
-/// The range that is to be compacted next. Others are found again by later reads.
+/// The ranges that are to be compacted next.
 #[derive(Default)]
 pub(crate) struct DenseDeletions {
-    range: Mutex<Option<Range<Vec<u8>>>>,
+    ranges: Mutex<Vec<Range<Vec<u8>>>>,
     found: Notify,
 }
 
 impl DenseDeletions {
     /// Lets `range` be compacted later.
     pub(crate) fn report(&self, range: Range<Vec<u8>>) {
-        *self.range.lock() = Some(range);
+        let mut ranges = self.ranges.lock();
+        // A repeated read reports the same keys again.
+        ranges.retain(|known| known.end <= range.start || range.end <= known.start);
+        ranges.truncate(RANGES_MAX - 1);
+        ranges.push(range);
         self.found.notify_one();
     }
 
@@ -28,6 +35,6 @@ impl DenseDeletions {
     }
 
     pub(crate) fn take(&self) -> Option<Range<Vec<u8>>> {
-        self.range.lock().take()
+        self.ranges.lock().pop()
     }
 }

@@ -61,9 +61,7 @@ fn new_replica_does_not_inherit_the_horizon_of_a_deleted_one() {
     let state = &dir.store.state;
     apply_timed(&dir.group(1), 1, 2 * HOUR, &[call("deleted")]);
     sweep(state);
-    state
-        .delete_prefix(KeySpace::group_prefix(1).to_vec())
-        .unwrap();
+    state.delete_prefix(&KeySpace::group_prefix(1)).unwrap();
     assert_eq!(on_disk(state.newest()), 0);
     apply_at(&dir.group(1), 1, &[call("replayed")]);
     state.flush_through(state.sequence()).unwrap();

@@ -20,7 +20,7 @@ use super::key_encoding::{last_number, prefix_end};
 use super::key_layout::KeySpace;
 use super::read_meter::read_within;
 use super::records::{AppliedRecord, GenerationRecord, LogPartitions, NumberRecord};
-use super::scan;
+use super::scan::decode;
 use super::state_db::StateDb;
 use super::usage_index::{UsageIndex, UsageTable};
 use crate::cluster::load_statistics::CommitRate;
@@ -129,7 +129,7 @@ impl GroupState {
 
     fn load_usage(&self) -> Result<(), OdgmError> {
         let stored = self.db.newest().prefix(self.space().class_usages_prefix());
-        let records = stored.map(|key, value| Ok((last_number(key)?, scan::decode(value)?)));
+        let records = stored.map(|key, value| Ok((last_number(key)?, decode(value)?)));
         self.usage.reset(records.collect::<Result<_, _>>()?);
         Ok(())
     }
@@ -315,7 +315,7 @@ impl GroupState {
         for &generation in &stored {
             // The pointer to the current generation is stored before the first one.
             if generation >= FIRST_GENERATION && is_unused(generation) {
-                self.db.delete_prefix(self.space_of(generation).prefix())?;
+                self.db.delete_prefix(&self.space_of(generation).prefix())?;
             }
         }
         Ok(stored.last().copied().unwrap_or(0))
@@ -362,18 +362,4 @@ fn checked(applied: Option<AppliedRecord>) -> Result<AppliedRecord, OdgmError> {
             format!("unknown cluster version {other}"),
         )),
     }
-}
-
-/// Reads and decodes a record. `what` names it in errors.
-pub(crate) fn get<R: Message + Default>(
-    db: &StateDb,
-    key: &[u8],
-    what: &str,
-) -> Result<Option<R>, OdgmError> {
-    db.get(key)?.map(|bytes| decode(&bytes, what)).transpose()
-}
-
-/// Decodes a record. `what` names it in errors.
-pub(crate) fn decode<R: Message + Default>(bytes: &[u8], what: &str) -> Result<R, OdgmError> {
-    R::decode(bytes).map_err(|error| OdgmError::corrupt(what, error))
 }

@@ -30,7 +30,7 @@
 //! Single bytes are hexadecimal, other numbers are big-endian `u64`. `object` is escaped text (see
 //! [`super::key_encoding`]); text at the end of a key is stored as it is.
 
-use super::key_encoding::{push_text, take_number};
+use super::key_encoding::push_text;
 
 /// Length of `group, generation, class`, the prefix that the state database's filters are built on.
 pub(crate) const STATE_PREFIX_BYTES: usize = 24;
@@ -281,11 +281,6 @@ impl KeySpace {
         self.group_record(LOG_PARTITIONS)
     }
 
-    /// The indexes of all classes.
-    pub(crate) fn indexes_prefix(self) -> Vec<u8> {
-        self.group_record(INDEXES)
-    }
-
     /// The indexes of a class.
     pub(crate) fn class_indexes(self, class: u64) -> Vec<u8> {
         self.group_record_of_class(INDEXES, class)
@@ -350,11 +345,6 @@ impl KeySpace {
 /// Whether a key or prefix is that of stored outcomes or events.
 pub(super) fn is_expiring(key: &[u8]) -> bool {
     key.get(STATE_PREFIX_BYTES - 8..STATE_PREFIX_BYTES) == Some(&EXPIRING_RECORDS.to_be_bytes())
-}
-
-/// The group of a state key.
-pub(crate) fn group_of_state_key(mut key: &[u8]) -> Option<u64> {
-    take_number(&mut key)
 }
 
 #[cfg(test)]

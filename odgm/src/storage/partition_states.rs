@@ -63,7 +63,7 @@ impl PartitionStates {
             let current: Option<GenerationRecord> = db.newest().get(&pointer)?;
             match current.and_then(|current| current.log) {
                 None => {} // a group
-                Some(NO_LOG) => db.delete_prefix(KeySpace::group_prefix(partition).to_vec())?,
+                Some(NO_LOG) => db.delete_prefix(&KeySpace::group_prefix(partition))?,
                 Some(log) => drop(claims.insert(partition, Claim::new(log))),
             }
         }

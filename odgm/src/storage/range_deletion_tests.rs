@@ -47,7 +47,7 @@ fn purge(group: &GroupState, class: u64) {
             ..PurgeClass::default()
         };
         write(group, |batch| {
-            crate::purge::put_purge(group, batch, &step).unwrap()
+            crate::purge::put_purge(group, batch, &step).unwrap();
         });
     }
 }

@@ -1,6 +1,6 @@
 //! Counts what each thread reads of objects, indexes and events, and stops reads that turn out large.
 //!
-//! The size of a value is unknown until the database has read it. So a host first tries a read with a limit, and repeats a
+//! The size of a value is unknown until the database has read it. So a background task first tries a read with a limit, and repeats a
 //! stopped one where it delays no other calls.
 
 use std::cell::Cell;
@@ -62,10 +62,7 @@ pub(crate) fn check() -> Result<(), OdgmError> {
     match LIMIT.get() {
         Limit::Unlimited => Ok(()),
         Limit::At(end) if bytes_read() <= end => Ok(()),
-        Limit::At(_) | Limit::Reached => {
-            LIMIT.set(Limit::Reached);
-            Err(OdgmError::ReadLimit)
-        }
+        Limit::At(_) | Limit::Reached => Err(stop()),
     }
 }
 
@@ -78,21 +75,17 @@ pub(super) fn bytes_left() -> Option<u64> {
     }
 }
 
-/// Notes that the database has stopped a read because of [`bytes_left`].
-pub(crate) fn stop() {
+/// Notes that a read was stopped at the limit, and returns its error.
+pub(super) fn stop() -> OdgmError {
     if LIMIT.get() != Limit::Unlimited {
         LIMIT.set(Limit::Reached);
     }
+    OdgmError::ReadLimit
 }
 
 /// The deleted keys that iterators of this thread have stepped over.
 pub(crate) fn skipped_keys() -> u64 {
     COUNTERS.with(|counters| counters.metric(PerfMetric::InternalDeleteSkippedCount))
-}
-
-/// Size of the blocks that this thread has read from files, before decompression.
-pub(crate) fn file_bytes() -> u64 {
-    COUNTERS.with(|counters| counters.metric(PerfMetric::BlockReadByte))
 }
 
 #[cfg(test)]

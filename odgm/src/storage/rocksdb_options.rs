@@ -16,7 +16,10 @@ use crate::error::OdgmError;
 /// table file.
 const LOG_WRITE_BUFFER_BYTES: usize = 48 * MIB;
 const STATE_WRITE_BUFFER_BYTES: usize = 24 * MIB;
-const STATE_BLOCK_BYTES: usize = 8 * 1024;
+/// A page of a query takes a few records from two blocks of each partition, and decompresses those that are not cached.
+const STATE_BLOCK_BYTES: usize = 4 * 1024;
+/// A search within a block decodes up to this many keys, half of the default.
+const KEYS_PER_RESTART: i32 = 8;
 /// The beginning of a key, up to the byte that names the kind of a partition's record.
 const RECORD_KIND_BYTES: usize = STATE_PREFIX_BYTES + 1;
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
@@ -114,6 +117,7 @@ impl SharedOptions {
         let mut table = BlockBasedOptions::default();
         table.set_block_cache(&self.cache);
         table.set_block_size(STATE_BLOCK_BYTES);
+        table.set_block_restart_interval(KEYS_PER_RESTART);
         table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
         // Partitioned index and filters: as single blocks, those of a full file would exceed a shard of the
         // cache, and would be read from the disk for every key.

@@ -18,16 +18,16 @@
 use std::any::type_name;
 use std::iter::from_fn;
 use std::mem::take;
-use std::ops::{Deref, Range};
+use std::ops::Range;
 
 use prost::Message;
-use rocksdb::{DBPinnableSlice, ErrorKind, ReadOptions, Snapshot};
+use rocksdb::{DBPinnableSlice, DBRawIterator, ErrorKind, ReadOptions, Snapshot};
 
 use super::dense_deletions::SKIPPED_KEYS_MAX;
 use super::key_encoding::{last_number, prefix_end};
 use super::key_layout::STATE_PREFIX_BYTES;
 use super::read_meter::{self, SKIPPED_KEY_BYTES, skipped_keys};
-use super::state_db::{StateDb, StateIterator, scan_through};
+use super::state_db::StateDb;
 use crate::error::OdgmError;
 
 /// Sorts after all keys of the state.
@@ -39,6 +39,24 @@ pub(crate) type RawRecord<'r> = (&'r [u8], &'r [u8]);
 /// Decodes a record. An error names its type.
 pub(crate) fn decode<R: Message + Default>(bytes: &[u8]) -> Result<R, OdgmError> {
     R::decode(bytes).map_err(|error| OdgmError::corrupt(type_name::<R>(), error))
+}
+
+/// The state that a scan reads.
+#[derive(Clone, Copy)]
+pub(crate) struct ScanSource<'db> {
+    pub(crate) db: &'db StateDb,
+    /// `None` for the newest state.
+    pub(crate) snapshot: Option<&'db Snapshot<'db>>,
+}
+
+impl StateDb {
+    /// For scans of the newest state.
+    pub(crate) fn newest(&self) -> ScanSource<'_> {
+        ScanSource {
+            db: self,
+            snapshot: None,
+        }
+    }
 }
 
 impl<'db> ScanSource<'db> {
@@ -82,7 +100,8 @@ impl<'db> ScanSource<'db> {
             is_reversed: false,
             fills_cache: true,
             cursor: None,
-            is_sought: false,
+            sought: None,
+            skipped_keys: 0,
         }
     }
 }
@@ -93,11 +112,13 @@ pub(crate) struct Records<'db> {
     range: Range<Vec<u8>>,
     is_reversed: bool,
     fills_cache: bool,
-    cursor: Option<Scan<'db>>,
-    is_sought: bool,
+    cursor: Option<DBRawIterator<'db>>,
+    /// The argument of a [`Self::seek`] since the last record.
+    sought: Option<Vec<u8>>,
+    skipped_keys: u64,
 }
 
-impl Records<'_> {
+impl<'db> Records<'db> {
     /// Leaves out the keys below `key`.
     pub(crate) fn starting_at(mut self, key: Vec<u8>) -> Self {
         self.range.start = take(&mut self.range.start).max(key);
@@ -123,13 +144,7 @@ impl Records<'_> {
 
     /// Lets a forward scan continue with the first record from `key` on.
     pub(crate) fn seek(&mut self, key: Vec<u8>) {
-        match &mut self.cursor {
-            Some(cursor) => {
-                cursor.seek(&key);
-                self.is_sought = true;
-            }
-            None => self.range.start = key,
-        }
+        self.sought = Some(key);
     }
 
     /// The next key and value, without a copy.
@@ -138,32 +153,50 @@ impl Records<'_> {
         if self.range.is_empty() {
             return Ok(None);
         }
-        if let Some(cursor) = &mut self.cursor
-            && !take(&mut self.is_sought)
-            && cursor.valid()
-        {
-            cursor.advance();
+        let is_first = self.cursor.is_none();
+        let cursor = self.cursor.take().unwrap_or_else(|| self.open());
+        let cursor = self.cursor.insert(cursor);
+        let skipped_before = skipped_keys();
+        match self.sought.take() {
+            Some(key) => cursor.seek(key),
+            None if is_first && self.is_reversed => cursor.seek_to_last(),
+            None if is_first => cursor.seek(&self.range.start),
+            None if !cursor.valid() => {}
+            None if self.is_reversed => cursor.prev(),
+            None => cursor.next(),
         }
-        let cursor = self.cursor.get_or_insert_with(|| {
-            let Range { start, end } = self.range.clone();
-            let mut options = ReadOptions::default();
-            let class = start.get(..STATE_PREFIX_BYTES);
-            options.set_total_order_seek(
-                self.is_reversed || class.is_none_or(|class| !end.starts_with(class)),
-            );
-            options.set_iterate_range(start..end);
-            options.fill_cache(self.fills_cache);
-            self.source
-                .scan_range(options, self.range.clone(), self.is_reversed)
-        });
-        let Some((key, value)) = cursor.records.item() else {
-            cursor
-                .status()
-                .map_err(OdgmError::database("read the state"))?;
-            return Ok(None);
-        };
-        read_meter::count(key.len() + value.len());
-        Ok(Some((key, value)))
+        let skipped = skipped_keys() - skipped_before;
+        self.skipped_keys += skipped;
+        read_meter::count((skipped * SKIPPED_KEY_BYTES) as usize);
+        if let Some((key, value)) = cursor.item() {
+            read_meter::count(key.len() + value.len());
+            return Ok(Some((key, value)));
+        }
+        match cursor.status() {
+            Ok(()) => Ok(None),
+            Err(error) if error.kind() == ErrorKind::Incomplete => Err(read_meter::stop()),
+            Err(error) => Err(OdgmError::database("read the state")(error)),
+        }
+    }
+
+    fn open(&self) -> DBRawIterator<'db> {
+        let ScanSource { db, snapshot } = self.source;
+        let Range { start, end } = &self.range;
+        let mut options = ReadOptions::default();
+        // The filters exclude files without the class of the first key. They do not support the reverse order.
+        let class = start.get(..STATE_PREFIX_BYTES);
+        let is_one_class = class.is_some_and(|class| end.starts_with(class));
+        options.set_total_order_seek(self.is_reversed || !is_one_class);
+        options.set_iterate_range(self.range.clone());
+        options.fill_cache(self.fills_cache);
+        if let Some(snapshot) = snapshot {
+            options.set_snapshot(snapshot);
+        }
+        if let Some(bytes) = read_meter::bytes_left() {
+            // Twice, because this also counts the value that a deletion hides. 0 would mean no limit.
+            options.set_max_skippable_internal_keys(2 * (bytes / SKIPPED_KEY_BYTES + 1));
+        }
+        db.db.raw_iterator_cf_opt(db.family_of(start), options)
     }
 
     /// What `read` makes of each key and value. Stop at the first error: one of the database repeats.
@@ -207,132 +240,20 @@ impl Records<'_> {
     }
 }
 
-/// To be removed, with `scan*` and `StateDb::records`: use [`Records`]. It has no `DerefMut`, so each move is counted.
-pub(crate) struct Scan<'db> {
-    db: &'db StateDb,
-    records: StateIterator<'db>,
-    range: Range<Vec<u8>>,
-    is_reversed: bool,
-    skipped_keys: u64,
-}
-
-/// The state that a scan reads.
-#[derive(Clone, Copy)]
-pub(crate) struct ScanSource<'db> {
-    pub(crate) db: &'db StateDb,
-    /// `None` for the newest state.
-    pub(crate) snapshot: Option<&'db Snapshot<'db>>,
-}
-
-impl StateDb {
-    /// For scans of the newest state.
-    pub(crate) fn newest(&self) -> ScanSource<'_> {
-        ScanSource {
-            db: self,
-            snapshot: None,
-        }
-    }
-}
-
-impl<'db> ScanSource<'db> {
-    /// The records from `start` to the last one whose key begins with `prefix`, which must contain a class number.
-    pub(crate) fn scan(self, start: Vec<u8>, prefix: Vec<u8>) -> Scan<'db> {
-        let end = prefix_end(prefix.clone()).unwrap_or_default();
-        self.scan_range(scan_through(prefix), start..end, false)
-    }
-
-    /// The records of a range within one class number. Records behind it are not read.
-    pub(crate) fn scan_between(self, range: Range<Vec<u8>>) -> Scan<'db> {
-        let mut options = ReadOptions::default();
-        options.set_prefix_same_as_start(true);
-        options.set_iterate_upper_bound(range.end.clone());
-        self.scan_range(options, range, false)
-    }
-
-    /// The records of `range`, from the last one if `is_reversed`. `options` must end the iterator at the end of the range.
-    pub(crate) fn scan_range(
-        self,
-        mut options: ReadOptions,
-        range: Range<Vec<u8>>,
-        is_reversed: bool,
-    ) -> Scan<'db> {
-        if let Some(bytes) = read_meter::bytes_left() {
-            // Twice, because this also counts the value that a deletion hides. 0 would mean no limit.
-            options.set_max_skippable_internal_keys(2 * (bytes / SKIPPED_KEY_BYTES + 1));
-        }
-        let family = self.db.family_of(&range.start);
-        let records = match self.snapshot {
-            Some(snapshot) => snapshot.raw_iterator_cf_opt(family, options),
-            None => self.db.db.raw_iterator_cf_opt(family, options),
-        };
-        let mut scan = Scan {
-            db: self.db,
-            records,
-            range,
-            is_reversed,
-            skipped_keys: 0,
-        };
-        let before = skipped_keys();
-        if is_reversed {
-            scan.records.seek_to_last();
-        } else {
-            scan.records.seek(&scan.range.start);
-        }
-        scan.count_since(before);
-        scan
-    }
-}
-
-impl Scan<'_> {
-    /// Moves to the next record in the order of the scan.
-    pub(crate) fn advance(&mut self) {
-        let before = skipped_keys();
-        if self.is_reversed {
-            self.records.prev();
-        } else {
-            self.records.next();
-        }
-        self.count_since(before);
-    }
-
-    /// Moves forward to the first record from `key` on.
-    pub(crate) fn seek(&mut self, key: &[u8]) {
-        let before = skipped_keys();
-        self.records.seek(key);
-        self.count_since(before);
-    }
-
-    fn count_since(&mut self, skipped_before: u64) {
-        let skipped = skipped_keys() - skipped_before;
-        self.skipped_keys += skipped;
-        read_meter::count((skipped * SKIPPED_KEY_BYTES) as usize);
-        let is_stopped = |error: rocksdb::Error| error.kind() == ErrorKind::Incomplete;
-        if !self.records.valid() && self.records.status().is_err_and(is_stopped) {
-            read_meter::stop();
-            self.skipped_keys = 0; // The position is lost. The repetition of the read finds the range to compact.
-        }
-    }
-}
-
-impl<'db> Deref for Scan<'db> {
-    type Target = StateIterator<'db>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.records
-    }
-}
-
-impl Drop for Scan<'_> {
+impl Drop for Records<'_> {
     fn drop(&mut self) {
-        if self.skipped_keys <= SKIPPED_KEYS_MAX {
-            return;
+        // A scan that was stopped has lost its position. Its repetition finds the range to compact.
+        if let Some(cursor) = &self.cursor
+            && self.skipped_keys > SKIPPED_KEYS_MAX
+            && cursor.status().is_ok()
+        {
+            let mut passed = take(&mut self.range);
+            match cursor.key() {
+                Some(key) if self.is_reversed => passed.start = key.to_vec(),
+                Some(key) => passed.end = key.to_vec(),
+                None => {}
+            }
+            self.source.db.dense_deletions.report(passed);
         }
-        let mut passed = take(&mut self.range);
-        match self.records.key() {
-            Some(key) if self.is_reversed => passed.start = key.to_vec(),
-            Some(key) => passed.end = key.to_vec(),
-            None => {}
-        }
-        self.db.dense_deletions.report(passed);
     }
 }

@@ -18,7 +18,7 @@ use crate::objects::reader::Reader;
 use crate::state_machine::CommittedState as _;
 use crate::testing::{TestDataDir, applied, commit, id};
 
-const DELETED: u64 = 3 * SKIPPED_KEYS_MAX;
+const DELETED: u64 = 15 * SKIPPED_KEYS_MAX;
 
 /// Leaves deleted keys that begin with `prefix`.
 fn delete_keys(group: &GroupState, prefix: &[u8], count: u64) {

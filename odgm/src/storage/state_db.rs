@@ -13,7 +13,7 @@ use rocksdb::properties::CUR_SIZE_ALL_MEM_TABLES;
 use rocksdb::statistics::Ticker;
 use rocksdb::{
     ColumnFamily, DB, DBPinnableSlice, DEFAULT_COLUMN_FAMILY_NAME, ErrorKind, FlushOptions,
-    IngestExternalFileOptions, Options, ReadOptions, SstFileWriter, WriteBatch, WriteOptions,
+    IngestExternalFileOptions, Options, SstFileWriter, WriteBatch, WriteOptions,
 };
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
@@ -31,8 +31,6 @@ use super::usage_index::UsageTable;
 use crate::error::OdgmError;
 use crate::objects::cache::ObjectCache;
 
-/// An iterator over the state database.
-pub(crate) type StateIterator<'db> = rocksdb::DBRawIterator<'db>;
 /// Above this size, a copy of a batch costs more than handing the tasks of the thread to another one.
 const COPIED_BATCH_BYTES_MAX: usize = 256 * 1024;
 
@@ -207,14 +205,7 @@ impl StateDb {
 
     /// The value of a key.
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, OdgmError> {
-        self.db
-            .get_pinned(key)
-            .map_err(OdgmError::database("read the state"))
-    }
-
-    /// An iterator over the newest state.
-    pub(crate) fn records(&self, options: ReadOptions) -> StateIterator<'_> {
-        self.db.raw_iterator_opt(options)
+        self.newest().get_bytes(key)
     }
 
     /// Reads of blocks since the database was opened.
@@ -269,11 +260,11 @@ impl StateDb {
 
     /// Deletes all keys that begin with `prefix`. Only for ranges that are no longer read: an old replica
     /// generation, a destroyed replica.
-    pub(crate) fn delete_prefix(&self, prefix: Vec<u8>) -> Result<(), OdgmError> {
-        let Some(end) = prefix_end(prefix.clone()) else {
+    pub(crate) fn delete_prefix(&self, prefix: &[u8]) -> Result<(), OdgmError> {
+        let Some(end) = prefix_end(prefix.to_vec()) else {
             return Ok(());
         };
-        self.delete_range(&prefix, &end)
+        self.delete_range(prefix, &end)
     }
 
     /// The same for a range of whole generations or groups.
@@ -296,24 +287,6 @@ impl StateDb {
     pub(crate) fn groups(&self) -> Result<Vec<u64>, OdgmError> {
         self.newest().numbers_after(&[])
     }
-}
-
-/// Options for a scan that ends after the last key that begins with `prefix`. The prefix must contain a class
-/// number, so that the filters apply.
-pub(crate) fn scan_through(prefix: Vec<u8>) -> ReadOptions {
-    let mut options = ReadOptions::default();
-    options.set_prefix_same_as_start(true);
-    if let Some(end) = prefix_end(prefix) {
-        options.set_iterate_upper_bound(end);
-    }
-    options
-}
-
-/// Options for a scan over several classes or groups, which the prefix filters must not cut short.
-pub(crate) fn total_order() -> ReadOptions {
-    let mut options = ReadOptions::default();
-    options.set_total_order_seek(true);
-    options
 }
 
 /// Makes an empty directory.

@@ -227,7 +227,7 @@ impl Group {
         &self.raft
     }
 
-    pub(crate) fn log(&self) -> &GroupLog {
+    pub(super) fn log(&self) -> &GroupLog {
         &self.log
     }
 

@@ -68,7 +68,7 @@ struct IdleSince {
 pub struct AwakeGuard(Arc<Hibernation>);
 
 impl AwakeGuard {
-    pub(crate) fn new(hibernation: &Arc<Hibernation>) -> Self {
+    pub(super) fn new(hibernation: &Arc<Hibernation>) -> Self {
         hibernation.users.fetch_add(1, Ordering::SeqCst);
         hibernation.wake();
         Self(hibernation.clone())

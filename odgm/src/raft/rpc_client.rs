@@ -95,7 +95,7 @@ impl RpcClient {
     }
 
     /// Sends a request. If it cannot be sent, the reply is [`Body::Refused`].
-    pub(crate) fn request(self: &Arc<Self>, to: Destination, body: Body) -> PendingRequest {
+    pub(super) fn request(self: &Arc<Self>, to: Destination, body: Body) -> PendingRequest {
         let number = self.next_number();
         let (sender, reply) = oneshot::channel();
         self.pending.lock().insert(number, sender);
@@ -133,7 +133,7 @@ impl RpcClient {
     }
 
     /// Hands a reply to the request with this number, unless the request was dropped.
-    pub(crate) fn complete(&self, number: u64, reply: Body) {
+    pub(super) fn complete(&self, number: u64, reply: Body) {
         let sender = self.pending.lock().remove(&number);
         if let Some(sender) = sender {
             let _ = sender.send(reply);

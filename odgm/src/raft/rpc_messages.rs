@@ -192,6 +192,7 @@ pub(super) struct Heartbeat {
 
 /// Reply to [`Append`].
 #[derive(Clone, PartialEq, Message)]
+#[allow(clippy::struct_excessive_bools, reason = "a protobuf message")]
 pub(super) struct Appended {
     /// All entries are durable.
     #[prost(bool, tag = "1")]

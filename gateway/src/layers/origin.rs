@@ -160,6 +160,8 @@ fn other_origin(detail: &str) -> ApiError {
 
 #[cfg(test)]
 mod tests {
+    use axum::extract::Request;
+
     #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::config::allowed_hosts::AllowedHosts;

@@ -160,9 +160,9 @@ fn other_origin(detail: &str) -> ApiError {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use axum::extract::Request;
 
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::config::allowed_hosts::AllowedHosts;
 

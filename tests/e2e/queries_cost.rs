@@ -83,11 +83,11 @@ async fn check_costs(server: &Server, class: &Class, logs: u64) {
         let expected: Vec<_> = (20..20 + PAGE).map(|n| format!("o{n}")).collect();
         assert_eq!((ids, next.is_some()), (expected, true));
     };
-    // the first row of each partition, and the next one for each object
+    // the first row of each partition, and the next one for each object; the rows have the versions
     let cost = Cost {
         requests: logs,
         rows: PARTITIONS + logs * PAGE,
-        objects: logs * PAGE,
+        objects: 0,
     };
     costs(server, cost, first_page).await;
 

@@ -10,8 +10,9 @@ use rocksdb::WriteBatch;
 
 use super::keys::row_key;
 use super::records::{
-    BuildIndex, ClassIndexes, DefineIndexes, IndexChange, IndexOperation, StoredIndex,
+    BuildIndex, ClassIndexes, DefineIndexes, IndexChange, IndexOperation, StoredIndex, row_value,
 };
+use super::rows::row_tag;
 use super::values::IndexValues;
 use crate::commit::INCARNATION_POSITION_BITS;
 use crate::error::OdgmError;
@@ -96,14 +97,14 @@ fn build_index(
     };
     let mut values = IndexValues::new([&index.definition]);
     for object in &build.objects {
-        let Some(head) = state.head(class, object)? else {
+        let Some(record) = state.object(class, object)? else {
             continue;
         };
-        values.read(state, class, object, head)?;
+        values.read(state, class, object, record.head)?;
         let rows = space.index_rows_prefix(class, index.number);
         batch.put(
             row_key(rows, &values.row(&index.definition), object),
-            object,
+            row_value(object, row_tag(&record)),
         );
     }
     index.is_built |= build.is_last;

@@ -1,6 +1,7 @@
 //! Queries: pages and counts of the objects in several partitions, from one snapshot of the database.
 //!
-//! [`super::query_rows`] merges the rows of the partitions. A page reads only the objects that it returns, and a count reads none.
+//! [`super::query_rows`] merges the rows of the partitions. A page reads an object only for its fields, or if its row has no
+//! version. A count reads none.
 
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use oprc_types::wire::{Condition, Field, ObjectEntry, QueryMatch, QueryObjects};
 
 use super::keys::{field_of, meets_condition};
 use super::query_rows::RowMerge;
+use super::records::parse_row_value;
 use crate::commit::Head;
 use crate::error::OdgmError;
 use crate::objects::reader::Reader;
@@ -73,14 +75,28 @@ impl QueryReader {
         };
         let value_bytes_max = PAGE_BYTES_MAX.min(self.partitions.len() * QUERY_VALUES_BYTES_MAX);
         let mut page = Vec::new();
-        let mut value_bytes = 0;
+        let (mut value_bytes, mut objects_read) = (0, 0);
         while page.len() < items
             && value_bytes < value_bytes_max
             && let Some(row) = rows.first()
         {
             let reader = &self.partitions[row.partition];
-            let id = std::str::from_utf8(&row.object)
-                .map_err(|error| OdgmError::corrupt("an index row", error))?;
+            let (id, tag) = parse_row_value(&row.object)
+                .ok_or_else(|| OdgmError::corrupt("an index row", "its value"))?;
+            let found = |tag| QueryMatch {
+                object: ObjectEntry {
+                    id: id.to_owned(),
+                    tag,
+                },
+                position: Bytes::copy_from_slice(&row.position),
+                ..QueryMatch::default()
+            };
+            if let Some(tag) = tag.filter(|_| query.fields.is_empty()) {
+                page.push(found(tag));
+                rows.advance()?;
+                continue;
+            }
+            objects_read += 1;
             let object =
                 ObjectId::parse(id).map_err(|error| OdgmError::corrupt("an index row", error))?;
             let reader = reader.clone().pin(class, &object)?;
@@ -95,20 +111,13 @@ impl QueryReader {
                 rows.advance()?;
                 continue;
             }
-            let mut found = QueryMatch {
-                object: ObjectEntry {
-                    id: id.to_owned(),
-                    tag: head.tag,
-                },
-                position: Bytes::copy_from_slice(&row.position),
-                ..QueryMatch::default()
-            };
+            let mut found = found(head.tag);
             value_bytes +=
                 reader.add_fields(&mut found, class, &object, &head, &query.fields, is_expired)?;
             page.push(found);
             rows.advance()?;
         }
-        self.record(&rows, page.len());
+        self.record(&rows, objects_read);
         Ok(Some((page, rows.first().is_some())))
     }
 

@@ -27,7 +27,7 @@ const SCAN_PREFIX: &[u8] = &[0];
 pub(super) struct Row {
     /// The row's key without its prefix, inverted if the index is read from its end. So positions ascend in the result.
     pub(super) position: Vec<u8>,
-    /// The id of the object.
+    /// The row's value, which names the object.
     pub(super) object: Vec<u8>,
     /// The place of the row's partition among the readers of the merge.
     pub(super) partition: usize,

@@ -1,6 +1,7 @@
 //! The indexes of a class in a partition.
 
 use oprc_types::catalog::Index;
+use oprc_types::wire::Tag;
 
 /// The indexes that a partition has for a class. Absent if it has none.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -68,4 +69,18 @@ pub(crate) struct BuildIndex {
     /// The class has no objects after these.
     #[prost(bool, tag = "3")]
     pub(crate) is_last: bool,
+}
+
+/// The value of a row: the id of its object, and then a zero and its version if the row has that. Ids contain no zero.
+pub(crate) fn row_value(object: &str, tag: Option<Tag>) -> Vec<u8> {
+    let tag = tag.map(|tag| [&[0], &*prost::Message::encode_to_vec(&tag)].concat());
+    [object.as_bytes(), &tag.unwrap_or_default()].concat()
+}
+
+/// Reads a [`row_value`]. `None` if it is damaged.
+pub(super) fn parse_row_value(value: &[u8]) -> Option<(&str, Option<Tag>)> {
+    let mut parts = value.splitn(2, |byte| *byte == 0);
+    let object = std::str::from_utf8(parts.next()?).ok()?;
+    let tag = parts.next().map(prost::Message::decode).transpose().ok()?;
+    Some((object, tag))
 }

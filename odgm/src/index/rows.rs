@@ -6,6 +6,7 @@ use super::records::{ClassIndexes, StoredIndex};
 use super::values::IndexValues;
 use crate::commit::{Change, Commit, Head};
 use crate::error::OdgmError;
+use crate::objects::record::{ObjectRecord, TIME_PREFIX};
 use crate::state_machine::committed_state::CommittedState;
 use crate::state_machine::state_write::StateWrite;
 
@@ -43,7 +44,15 @@ pub(crate) fn write_index_rows<'a>(
     let keeps_fields =
         before.map(|head| head.field_generation) == after.map(|head| head.field_generation);
     let indexes = state.indexes(class)?;
-    let touched = touched_indexes(&indexes, keeps_fields, &commit.writes);
+    if indexes.items.is_empty() {
+        return Ok(());
+    }
+    let stored = state.object(class, object)?;
+    let kept = stored.as_ref().filter(|_| keeps_fields);
+    let record = after.and_then(|head| ObjectRecord::small(head, kept, &commit.writes));
+    let tag = record.as_ref().and_then(row_tag);
+    let has_same_tag = tag == stored.as_ref().and_then(row_tag);
+    let touched = touched_indexes(&indexes, keeps_fields && has_same_tag, &commit.writes);
     if touched.is_empty() {
         return Ok(());
     }
@@ -62,17 +71,25 @@ pub(crate) fn write_index_rows<'a>(
     for index in touched {
         let old = before.map(|_| old.row(&index.definition));
         let new = after.map(|_| new.row(&index.definition));
-        if old != new {
+        if old != new || !has_same_tag {
             writes.push(StateWrite::IndexRow {
                 class,
                 index: index.number,
                 object,
                 old,
                 new,
+                tag,
             });
         }
     }
     Ok(())
+}
+
+/// The version that the rows of an object contain, so that a page of a query need not read the object. Each commit then writes
+/// all its rows, so large objects have none. Nor have objects with fields that expire, which a query must check.
+pub(super) fn row_tag(record: &ObjectRecord) -> Option<Tag> {
+    let has_times = record.fields().any(|(key, _)| key.starts_with(TIME_PREFIX));
+    (record.is_small() && !has_times).then_some(record.head.tag)
 }
 
 /// Estimates the bytes that [`write_index_rows`] reads, parses and writes for a write that is not proposed yet, besides those in

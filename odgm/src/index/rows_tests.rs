@@ -110,6 +110,8 @@ fn check(model: &Model) {
                 let value = fields.iter().find(|(key, _)| key == field.key());
                 push_field(&mut values, field, value.map(|(_, value)| value.as_bytes()));
             }
+            let tag = model.row_tags[&(index.number, object.clone())];
+            assert!(tag.is_none_or(|tag| tag == model.tag(&object)));
             expected.push((index.number, values, object));
         }
     }
@@ -159,6 +161,27 @@ fn commits_of_one_entry_see_the_rows_of_earlier_ones() {
     model.apply_together(&[commits[0].clone(), commits[4].clone()], 5);
     assert_eq!(model.index_rows.len(), 4);
     check(&model);
+}
+
+#[test]
+fn rows_have_the_version_only_of_a_small_object_without_times() {
+    let mut model = indexed();
+    let (time, large) = (crate::time_record("x", None).key, "x".repeat(5_000));
+    let steps = [
+        ("x", Some("1"), true),
+        ("z", Some("1"), true),
+        (&time, Some("12345678"), false),
+        (&time, None, true),
+        ("z", Some(&large), false),
+    ];
+    for (index, (key, value, has_tag)) in (1..).zip(steps) {
+        model.apply(
+            &[commit("a", model.tag("a"), Change::Merge, &[(key, value)])],
+            index,
+        );
+        let expected = has_tag.then(|| model.tag("a"));
+        assert_eq!(Vec::from_iter(model.row_tags.values()), [&expected; 2]);
+    }
 }
 
 #[test]

@@ -10,28 +10,29 @@ use oprc_types::wire::{Field, FieldWrite};
 
 use super::field_range::FieldRange;
 use super::reader::Reader;
+use super::record::TIME_PREFIX;
 use crate::commit::Head;
 use crate::error::OdgmError;
-
-/// The key of a record begins with this. The key of its field follows.
-const PREFIX: &str = "\u{1}";
 
 /// The write that sets when a field expires, in milliseconds since the Unix epoch. `None` removes the time.
 pub fn time_record(key: &str, at_ms: Option<u64>) -> FieldWrite {
     FieldWrite {
-        key: format!("{PREFIX}{key}"),
+        key: format!("{TIME_PREFIX}{key}"),
         value: at_ms.map(|at_ms| Bytes::copy_from_slice(&at_ms.to_be_bytes())),
     }
 }
 
 /// Whether a stored key is that of a time, and not of a field.
 pub fn is_time_record(key: &str) -> bool {
-    key.starts_with(PREFIX)
+    key.starts_with(TIME_PREFIX)
 }
 
 /// The key of the field and its time, if `record` is a time.
 pub(crate) fn parse_time_record(record: &Field) -> Option<(&str, u64)> {
-    Some((record.key.strip_prefix(PREFIX)?, parse_time(&record.value)?))
+    Some((
+        record.key.strip_prefix(TIME_PREFIX)?,
+        parse_time(&record.value)?,
+    ))
 }
 
 fn parse_time(value: &[u8]) -> Option<u64> {
@@ -53,10 +54,10 @@ impl Reader {
         // Each read of a field asks for its time, so the usual case builds no key.
         if let Some(record) = self.small(class, object, head)? {
             let mut times = record.fields().filter(|(key, _)| is_time_record(key));
-            let time = times.find(|(stored, _)| stored[PREFIX.len()..] == *key);
+            let time = times.find(|(stored, _)| stored[TIME_PREFIX.len()..] == *key);
             return Ok(time.and_then(|(_, value)| parse_time(value)));
         }
-        let record = self.value(class, object, head, &[PREFIX, key].concat())?;
+        let record = self.value(class, object, head, &[TIME_PREFIX, key].concat())?;
         Ok(record.as_deref().and_then(parse_time))
     }
 
@@ -82,7 +83,7 @@ impl Reader {
         head: &Head,
     ) -> Result<Vec<(String, u64)>, OdgmError> {
         let all = FieldRange {
-            prefix: PREFIX,
+            prefix: TIME_PREFIX,
             ..FieldRange::first(usize::MAX, usize::MAX)
         };
         let (records, _) = self.records(class, object, head, all)?;
@@ -130,7 +131,7 @@ impl Reader {
         page: impl Fn(&str) -> Result<(Vec<Field>, bool), E>,
     ) -> Result<(Vec<Field>, bool), E> {
         let any_time = FieldRange {
-            prefix: PREFIX,
+            prefix: TIME_PREFIX,
             ..FieldRange::first(1, 0)
         };
         if self.records(class, object, head, any_time)?.0.is_empty() {

@@ -22,6 +22,8 @@ use crate::storage::scan::decode;
 /// An object becomes large when [`Head::bytes`] or its record exceeds this. Each commit writes a small object as a whole, so
 /// this bounds the cost of a small change. This number is part of the log's meaning.
 pub(crate) const SMALL_BYTES_MAX: usize = 4 * 1024;
+/// The hidden field with the time at which a field expires has this before the key of that field.
+pub(crate) const TIME_PREFIX: &str = "\u{1}";
 /// Field 4 of Protocol Buffers, with a length.
 const FIELDS_TAG: u8 = 0x22;
 /// The tag and the length before the fields.

@@ -22,6 +22,8 @@ pub(crate) enum StateWrite<'a> {
         object: &'a str,
         old: Option<Vec<u8>>,
         new: Option<Vec<u8>>,
+        /// The version in the new row, if it has one.
+        tag: Option<Tag>,
     },
     SetClassRevision {
         class: u64,

@@ -54,6 +54,8 @@ pub(crate) struct Model {
     pub(crate) indexes: Arc<ClassIndexes>,
     /// Index, values and object.
     pub(crate) index_rows: BTreeSet<(u64, Vec<u8>, String)>,
+    /// The version in the last row of each index and object.
+    pub(crate) row_tags: BTreeMap<(u64, String), Option<Tag>>,
 }
 
 impl ObjectLocks for Model {
@@ -143,8 +145,8 @@ impl StoredCalls {
     }
 
     /// Stores a write that concerns outcomes, and ignores others.
-    fn store(&mut self, write: StateWrite<'_>) {
-        match write {
+    fn store(&mut self, write: &StateWrite<'_>) {
+        match *write {
             StateWrite::StoreOutcome {
                 class,
                 object,
@@ -208,8 +210,10 @@ impl Model {
                     object,
                     old,
                     new,
+                    tag,
                     ..
                 } => {
+                    self.row_tags.insert((index, object.to_owned()), tag);
                     let row = |values| (index, values, object.to_owned());
                     assert!(old.is_none_or(|old| self.index_rows.remove(&row(old))));
                     assert!(new.is_none_or(|new| self.index_rows.insert(row(new))));
@@ -218,7 +222,7 @@ impl Model {
                     self.revisions.insert(class, revision);
                 }
                 StateWrite::AddUsage { class, change } => self.add_usage(class, change),
-                outcome => self.calls.store(outcome),
+                outcome => self.calls.store(&outcome),
             }
         }
     }

@@ -13,7 +13,7 @@ use crate::commit::StoredOutcome;
 use crate::error::OdgmError;
 use crate::idempotency::read_outcome;
 use crate::index::keys::row_key;
-use crate::index::records::ClassIndexes;
+use crate::index::records::{ClassIndexes, row_value};
 use crate::locks::put_lock;
 use crate::objects::record::ObjectRecord;
 use crate::state_machine::{ClassUsage, CommittedState, StateWrite};
@@ -39,13 +39,14 @@ pub(crate) fn put_writes(state: &GroupState, batch: &mut WriteBatch, writes: &[S
                 object,
                 ref old,
                 ref new,
+                tag,
             } => {
                 let key = |values| row_key(space.index_rows_prefix(class, index), values, object);
-                if let Some(old) = old {
+                if let Some(old) = old.as_ref().filter(|_| old != new) {
                     batch.delete(key(old));
                 }
                 if let Some(new) = new {
-                    batch.put(key(new), object);
+                    batch.put(key(new), row_value(object, tag));
                 }
             }
             StateWrite::SetClassRevision { class, revision } => {

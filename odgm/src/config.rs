@@ -39,8 +39,8 @@ pub struct OdgmConfig {
     /// Replicas of each partition of the default grid, if there are enough hosts. Only the founder's value
     /// counts.
     pub replicas: u32,
-    /// Number of partitions of the default grid. It is fixed when the cluster is founded, and a host with another number does not
-    /// start. `None` accepts that of the cluster, and founds one with the default.
+    /// Number of partitions of the default grid. It is fixed when the cluster is founded, and a host with another number logs a
+    /// warning. `None` accepts that of the cluster, and founds one with the default.
     pub partitions: Option<u32>,
     /// Number of logs that the partitions of the default grid share at first. Only the founder's value counts.
     pub logs: u32,

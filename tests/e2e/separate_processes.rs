@@ -107,15 +107,11 @@ fn hosts_are_their_own_gateways() {
             let args: Vec<_> = args.chain(server.secret().args()).collect();
             Process::spawn("second host", &args, &dir.with_extension("log"))
         };
-        let mut refused = start(32);
-        assert!(!refused.ended(PATIENCE).await.success());
-        assert!(
-            refused.log().contains("was created with 16"),
-            "{}",
-            refused.log()
-        );
-
-        let _second = start(16);
+        let second = start(32);
+        eventually("the host warns of its number of partitions", || async {
+            second.log().contains("was created with 16").then_some(())
+        })
+        .await;
         let http = Http::to(port);
         eventually("the second host knows the class", || async {
             (http.get(class.path()).try_send().await.ok()?.status == 200).then_some(())

@@ -26,7 +26,7 @@ pub(crate) struct ClusterArgs {
     pub(crate) zone: String,
     /// Partitions of the shared grid; at most this many hosts can share its calls [default: 16]
     ///
-    /// The number is fixed when the cluster is created. A host that is given another number does not start.
+    /// The number is fixed when the cluster is created. A host that is given another number logs a warning.
     #[arg(long, env = "OPRC_PARTITIONS", value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=i64::from(GRID_PARTITIONS_MAX)))]
     pub(crate) partitions: Option<u32>,
     /// Time after which the replicas of an unreachable host are replaced

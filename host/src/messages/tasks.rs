@@ -125,7 +125,7 @@ impl Attempt<'_> {
                 .await
             {
                 Err(refusal) if matches!(refusal.kind(), Code::Overloaded | Code::DiskFull) => {
-                    sleep(REFUSED_PAUSE).await
+                    sleep(REFUSED_PAUSE).await;
                 }
                 result => return result,
             }

@@ -188,12 +188,12 @@ impl RunOutcome {
         run: TurnTransaction,
         result: Result<CallOutput, Problem>,
     ) -> Self {
-        let Some(replay) = run.workflow else {
+        let Some(workflow) = run.workflow else {
             return Self::of_method(class, request, call, run, result);
         };
         let (snapshot, mut changes) = (run.snapshot, run.changes);
         let builder = WriteSetBuilder::new(&class.class, &snapshot, call.source);
-        let planned = replay
+        let planned = workflow
             .finish(class.class.id, result)
             .and_then(|(end, messages)| {
                 for message in messages {

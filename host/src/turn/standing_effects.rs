@@ -36,9 +36,7 @@ pub(super) fn with_effects(
 
 /// The problem of a run of which something is committed.
 pub(super) fn after_commit(mut problem: Problem) -> Problem {
-    problem
-        .detail
-        .truncate(problem.detail.trim_end_matches(NOTHING_WRITTEN).len());
+    problem.detail = problem.detail.trim_end_matches(NOTHING_WRITTEN).into();
     problem
 }
 

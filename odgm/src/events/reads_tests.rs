@@ -80,11 +80,8 @@ fn each_commit_has_an_event_that_survives_a_crash() {
         &[("k", Some("w")), ("n", Some("1")), ("gone", Option::None)],
     );
     let second = applied(&group, 2, merge);
-    let third = applied(
-        &group,
-        3,
-        commit("a", second, Change::Merge, &[("n", Option::None)]),
-    );
+    let removal = commit("a", second, Change::Merge, &[("n", Option::None)]);
+    let third = applied(&group, 3, removal);
     let fourth = applied(
         &group,
         4,

@@ -21,6 +21,8 @@ pub(crate) mod stored_tests;
 pub(crate) use self::apply::{
     RetainedOutcomes, expire_outcomes, is_under_client_key, outcome_usage, store_outcome,
 };
+#[cfg(test)]
+pub(crate) use self::records::Bucket;
 pub use self::records::ListedOutcome;
-pub(crate) use self::records::{Bucket, OutcomeWrite, StoredOutcomeRecord};
+pub(crate) use self::records::{OutcomeWrite, StoredOutcomeRecord};
 pub(crate) use self::stored::{put_outcomes, read_outcome};

@@ -313,18 +313,14 @@ impl Bootstrap {
         Ok(())
     }
 
-    /// Fails if this host was given another number of partitions than its cluster has.
-    fn check_partitions(&self) -> Result<(), OdgmError> {
+    /// Warns if this host was given another number of partitions than its cluster has. It is a member by now, so it goes on.
+    fn check_partitions(&self) {
         let founded = self.catalog.view().founding.map(|it| it.partitions);
-        let Some((own, founded)) = self.config.partitions.zip(founded).filter(|(a, b)| a != b)
-        else {
-            return Ok(());
-        };
-        let detail = format!(
-            "this host has --partitions {own}, but its cluster was created with {founded}, which cannot change; omit the flag"
-        );
-        // Not a conflict, which would revoke the start that the catalog has just recorded.
-        Err(OdgmError::Catalog(Problem::new(Code::Invalid, detail)))
+        if let Some((own, founded)) = self.config.partitions.zip(founded).filter(|(a, b)| a != b) {
+            tracing::warn!(
+                "--partitions {own} has no effect: the cluster was created with {founded}, which cannot change"
+            );
+        }
     }
 
     /// Adds this host to the catalog, and waits until the local copy shows it.
@@ -342,7 +338,8 @@ impl Bootstrap {
                 Ok(revision) => {
                     let deadline = Instant::now() + CATALOG;
                     if self.catalog.wait_for_revision(revision, deadline).await {
-                        return self.check_partitions();
+                        self.check_partitions();
+                        return Ok(());
                     }
                     log.log("this host has not received the catalog yet".into());
                 }

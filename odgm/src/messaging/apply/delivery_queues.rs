@@ -78,7 +78,7 @@ pub(super) fn put_ready(
     messages.put(keys::READY_MESSAGE.at(key), ready);
     messages.wakeups.ready = true;
     messages.update(ready.job.clone(), |job: &mut JobRecord| {
-        job.ready = Some(key)
+        job.ready = Some(key);
     })?;
     Ok(key)
 }

@@ -115,7 +115,7 @@ fn task_streams_for_two_minutes_while_its_object_serves_and_is_deployed() {
         let mut answer = begin(&chat, &model).await;
 
         let sent = tokio::sync::watch::Sender::new(Vec::new());
-        let send = async {
+        let stream = async {
             let mut ticks = interval(BURST_INTERVAL);
             for n in 0..TOKENS {
                 if n.is_multiple_of(BURST_TOKENS) {
@@ -136,7 +136,7 @@ fn task_streams_for_two_minutes_while_its_object_serves_and_is_deployed() {
             Listener::open(&elsewhere).await.read_answer().await;
         };
         // All this ends before the model's response does, and so while the task runs.
-        let ((), (), arrivals) = tokio::join!(send, meanwhile, early.read_answer());
+        let ((), (), arrivals) = tokio::join!(stream, meanwhile, early.read_answer());
         answer.finish().await;
         assert_eq!(
             saga::notes(&chat, 2).await,

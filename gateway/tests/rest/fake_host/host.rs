@@ -298,6 +298,7 @@ impl FakeHost {
         }
     }
 
+    #[allow(clippy::too_many_lines, reason = "one arm for each operation")]
     async fn answer(&self, op: Op) -> Result<Answer, Problem> {
         let revision = || Revision {
             revision: self.view.lock().unwrap().revision,

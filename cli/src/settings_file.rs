@@ -304,7 +304,7 @@ mod tests {
         for (file, part) in [
             ("lisen = \"x\"", "lisen"),
             ("[upp]\nlisten = \"x\"", "[upp]"),
-            ("[up]\nzone = \"x\"", "up.zone"),
+            ("[up]\nserver = \"x\"", "up.server"),
             ("config = \"other.toml\"", "config"),
             ("listen = [\"a\", \"b\"]", "one value"),
             ("listen = 1979-05-27", "a text"),

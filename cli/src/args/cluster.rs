@@ -19,18 +19,24 @@ pub(crate) struct ClusterArgs {
     #[arg(long, env = "OPRC_BOOTSTRAP_EXPECT", value_name = "HOSTS", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) bootstrap_expect: Option<u32>,
     /// Replicas of each partition of the shared grid; takes effect when the cluster is created
-    #[arg(long, env = "OPRC_REPLICAS", value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=7))]
+    #[arg(long, env = "OPRC_REPLICAS", value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=7), hide_short_help = true)]
     pub(crate) replicas: u32,
     /// Failure zone of this host; replicas of a partition are placed in different zones
-    #[arg(long, env = "OPRC_ZONE", value_name = "ZONE", default_value = "")]
+    #[arg(
+        long,
+        env = "OPRC_ZONE",
+        value_name = "ZONE",
+        default_value = "",
+        hide_short_help = true
+    )]
     pub(crate) zone: String,
     /// Partitions of the shared grid; at most this many hosts can share its calls [default: 16]
     ///
     /// The number is fixed when the cluster is created. A host that is given another number logs a warning.
-    #[arg(long, env = "OPRC_PARTITIONS", value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=i64::from(GRID_PARTITIONS_MAX)))]
+    #[arg(long, env = "OPRC_PARTITIONS", value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=i64::from(GRID_PARTITIONS_MAX)), hide_short_help = true)]
     pub(crate) partitions: Option<u32>,
     /// Time after which the replicas of an unreachable host are replaced
-    #[arg(long, env = "OPRC_REPLACE_AFTER", value_name = "DURATION", default_value = "5m", value_parser = duration::parse)]
+    #[arg(long, env = "OPRC_REPLACE_AFTER", value_name = "DURATION", default_value = "5m", value_parser = duration::parse, hide_short_help = true)]
     pub(crate) replace_after: Duration,
     /// Time in which the replicas of each partition are compared once, if the partition has changed
     #[arg(long, env = "OPRC_VERIFY_INTERVAL", value_name = "DURATION", default_value = "1d", value_parser = duration::parse, hide_short_help = true)]

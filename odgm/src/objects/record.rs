@@ -17,7 +17,6 @@ use prost::Message as _;
 use crate::commit::Head;
 use crate::error::OdgmError;
 use crate::storage::damaged_value::stored_value;
-use crate::storage::scan::decode;
 
 /// An object becomes large when [`Head::bytes`] or its record exceeds this. Each commit writes a small object as a whole, so
 /// this bounds the cost of a small change. This number is part of the log's meaning.
@@ -69,7 +68,8 @@ impl ObjectRecord {
 
     /// Reads a stored record. Fails if it is damaged.
     pub(crate) fn decode(stored: &[u8]) -> Result<Self, OdgmError> {
-        let record = Self::new(decode(stored)?, Bytes::copy_from_slice(stored));
+        let head = Head::decode(stored).map_err(|error| OdgmError::corrupt("an object", error))?;
+        let record = Self::new(head, Bytes::copy_from_slice(stored));
         let mut rest = record.packed().unwrap_or_default();
         while !rest.is_empty() {
             take_field(&mut rest).ok_or_else(|| OdgmError::corrupt("an object", "its fields"))?;

@@ -247,6 +247,16 @@ mod tests {
             let dir = TestDataDir::new();
             let state = &dir.store.state;
             let groups = [1, 2, 3].map(|id| dir.group(id));
+            // The database drops a deletion at once if it hides nothing.
+            let mut batch = rocksdb::WriteBatch::default();
+            for group in &groups {
+                // As in a real partition, the search for groups finds a record before the deleted ones.
+                batch.put(group.space().class_revision(1), []);
+                for number in 0..count {
+                    batch.put(group.space().head(1, &number.to_string()), []);
+                }
+            }
+            state.write(batch).unwrap();
             for group in &groups {
                 // Only the last partition's deletions stay in the write buffer.
                 state.flush_through(state.sequence()).unwrap();

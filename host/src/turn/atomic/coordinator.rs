@@ -116,6 +116,12 @@ impl TransactionScope {
             };
             objects.extend(local.take_objects()?);
         }
+        // A split can have moved the method's own partition to another log before one of its calls.
+        let own = &snapshot.location.partition;
+        let mut snapshots = objects.iter().map(|locked| &locked.snapshot);
+        if !snapshots.all(|other| own.can_commit_with(&other.location.partition)) {
+            return Ok(run_again(snapshot));
+        }
         match participant_turns(snapshot, &write_set, objects, has_failed) {
             // Each partition may still be within the limits. They must not depend on which partitions share a log.
             Err(problem) if is_cross_partition && problem.kind() == Code::WriteLimit => {

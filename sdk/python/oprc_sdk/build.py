@@ -64,6 +64,8 @@ _MODULES = {
     "wasi:http/outgoing-handler@0.2.1": "http_handler",
     "wasi:http/types@0.2.1": "http_types",
 }
+# The server accepts no larger component.
+_COMPONENT_BYTES_MAX = 64 << 20
 
 
 def _package_text(name: str) -> str:
@@ -186,6 +188,9 @@ def _componentize(folder: Path, world: list[str | Path]) -> bytes:
         with suppress(OSError):
             cache.parent.mkdir(parents=True, exist_ok=True)
             _replace(cache, library.read_bytes())
+        done = run()
+    # The first build with a package compiles it, which leaves garbage in the snapshot. The next one finds its bytecode.
+    if done.returncode == 0 and output.stat().st_size > _COMPONENT_BYTES_MAX:
         done = run()
     if done.returncode != 0:
         sys.exit(failure_message(done.stderr))

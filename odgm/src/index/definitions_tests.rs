@@ -467,3 +467,13 @@ fn changed_index_is_replaced_and_others_are_kept() {
     define(&group, 8, 6, &[by_y]);
     assert_eq!((group.indexes(1).unwrap().items.len(), all_rows()), (0, 0));
 }
+
+/// Otherwise replicas would decide on a commit by what they happen to have cached.
+#[test]
+fn definition_raises_the_revision_also_if_it_was_cached() {
+    let dir = TestDataDir::new();
+    let group = dir.group(1);
+    assert_eq!(group.class_revision(1).unwrap(), 0);
+    define(&group, 1, 7, &[index("by-status", &["status"])]);
+    assert_eq!(group.class_revision(1).unwrap(), 7);
+}

@@ -160,9 +160,9 @@ impl CachedState {
         self.number.store(NEXT_STATE.fetch_add(1, SeqCst), SeqCst);
     }
 
-    /// Removes the indexes, before an entry is written that changes them.
+    /// Removes the small records, before an entry is written that changes indexes, and with them the revision of their class.
     pub(crate) fn stage_index_change(&self) {
-        self.begin_write().indexes.clear();
+        *self.begin_write() = CachedRecords::default();
     }
 
     /// Makes the staged objects valid, after their entry was written.

@@ -180,7 +180,7 @@ fn rows_have_the_version_only_of_a_small_object_without_times() {
             index,
         );
         let expected = has_tag.then(|| model.tag("a"));
-        assert_eq!(Vec::from_iter(model.row_tags.values()), [&expected; 2]);
+        assert_eq!(model.row_tags.values().collect::<Vec<_>>(), [&expected; 2]);
     }
 }
 

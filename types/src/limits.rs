@@ -339,7 +339,7 @@ pub const TASKS_MAX: LimitSetting = LimitSetting {
 };
 /// Size of one piece of a task's output, and of a signal; more is `payload-too-large`.
 pub const OUTPUT_PIECE_BYTES_MAX: usize = 64 * KIB;
-/// Steps of a workflow, all of which each of its turns replays; one more is `write-limit`.
+/// Maximum number of steps in a workflow. Each turn replays them all. A further step fails with `write-limit`.
 pub const WORKFLOW_STEPS_MAX: usize = 2_000;
 /// Size of the steps, results and signals of a workflow. Beyond it, a further step or signal is `write-limit`.
 pub const WORKFLOW_BYTES_MAX: u64 = 8 * MIB_U64;

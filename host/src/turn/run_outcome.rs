@@ -121,7 +121,7 @@ impl RunOutcome {
             turn.filter(|_| has_effects)
                 .map(|turn| turn.journal.effects().read())
         };
-        // A replay does not know who has called.
+        // A replay has no record of its caller, so it counts as an external call.
         let is_from_outside = call.invoke.is_from_outside || state.is_replay();
         let explain = |problem| match standing() {
             Some(effects) => with_effects(problem, &effects, is_from_outside),

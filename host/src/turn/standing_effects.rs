@@ -34,7 +34,7 @@ pub(super) fn with_effects(
     problem
 }
 
-/// The problem of a run of which something is committed.
+/// Adjusts the error of a run that has already committed some effects.
 pub(super) fn after_commit(mut problem: Problem) -> Problem {
     problem.detail = problem.detail.trim_end_matches(NOTHING_WRITTEN).into();
     problem

@@ -233,7 +233,7 @@ impl KeySpace {
         key
     }
 
-    /// The events of an entry, of which the last one has the number `seq`.
+    /// The key of the events of one log entry. `seq` is the sequence number of its last event.
     pub(crate) fn event(self, seq: u64) -> Vec<u8> {
         self.expiring_record(EVENT, seq)
     }

@@ -25,7 +25,7 @@ const TOKENS: usize = 5_000;
 const BURST_TOKENS: usize = 10;
 /// Two minutes for all tokens.
 const BURST_INTERVAL: Duration = Duration::from_millis(240);
-/// What a host logs if it has waited for tasks in vain.
+/// The log message of a host whose wait for running tasks timed out.
 const GAVE_UP: &str = "unfinished tasks will run again";
 
 /// A WebSocket of an object.

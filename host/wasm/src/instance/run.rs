@@ -243,7 +243,7 @@ fn name_request(mut problem: Problem, request: &OpenRequest, call: &CallContext)
     ))
 }
 
-/// Whether a run has spent its `wall_ms` on a request that may change something. Another run would send it again in vain.
+/// Whether a run exceeded `wall_ms` during an HTTP request with side effects. A retry would repeat the request.
 pub fn is_slow_request(problem: &Problem) -> bool {
     problem.kind() == Code::WallLimit && problem.counts_as_attempt
 }

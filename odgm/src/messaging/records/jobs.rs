@@ -93,7 +93,7 @@ pub struct StepEnd {
     pub outcome: Option<Outcome>,
 }
 
-/// What a turn of a workflow has done, and what the workflow waits for now.
+/// The progress of a workflow in one turn, and the condition that resumes it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Suspension {
     /// The number of the class that has run. The sender of the message may not have known it.

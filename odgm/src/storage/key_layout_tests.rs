@@ -232,6 +232,14 @@ fn invalid_keys_are_rejected() {
     assert_eq!(StateKey::parse(&longer), None);
 }
 
+#[test]
+fn kind_in_the_wrong_column_family_is_rejected() {
+    for (class, kind) in [(EXPIRING_RECORDS, CATALOG), (GROUP_RECORDS, EVENT)] {
+        let key = [&class.to_be_bytes()[..], &[kind], &[0; 8]].concat();
+        assert_eq!(StateKey::parse_record(&key), None);
+    }
+}
+
 /// Keys of a snapshot from another host.
 mod fuzz_tests {
     use super::*;

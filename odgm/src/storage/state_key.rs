@@ -61,7 +61,8 @@ impl StateKey {
     pub(crate) fn parse_record(mut key: &[u8]) -> Option<StateKey> {
         let rest = &mut key;
         let parsed = match take_number(rest)? {
-            GROUP_RECORDS | EXPIRING_RECORDS => Self::parse_group_record(rest)?,
+            GROUP_RECORDS => Self::parse_group_record(rest)?,
+            EXPIRING_RECORDS => Self::parse_expiring_record(rest)?,
             class => Self::parse_object_record(class, rest)?,
         };
         rest.is_empty().then_some(parsed)
@@ -74,17 +75,9 @@ impl StateKey {
                 object: take_text(rest)?,
                 field_generation: take_number(rest)?,
             },
-            STORED_OUTCOME => Self::StoredOutcome {
-                class: take_number(rest)?,
-                object: take_text(rest)?,
-                invocation: take_rest(rest)?,
-            },
             OUTCOME_EXPIRY => Self::OutcomeExpiry {
                 at_ms: take_number(rest)?,
                 class: take_number(rest)?,
-            },
-            EVENT => Self::Event {
-                seq: take_number(rest)?,
             },
             CATALOG => Self::Catalog {
                 name: std::mem::take(rest).to_vec(),
@@ -95,6 +88,20 @@ impl StateKey {
             },
             QUARANTINE => Self::Quarantine,
             INSTALLED_SNAPSHOT => Self::InstalledSnapshot,
+            _ => return None,
+        })
+    }
+
+    fn parse_expiring_record(rest: &mut &[u8]) -> Option<Self> {
+        Some(match take_byte(rest)? {
+            STORED_OUTCOME => Self::StoredOutcome {
+                class: take_number(rest)?,
+                object: take_text(rest)?,
+                invocation: take_rest(rest)?,
+            },
+            EVENT => Self::Event {
+                seq: take_number(rest)?,
+            },
             _ => return None,
         })
     }

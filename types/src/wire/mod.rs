@@ -17,6 +17,7 @@ mod empty;
 mod envelope;
 mod events;
 mod guest_logs;
+mod health;
 mod host_to_host;
 mod http;
 mod invocations;
@@ -63,6 +64,7 @@ pub use events::{
     ReadEvents,
 };
 pub use guest_logs::{LogLine, LogPage, LogStream, ReadLogs};
+pub use health::{ConditionKind, Health, HealthCondition, Severity};
 pub use host_to_host::{
     BootstrapVote, Deliver, Delivered, Greeting, LeaveGroup, PeerOperation, PeerRequest,
     PeerResponse, PeerResult, Propose, Proposed,

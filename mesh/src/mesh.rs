@@ -19,6 +19,7 @@ use crate::node::reachability_logging;
 use crate::node::request_server::RequestServer;
 use crate::operation_handler::OperationHandler;
 use crate::peer_network::{DatagramReceiver, PeerNetwork, Priority};
+use crate::transport::connection::{Connection, SimulatedSession};
 use crate::transport::key_expressions::{Route, alive_key};
 use crate::transport::send_queue::QueueLoad;
 use crate::transport::session::MeshSession;
@@ -59,7 +60,33 @@ impl Mesh {
     /// # Errors
     /// [`MeshError::Setting`], [`MeshError::Endpoint`], [`MeshError::Open`] or [`MeshError::Declare`].
     pub async fn open(config: MeshConfig) -> Result<Self, MeshError> {
-        let node = MeshNode::join(&config).await?;
+        let has_network = !config.listen.is_empty()
+            || !config.connect.is_empty()
+            || config.zenoh_config.is_some();
+        let session = if has_network {
+            Some(Connection::Zenoh(Box::new(
+                MeshSession::open(&config).await?,
+            )))
+        } else {
+            None
+        };
+        Self::start(config, session).await
+    }
+
+    /// Joins the network of a simulator, as the host `node` or as a client.
+    pub async fn simulated(
+        node: Option<NodeId>,
+        session: Box<dyn SimulatedSession>,
+    ) -> Result<Self, MeshError> {
+        let config = MeshConfig {
+            node,
+            ..MeshConfig::default()
+        };
+        Self::start(config, Some(Connection::Simulated(session))).await
+    }
+
+    async fn start(config: MeshConfig, session: Option<Connection>) -> Result<Self, MeshError> {
+        let node = MeshNode::new(config.node, session);
         if let Some(session) = &node.session {
             node.receive_replies(session).await?;
             directory_updates::start(&node, session).await?;
@@ -223,7 +250,7 @@ impl Mesh {
 
     /// The session; `None` for a process without a network connection.
     pub(crate) fn session(&self) -> Option<&MeshSession> {
-        self.node.session.as_ref()
+        self.node.zenoh()
     }
 
     /// Reads the catalog and the known leaders from `node`. Returns false if it did not answer, belongs to another
@@ -254,7 +281,7 @@ impl Mesh {
         }
         self.node.handler.write().take();
         self.node.datagram_receiver.write().take();
-        if let Some(session) = &self.node.session {
+        if let Some(session) = self.session() {
             session.close().await;
         }
     }

@@ -202,7 +202,7 @@ impl From<OdgmError> for String {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, OdgmError> {
-    let result = tokio::task::spawn_blocking(work).await;
+    let result = oprc_system::spawn_blocking(work).await;
     result.map_err(|error| OdgmError::Database {
         operation: "finish work on the storage",
         source: error.into(),

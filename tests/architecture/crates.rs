@@ -14,16 +14,27 @@ use crate::source_files::{is_in_workspace, with_extension};
 /// Each crate of the workspace with the crates of the workspace that it may use.
 const LAYERS: &[(&str, &[&str])] = &[
     ("oprc-types", &[]),
+    ("oprc-system", &[]),
     ("oprc-tls", &[]),
     ("oprc-test-runner", &[]),
     ("oprc-bare-handler", &[]),
     ("oprc-telemetry", &["oprc-types"]),
-    ("oprc-mesh", &["oprc-types", "oprc-telemetry"]),
-    ("oprc-odgm", &["oprc-types", "oprc-telemetry", "oprc-mesh"]),
-    ("oprc-wasm", &["oprc-types", "oprc-tls", "oprc-telemetry"]),
+    (
+        "oprc-mesh",
+        &["oprc-system", "oprc-types", "oprc-telemetry"],
+    ),
+    (
+        "oprc-odgm",
+        &["oprc-system", "oprc-types", "oprc-telemetry", "oprc-mesh"],
+    ),
+    (
+        "oprc-wasm",
+        &["oprc-system", "oprc-types", "oprc-tls", "oprc-telemetry"],
+    ),
     (
         "oprc-host",
         &[
+            "oprc-system",
             "oprc-types",
             "oprc-wasm",
             "oprc-telemetry",

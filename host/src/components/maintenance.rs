@@ -97,7 +97,7 @@ pub(crate) async fn expire_instances(odgm: Arc<Odgm>, runtime: Runtime) {
             runtime.take_expired_instances(Instant::now(), |class| is_deployed(&view, class));
         if !expired.is_empty() {
             // a panic must not end later expiries
-            let _ = tokio::task::spawn_blocking(move || drop(expired)).await;
+            let _ = oprc_system::spawn_blocking(move || drop(expired)).await;
         }
     }
 }

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use oprc_odgm::{OdgmError, Partition, QueryReader};
+use oprc_system::spawn_blocking;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::wire::{QueryCount, QueryObjects, QueryPage};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
 use super::checks::{class_number, known_class, page_limit};

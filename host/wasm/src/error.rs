@@ -57,7 +57,7 @@ pub(crate) fn internal(detail: impl Into<String>) -> Problem {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
-    let result = tokio::task::spawn_blocking(work).await;
+    let result = oprc_system::spawn_blocking(work).await;
     result.map_err(|error| internal(format!("work on a component failed: {error}")))?
 }
 

@@ -4,27 +4,25 @@
 //! only says that Zenoh has seen the process; [`failure_detector`](super::failure_detector) then checks whether
 //! it answers.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::runtime::Handle;
-use zenoh::sample::{Sample, SampleKind};
 
 use super::failure_detector::{FailureDetector, repair_half_open_links};
 use super::mesh_node::{MeshNode, connection_lost};
 use super::peer_processes::{LivenessChange, PeerProcesses};
 use crate::error::MeshError;
 use crate::routing::peer_routes::PeerRoute;
+use crate::transport::connection::Connection;
 use crate::transport::half_open_links::HalfOpenLinkDetector;
 use crate::transport::key_expressions::{
     ALIVE_TOKENS, CATALOG_ANNOUNCEMENTS, LEADER_ANNOUNCEMENTS, ROUTER_ALIVE_TOKENS,
     ROUTER_CATALOG_ANNOUNCEMENTS, ROUTER_LEADER_ANNOUNCEMENTS, inbox_in_key, node_in_key,
     parse_router_alive_key,
 };
-use crate::transport::session::{Declaration, MeshSession};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{LeaderAnnouncement, Revision};
 
@@ -34,7 +32,7 @@ use oprc_types::wire::{LeaderAnnouncement, Revision};
 const LAST_REPLIES_WAIT: Duration = Duration::from_millis(300);
 
 /// Subscribes to announcements and liveliness tokens.
-pub(crate) async fn start(node: &Arc<MeshNode>, session: &MeshSession) -> Result<(), MeshError> {
+pub(crate) async fn start(node: &Arc<MeshNode>, session: &Connection) -> Result<(), MeshError> {
     let processes = Arc::<Mutex<PeerProcesses>>::default();
     for key in [LEADER_ANNOUNCEMENTS, ROUTER_LEADER_ANNOUNCEMENTS] {
         let node = Arc::downgrade(node);
@@ -67,8 +65,12 @@ pub(crate) async fn start(node: &Arc<MeshNode>, session: &MeshSession) -> Result
             runtime: Handle::current(),
             processes: processes.clone(),
         };
-        watch.subscribe(session, tokens).await?;
+        let changed = move |key: &str, is_present| watch.token_changed(key, is_present);
+        session.watch_tokens(tokens, Arc::new(changed)).await?;
     }
+    let Some(session) = session.zenoh() else {
+        return Ok(());
+    };
     let detector = HalfOpenLinkDetector::start(session).await?;
     let repair = repair_half_open_links(Arc::downgrade(node), detector);
     node.tasks
@@ -77,7 +79,6 @@ pub(crate) async fn start(node: &Arc<MeshNode>, session: &MeshSession) -> Result
 }
 
 /// Reacts to liveliness tokens.
-#[derive(Clone)]
 struct TokenWatch {
     node: Weak<MeshNode>,
     runtime: Handle,
@@ -85,41 +86,7 @@ struct TokenWatch {
 }
 
 impl TokenWatch {
-    async fn subscribe(self, session: &MeshSession, tokens: &'static str) -> Result<(), MeshError> {
-        let present = Arc::<Mutex<BTreeSet<String>>>::default();
-        let declare = move |session: zenoh::Session| {
-            let watch = self.clone();
-            let present = present.clone();
-            // a new session reports its tokens again, but not the removal of those that the old one had
-            for key in std::mem::take(&mut *present.lock()) {
-                watch.token_changed(&key, SampleKind::Delete);
-            }
-            let receive = move |sample: Sample| {
-                let key = sample.key_expr().as_str();
-                match sample.kind() {
-                    SampleKind::Put => present.lock().insert(key.to_owned()),
-                    SampleKind::Delete => present.lock().remove(key),
-                };
-                watch.token_changed(key, sample.kind());
-            };
-            Box::pin(async move {
-                let liveliness = session.liveliness();
-                let subscriber = liveliness
-                    .declare_subscriber(tokens)
-                    .history(true)
-                    .callback(receive)
-                    .await;
-                let subscriber = subscriber.map_err(|source| MeshError::Declare {
-                    key: tokens.into(),
-                    source,
-                })?;
-                Ok(Box::new(subscriber) as Declaration)
-            }) as futures::future::BoxFuture<'static, _>
-        };
-        session.declare(Box::new(declare)).await
-    }
-
-    fn token_changed(&self, key: &str, kind: SampleKind) {
+    fn token_changed(&self, key: &str, is_present: bool) {
         let Some(own) = self.node.upgrade() else {
             return;
         };
@@ -127,16 +94,17 @@ impl TokenWatch {
             return;
         };
         if Some(node) == own.id {
-            if inbox != own.inbox && kind == SampleKind::Put {
+            if inbox != own.inbox && is_present {
                 *own.route_to_same_id.write() = Some(route);
             }
             return;
         }
-        tracing::debug!(%node, inbox, ?route, ?kind, "the liveliness token of a host changed");
+        tracing::debug!(%node, inbox, ?route, is_present, "the liveliness token of a host changed");
         let mut processes = self.processes.lock(); // locked to the end, so that the directory changes in the same order
-        let change = match kind {
-            SampleKind::Put => processes.add_route(node, inbox, route),
-            SampleKind::Delete => processes.remove_route(node, inbox, route),
+        let change = if is_present {
+            processes.add_route(node, inbox, route)
+        } else {
+            processes.remove_route(node, inbox, route)
         };
         match change {
             LivenessChange::Replaced(_) => own.node_lost(node),

@@ -198,7 +198,7 @@ pub(super) async fn repair_half_open_links(
     loop {
         sleep(CHECK_INTERVAL).await;
         let Some(own) = own.upgrade() else { return };
-        let Some(session) = &own.session else { return };
+        let Some(session) = own.zenoh() else { return };
         let generation = session.generation();
         if detector.check(session).await {
             tracing::warn!(
@@ -213,12 +213,12 @@ pub(super) async fn repair_half_open_links(
 ///
 /// [`MeshSession`]: crate::transport::session::MeshSession
 fn renew_session(own: &Arc<MeshNode>) {
-    let Some(session) = &own.session else { return };
+    let Some(session) = own.zenoh() else { return };
     let generation = session.generation();
     let shutdown = own.shutdown.clone();
     let task_node = own.clone();
     let renew = async move {
-        if let Some(session) = &task_node.session {
+        if let Some(session) = task_node.zenoh() {
             session.renew(generation).await;
         }
     };

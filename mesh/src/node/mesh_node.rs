@@ -11,13 +11,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::cluster_directory::Directory;
-use crate::config::MeshConfig;
 use crate::error::MeshError;
 use crate::node::lost_replies::LostReplies;
 use crate::node::pending_calls::{PendingCalls, decode_reply};
 use crate::operation_handler::OperationHandler;
 use crate::peer_network::{DatagramReceiver, Priority};
 use crate::routing::peer_routes::{PeerRoute, PeerRoutes};
+use crate::transport::connection::Connection;
 use crate::transport::frame::FrameSender;
 use crate::transport::key_expressions::Route;
 use crate::transport::session::MeshSession;
@@ -33,7 +33,7 @@ pub(crate) struct MeshNode {
     pub(crate) id: Option<NodeId>,
     pub(crate) directory: Directory,
     /// `None` for a process without a network connection.
-    pub(crate) session: Option<MeshSession>,
+    pub(crate) session: Option<Connection>,
     pub(crate) tasks: TaskTracker,
     /// Cancelled when the process leaves the mesh.
     pub(crate) shutdown: CancellationToken,
@@ -62,17 +62,9 @@ pub(crate) enum CatalogSource {
 }
 
 impl MeshNode {
-    pub(crate) async fn join(config: &MeshConfig) -> Result<Arc<Self>, MeshError> {
-        let has_network = !config.listen.is_empty()
-            || !config.connect.is_empty()
-            || config.zenoh_config.is_some();
-        let session = if has_network {
-            Some(MeshSession::open(config).await?)
-        } else {
-            None
-        };
-        Ok(Arc::new(Self {
-            id: config.node,
+    pub(crate) fn new(id: Option<NodeId>, session: Option<Connection>) -> Arc<Self> {
+        Arc::new(Self {
+            id,
             directory: Directory::default(),
             session,
             tasks: TaskTracker::new(),
@@ -84,14 +76,19 @@ impl MeshNode {
             route_to_same_id: RwLock::new(None),
             handler: RwLock::new(None),
             datagram_receiver: RwLock::new(None),
-        }))
+        })
+    }
+
+    /// The Zenoh session, unless this process has no network or a simulated one.
+    pub(crate) fn zenoh(&self) -> Option<&MeshSession> {
+        self.session.as_ref()?.zenoh()
     }
 
     /// Subscribes to replies. Zenoh's callback passes each one to its waiting call. It has a weak reference
     /// to the node, because the node owns the session and the session owns the callback.
     pub(crate) async fn receive_replies(
         self: &Arc<Self>,
-        session: &MeshSession,
+        session: &Connection,
     ) -> Result<(), MeshError> {
         let key = Route::Replies(self.inbox.clone()).key();
         let node = Arc::downgrade(self);
@@ -107,7 +104,7 @@ impl MeshNode {
     /// Subscribes to datagrams. Zenoh's callback passes each one to the receiver.
     pub(crate) async fn receive_datagrams(
         self: &Arc<Self>,
-        session: &MeshSession,
+        session: &Connection,
         id: NodeId,
     ) -> Result<(), MeshError> {
         for priority in Priority::ALL {

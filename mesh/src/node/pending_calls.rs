@@ -34,7 +34,7 @@ pub(crate) async fn decode_reply(message: Bytes, is_catalog: bool) -> Result<Rep
     if !is_catalog || message.len() <= INLINE_DECODE_BYTES_MAX {
         return Reply::decode(message).map_err(|error| not_decoded(&error));
     }
-    let decoded = tokio::task::spawn_blocking(move || Reply::decode(message)).await;
+    let decoded = oprc_system::spawn_blocking(move || Reply::decode(message)).await;
     let decoded = decoded.map_err(|error| not_decoded(&error))?;
     decoded.map_err(|error| not_decoded(&error))
 }

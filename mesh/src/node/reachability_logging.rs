@@ -109,7 +109,7 @@ fn log_redundancy(redundancy: Redundancy, logged: &mut Vec<bool>) {
 async fn check_links(node: &Weak<MeshNode>) {
     let session = node
         .upgrade()
-        .and_then(|own| own.session.as_ref().map(MeshSession::session));
+        .and_then(|own| own.zenoh().map(MeshSession::session));
     let Some(session) = session else { return };
     let has_peer = session.info().peers_zid().await.next().is_some();
     let has_router = session.info().routers_zid().await.next().is_some();

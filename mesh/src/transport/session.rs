@@ -1,6 +1,7 @@
 //! The Zenoh session of this process, with its send queues and declarations.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,11 +13,12 @@ use tokio::time::{sleep, timeout};
 use zenoh::key_expr::KeyExpr;
 use zenoh::liveliness::LivelinessToken;
 use zenoh::pubsub::Publisher;
-use zenoh::sample::Sample;
+use zenoh::sample::{Sample, SampleKind};
 use zenoh::{Session, Wait as _};
 
 use crate::config::MeshConfig;
 use crate::error::MeshError;
+use crate::transport::connection::OnToken;
 use crate::transport::frame;
 use crate::transport::frame::FrameSender;
 use crate::transport::key_expressions::{Route, session_key};
@@ -163,6 +165,45 @@ impl MeshSession {
             })
         }))
         .await
+    }
+
+    /// Reports the present and future liveliness tokens that match `tokens`.
+    pub(crate) async fn watch_tokens(
+        &self,
+        tokens: &'static str,
+        changed: OnToken,
+    ) -> Result<(), MeshError> {
+        let present = Arc::<parking_lot::Mutex<BTreeSet<String>>>::default();
+        let declare = move |session: Session| {
+            let changed = changed.clone();
+            let present = present.clone();
+            // a new session reports its tokens again, but not the removal of those that the old one had
+            for key in std::mem::take(&mut *present.lock()) {
+                changed(&key, false);
+            }
+            let receive = move |sample: Sample| {
+                let key = sample.key_expr().as_str();
+                match sample.kind() {
+                    SampleKind::Put => present.lock().insert(key.to_owned()),
+                    SampleKind::Delete => present.lock().remove(key),
+                };
+                changed(key, sample.kind() == SampleKind::Put);
+            };
+            Box::pin(async move {
+                let liveliness = session.liveliness();
+                let subscriber = liveliness
+                    .declare_subscriber(tokens)
+                    .history(true)
+                    .callback(receive)
+                    .await;
+                let subscriber = subscriber.map_err(|source| MeshError::Declare {
+                    key: tokens.into(),
+                    source,
+                })?;
+                Ok(Box::new(subscriber) as Declaration)
+            }) as BoxFuture<'static, _>
+        };
+        self.declare(Box::new(declare)).await
     }
 
     pub(crate) fn session(&self) -> Session {

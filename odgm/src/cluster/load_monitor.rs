@@ -69,7 +69,7 @@ impl LoadMonitor {
             sizes.collect::<BTreeMap<_, _>>()
         };
         // a panic only delays a split
-        tokio::task::spawn_blocking(sample)
+        oprc_system::spawn_blocking(sample)
             .await
             .unwrap_or_default()
     }

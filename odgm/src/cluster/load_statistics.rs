@@ -2,7 +2,6 @@
 //! the split by load.
 
 use std::collections::VecDeque;
-use std::fs;
 use std::time::Duration;
 
 use oprc_telemetry::metrics::Counter;
@@ -81,7 +80,7 @@ pub(crate) struct ProcessorMonitor(Mutex<Samples<ProcessorTimes>>);
 impl ProcessorMonitor {
     /// Takes a sample. To be called once in each [`SAMPLE_INTERVAL`].
     pub(crate) fn sample(&self) {
-        let text = fs::read_to_string("/proc/stat").unwrap_or_default();
+        let text = oprc_system::kernel_statistics().unwrap_or_default();
         if let Some(times) = ProcessorTimes::parse(&text) {
             self.0.lock().push(times);
         }

@@ -60,7 +60,7 @@ async fn run_round(groups: Vec<Arc<GroupState>>) -> Vec<Arc<GroupState>> {
     let mut unfinished = Vec::new();
     for group in groups {
         let state = group.clone();
-        match tokio::task::spawn_blocking(move || collect(&state)).await {
+        match oprc_system::spawn_blocking(move || collect(&state)).await {
             Ok(Ok(true)) => unfinished.push(group),
             Ok(Ok(false)) => {}
             Ok(Err(error)) => tracing::warn!(%error, "could not collect garbage"),

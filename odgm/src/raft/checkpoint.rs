@@ -81,7 +81,7 @@ pub(crate) async fn take(
         }
     };
     let panicked = |error| OdgmError::raft("checkpoint the state", 0, error);
-    let view = tokio::task::spawn_blocking(flush)
+    let view = oprc_system::spawn_blocking(flush)
         .await
         .map_err(panicked)??;
     let sizes: Vec<u64> = groups.iter().map(|group| group.log_bytes()).collect();
@@ -198,7 +198,7 @@ impl Group {
         let Some(purged) = self.purged() else { return };
         let db = self.log().db.clone();
         let group = self.id();
-        let compaction = tokio::task::spawn_blocking(move || {
+        let compaction = oprc_system::spawn_blocking(move || {
             if db.approximate_bytes(group, 0, purged + 1) >= bytes_min {
                 db.compact_before(group, purged + 1);
             }

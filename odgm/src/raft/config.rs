@@ -54,7 +54,12 @@ pub(super) fn config(group: u64) -> Result<Arc<Config>, OdgmError> {
         max_payload_entries: PAYLOAD_ENTRIES_MAX,
         // checkpoints trigger snapshots: one flush serves all groups
         snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: PURGED_LOG_KEPT_ENTRIES,
+        // A simulated run has few entries, and its followers should need snapshots too.
+        max_in_snapshot_log_to_keep: if oprc_system::is_simulated() {
+            4
+        } else {
+            PURGED_LOG_KEPT_ENTRIES
+        },
         enable_pre_vote: Some(true),
         // `Group::start` enables elections when leases from before the start have expired
         enable_elect: false,

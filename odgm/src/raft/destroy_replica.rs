@@ -85,7 +85,7 @@ async fn delete_state(
     let state = context.store.state.clone();
     // If the group is a shared log, these use it. Each is deleted with the record that it does.
     let partitions = context.store.partitions.claimed_by(group);
-    let deletion = tokio::task::spawn_blocking(move || {
+    let deletion = oprc_system::spawn_blocking(move || {
         for deleted in partitions.into_iter().chain([group]) {
             state.delete_prefix(&KeySpace::group_prefix(deleted))?;
         }

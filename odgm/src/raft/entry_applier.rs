@@ -309,7 +309,7 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
             }
             Ok(shared)
         };
-        self.shared = tokio::task::spawn_blocking(install)
+        self.shared = oprc_system::spawn_blocking(install)
             .await
             .map_err(io::Error::other)??;
         self.group.db().counters.snapshots_installed.increment();

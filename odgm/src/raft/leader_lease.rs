@@ -6,8 +6,8 @@
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use oprc_system::suspended_time;
 use parking_lot::Mutex;
-use rustix::time::{ClockId, clock_gettime};
 
 use super::config::used_lease;
 
@@ -25,25 +25,10 @@ struct SuspendDetector {
 
 static DETECTOR: LazyLock<Mutex<SuspendDetector>> = LazyLock::new(|| {
     Mutex::new(SuspendDetector {
-        suspended: suspended_total(),
+        suspended: suspended_time(),
         awake_since: Instant::now(),
     })
 });
-
-/// Total time that the machine was suspended since it booted.
-fn suspended_total() -> Duration {
-    let read = |id| {
-        let time = clock_gettime(id);
-        Duration::new(
-            time.tv_sec.unsigned_abs(),
-            time.tv_nsec.unsigned_abs() as u32,
-        )
-    };
-    // In this order: if the thread is interrupted in between, the result is too large, which only costs a
-    // lease.
-    let monotonic = read(ClockId::Monotonic);
-    read(ClockId::Boottime).saturating_sub(monotonic)
-}
 
 /// Whether the lease is valid now. `age` returns the time since the last heartbeat was sent that a majority
 /// acknowledged.
@@ -55,7 +40,7 @@ pub(super) fn holds(age: impl FnOnce() -> Duration) -> bool {
     };
     DETECTOR
         .lock()
-        .is_valid(acked, suspended_total(), Instant::now())
+        .is_valid(acked, suspended_time(), Instant::now())
 }
 
 impl SuspendDetector {

@@ -34,7 +34,7 @@ pub(super) async fn prepare(
         return Ok(false);
     }
     let db = state.db().clone();
-    let flushed = tokio::task::spawn_blocking(move || db.flush_through(db.sequence())).await;
+    let flushed = oprc_system::spawn_blocking(move || db.flush_through(db.sequence())).await;
     flushed.map_err(|error| OdgmError::raft("begin the log", group, error))??;
     if extent.vote.is_some() {
         return Ok(false); // A leader has sent a snapshot, or this host had a replica before.

@@ -122,7 +122,7 @@ impl ReplicaVerifier {
             );
             let db = self.state.db().clone();
             let flush = move || db.flush_through(db.sequence());
-            self.tasks.spawn_blocking(flush);
+            self.tasks.spawn(oprc_system::spawn_blocking(flush));
         }
     }
 

@@ -62,7 +62,7 @@ pub(crate) async fn run(state: Arc<StateDb>, stop: CancellationToken) {
         let stopped = stop.clone();
         let compactor = compactor.clone();
         let work = move || compactor.lock().check(&database, &stopped);
-        match tokio::task::spawn_blocking(work).await {
+        match oprc_system::spawn_blocking(work).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, "cannot free the space of deleted data"),
             Err(error) => tracing::warn!(%error, "a compaction of the state has panicked"),

@@ -6,7 +6,6 @@ use std::time::Duration;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::MIB_U64;
 use parking_lot::Mutex;
-use rustix::fs::statvfs;
 use tokio_util::sync::CancellationToken;
 
 /// The reserve is a twentieth of the disk, within these limits. Databases need it to write what is in their memory, and to
@@ -48,11 +47,10 @@ impl FreeSpace {
     /// Reads the free space on the disk of a directory. `reserve_bytes` is the configured reserve; `None` for a part of the
     /// disk. Returns `None` if the file system does not tell.
     pub(crate) fn read(dir: &Path, reserve_bytes: Option<u64>) -> Option<Self> {
-        let disk = statvfs(dir).ok()?;
-        let total = disk.f_blocks.saturating_mul(disk.f_frsize);
+        let disk = oprc_system::disk_usage(dir)?;
         Some(Self {
-            free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
-            reserve_bytes: reserve_bytes.unwrap_or_else(|| default_reserve(total)),
+            free_bytes: disk.free_bytes,
+            reserve_bytes: reserve_bytes.unwrap_or_else(|| default_reserve(disk.total_bytes)),
         })
     }
 

@@ -330,7 +330,7 @@ impl GroupState {
             return found;
         }
         let state = self.clone();
-        tokio::task::spawn_blocking(move || search(state.as_ref()))
+        oprc_system::spawn_blocking(move || search(state.as_ref()))
             .await
             .map_err(|error| OdgmError::raft("search the state", self.space().group, error))?
     }

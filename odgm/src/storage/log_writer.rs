@@ -104,6 +104,8 @@ struct Shared {
     stats: Mutex<LogStats>,
     sync_metrics: SyncMetrics,
     checkpoint: CheckpointLimits,
+    /// The statistics when the last checkpoint was due.
+    last_checkpoint: Mutex<LogStats>,
     /// Notified when a checkpoint is due.
     checkpoint_due: Notify,
     #[cfg(test)]
@@ -174,18 +176,20 @@ impl LogWriter {
                 entries: Histogram::new(&COUNTS),
             },
             checkpoint,
+            last_checkpoint: Mutex::default(),
             checkpoint_due: Notify::new(),
             #[cfg(test)]
             fault: Mutex::new(None),
         });
         let worker = shared.clone();
-        let thread = std::thread::Builder::new()
-            .name("log-writer".into())
-            .spawn(move || worker.run())
+        let builder = std::thread::Builder::new().name("log-writer".into());
+        let thread = (!oprc_system::is_simulated())
+            .then(|| builder.spawn(move || worker.run()))
+            .transpose()
             .map_err(OdgmError::io("start a thread for", Path::new("the log")))?;
         let thread = Arc::new(Thread {
             shared: shared.clone(),
-            join: Mutex::new(Some(thread)),
+            join: Mutex::new(thread),
         });
         Ok(Self { shared, thread })
     }
@@ -203,8 +207,14 @@ impl LogWriter {
             op,
             on_written,
         });
+        let is_first = queue.ops.len() == 1;
         drop(queue);
         self.shared.queue_changed.notify_one();
+        // A simulation has no thread, so each batch is a piece of blocking work.
+        if is_first && oprc_system::is_simulated() {
+            let shared = self.shared.clone();
+            oprc_system::spawn_blocking(move || shared.write_next());
+        }
     }
 
     /// Queues an operation and waits until it is durable.
@@ -250,20 +260,27 @@ impl LogWriter {
 
 impl Shared {
     fn run(&self) {
-        let mut last_checkpoint = LogStats::default();
-        while let Some(ops) = self.next_ops() {
-            let written = self.write(&ops).map_err(|error| error.to_string());
-            for QueuedOp { on_written, .. } in ops {
-                on_written(written.clone().map_err(io::Error::other));
-            }
-            let now = *self.stats.lock();
-            let bytes = now.bytes - last_checkpoint.bytes;
-            let entries = now.entries - last_checkpoint.entries;
-            if bytes >= self.checkpoint.bytes || entries >= self.checkpoint.entries {
-                last_checkpoint = now;
-                self.checkpoint_due.notify_one();
-            }
+        while self.write_next() {}
+    }
+
+    /// Waits for operations and writes them as one batch. Returns false when the queue is closed and empty.
+    fn write_next(&self) -> bool {
+        let Some(ops) = self.next_ops() else {
+            return false;
+        };
+        let written = self.write(&ops).map_err(|error| error.to_string());
+        for QueuedOp { on_written, .. } in ops {
+            on_written(written.clone().map_err(io::Error::other));
         }
+        let now = *self.stats.lock();
+        let mut last_checkpoint = self.last_checkpoint.lock();
+        let bytes = now.bytes - last_checkpoint.bytes;
+        let entries = now.entries - last_checkpoint.entries;
+        if bytes >= self.checkpoint.bytes || entries >= self.checkpoint.entries {
+            *last_checkpoint = now;
+            self.checkpoint_due.notify_one();
+        }
+        true
     }
 
     fn close(&self) {

@@ -64,6 +64,8 @@ impl SharedOptions {
         options.set_write_buffer_manager(&self.buffers);
         options.set_max_open_files(self.open_files_max);
         options.set_max_background_jobs(2);
+        // They would run beside the thread of a simulation, at different moments in each run.
+        options.set_disable_auto_compactions(oprc_system::is_simulated());
         options.set_keep_log_file_num(2);
         options.set_log_level(LogLevel::Warn);
         options.set_stats_dump_period_sec(0);

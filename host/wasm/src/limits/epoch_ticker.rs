@@ -36,9 +36,15 @@ struct Shared {
 pub(crate) struct TickerGuard<'a>(&'a Shared);
 
 impl EpochTicker {
-    /// Starts the thread.
+    /// Starts the thread. A simulation has none, so its guests are never interrupted.
     pub(crate) fn start(engine: &Engine) -> std::io::Result<Self> {
         let shared = Arc::new(Shared::default());
+        if oprc_system::is_simulated() {
+            return Ok(Self {
+                shared,
+                thread: None,
+            });
+        }
         let thread = std::thread::Builder::new()
             .name("oprc-epoch".into())
             .spawn({

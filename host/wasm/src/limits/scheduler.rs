@@ -55,7 +55,7 @@ pub(crate) fn mark_preempted() {
 
 /// The threads for guests that compute for long.
 pub struct Scheduler {
-    /// `None` only while the scheduler is dropped.
+    /// `None` in a simulation, and while the scheduler is dropped.
     threads: Option<Runtime>,
     pool: Handle,
     calls: ClassSemaphores,
@@ -98,18 +98,23 @@ impl Scheduler {
     /// Starts as many threads as the current runtime has.
     pub(crate) fn start() -> std::io::Result<Self> {
         let count = runtime_threads();
-        let threads = Builder::new_multi_thread()
-            .worker_threads(count)
-            .thread_name("oprc-guest")
-            .on_thread_start(lower_priority)
-            // each poll takes a whole tick, so the threads look for new tasks and timers often
-            .global_queue_interval(2)
-            .event_interval(2)
-            .enable_time()
-            .build()?;
+        let start = || {
+            Builder::new_multi_thread()
+                .worker_threads(count)
+                .thread_name("oprc-guest")
+                .on_thread_start(lower_priority)
+                // each poll takes a whole tick, so the threads look for new tasks and timers often
+                .global_queue_interval(2)
+                .event_interval(2)
+                .enable_time()
+                .build()
+        };
+        let threads = (!oprc_system::is_simulated()).then(start).transpose()?;
         Ok(Self {
-            pool: threads.handle().clone(),
-            threads: Some(threads),
+            pool: threads
+                .as_ref()
+                .map_or_else(Handle::current, |own| own.handle().clone()),
+            threads,
             calls: ClassSemaphores::new(GUESTS_PER_THREAD * count),
             tasks: ClassSemaphores::new(GUESTS_PER_THREAD * count),
             recoveries: ClassSemaphores::new(GUESTS_PER_THREAD * count),

@@ -12,7 +12,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 use oprc_types::clock;
 use parking_lot::Mutex;
-use rustix::time::{ClockId, clock_gettime};
 
 /// Clocks that differ by at most this agree.
 const DIFFERENCE_MAX_MS: i64 = 5_000;
@@ -117,8 +116,7 @@ impl HostClock {
 /// Milliseconds since the machine booted, including suspends. Time that a test has added counts, too. So it is not a step of
 /// the system clock, which would be followed later.
 fn uptime_ms() -> i64 {
-    let time = clock_gettime(ClockId::Boottime);
-    time.tv_sec * 1_000 + time.tv_nsec / 1_000_000 + clock::advanced_ms().cast_signed()
+    oprc_system::uptime().as_millis() as i64 + clock::advanced_ms().cast_signed()
 }
 
 fn system_boot_ms(uptime_ms: i64) -> i64 {

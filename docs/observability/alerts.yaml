@@ -23,7 +23,7 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} partitions accept no writes, because most of their hosts are unreachable"
+          summary: "{{ $value }} partitions accept no writes, because most of their hosts are unreachable or unhealthy"
           description: "`oprc status` shows the lost hosts. Start them again, or see docs/guide/emergencies.md."
 
       # A host that restarts within this time causes no alert.
@@ -43,12 +43,14 @@ groups:
           summary: "{{ $value }} partitions have one copy, and lose their data with the disk of its host"
           description: "Run at least three hosts, and give each grid at least three replicas."
 
-      - alert: OprcClock
-        expr: oprc_odgm_clock_wrong_seconds != 0
+      # The other conditions have alerts of their own.
+      - alert: OprcHostUnhealthy
+        expr: max by (instance, condition) (oprc_odgm_unhealthy{condition!~"storage-failed|disk-full|group-halted|stopping"}) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "The clock of {{ $labels.instance }} is wrong by {{ $value }} s, so it leads nothing"
+          summary: "{{ $labels.instance }} is unhealthy: {{ $labels.condition }}"
+          description: "It leads only where no healthier host can. `oprc doctor` names the remedy."
 
       - alert: OprcUnavailable
         expr: sum(rate(oprc_gateway_calls_total{outcome=~"unavailable|no-quorum"}[5m])) / sum(rate(oprc_gateway_calls_total[5m])) > 0.01
@@ -72,7 +74,7 @@ groups:
           summary: "{{ $labels.instance }} rejects requests because of load: {{ $labels.reason }}"
 
       - alert: OprcPoisoned
-        expr: max by (instance) (oprc_odgm_poisoned) > 0
+        expr: max by (instance) (oprc_odgm_unhealthy{condition="storage-failed"}) > 0
         labels: { severity: critical }
         annotations:
           summary: "The storage of {{ $labels.instance }} failed, and the host no longer serves"
@@ -87,7 +89,7 @@ groups:
           description: "Delete data, give the host more space, or add a host."
 
       - alert: OprcDiskLow
-        expr: max by (instance) (oprc_odgm_disk_low - oprc_odgm_disk_full) > 0
+        expr: max by (instance) (oprc_odgm_disk_low - ignoring (condition) oprc_odgm_unhealthy{condition="disk-full"}) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -95,7 +97,7 @@ groups:
           description: "Delete data, give the host more space, or add a host."
 
       - alert: OprcDiskFull
-        expr: max by (instance) (oprc_odgm_disk_full) > 0
+        expr: max by (instance) (oprc_odgm_unhealthy{condition="disk-full"}) > 0
         labels: { severity: critical }
         annotations:
           summary: "The disk of {{ $labels.instance }} is almost full, and the host accepts only reads and deletions"
@@ -109,7 +111,7 @@ groups:
           description: "`oprc status` names the class, the limit and the remedy."
 
       - alert: OprcPartitionHalted
-        expr: max by (instance) (oprc_odgm_groups_halted) > 0
+        expr: max by (instance) (oprc_odgm_unhealthy{condition="group-halted"}) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot apply an entry of {{ $value }} partitions, and no longer serves them"

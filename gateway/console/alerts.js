@@ -17,8 +17,8 @@ export function alerts(cluster) {
 
 function ofHosts(nodes) {
   const urgent = ['lost', 'down', 'failed'];
-  const alert = ({ id, state, reason }) => {
-    const text = `Host ${id} is ${state}${reason ? `: ${reason}` : ''}`;
+  const alert = ({ id, state, reason, conditions }) => {
+    const text = `Host ${id} is ${conditions && state === 'alive' ? 'unhealthy' : state}${reason ? `: ${reason}` : ''}`;
     if (urgent.includes(state)) return [['bad', text]];
     return reason ? [['warning', text]] : [];
   };

@@ -60,9 +60,10 @@ const short = (node) => h('code', { title: node }, node.slice(0, 4));
 
 const leader = (group) => (group.leader ? short(group.leader) : badge('none', 'bad'));
 
-function host({ id, state, leads, holds, processor_percent: processor, reason }) {
+function host({ id, state, leads, holds, processor_percent: processor, reason, conditions = [] }) {
   return h('li', {},
-    h('div', { class: 'row' }, h('code', {}, id), badge(state, HOST_TONES[state])),
+    h('div', { class: 'row' }, h('code', {}, id), badge(state, HOST_TONES[state]),
+      conditions.filter((name) => name !== state).map((name) => badge(name, 'bad'))),
     reason && h('p', {}, reason),
     leads != null && h('p', {}, `leads ${leads} of ${count(holds, 'replica')}`),
     processor != null && h('label', {}, `Processor ${processor} %`, h('meter', { max: 100, high: 85, value: processor })));

@@ -1,4 +1,4 @@
-//! The HTTP port of a host without a gateway: `/healthz` (the process runs), `/readyz` (it serves and does not drain) and
+//! The HTTP port of a host without a gateway: `/healthz` (the process runs), `/readyz` (its health permits it to serve) and
 //! `/metrics`.
 
 use std::net::SocketAddr;
@@ -17,6 +17,7 @@ use oprc_types::access::{Scopes, Token, bearer_token};
 use oprc_types::catalog::CatalogView;
 use oprc_types::clock::now_ms;
 use oprc_types::loopback::has_fixed_address;
+use oprc_types::wire::Severity;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -24,8 +25,6 @@ use tokio_util::sync::CancellationToken;
 pub(crate) struct HealthServer {
     pub(crate) address: SocketAddr,
     pub(crate) odgm: Arc<Odgm>,
-    /// Cancelled when the host drains.
-    pub(crate) draining: CancellationToken,
     pub(crate) page: MetricsPage,
 }
 
@@ -47,36 +46,29 @@ pub(crate) async fn serve(
     Ok(async { drop(serve.await) }) // it retries after errors, and never returns one
 }
 
-/// Answers 503 with the reason, or 200 with a line for each problem that does not stop the host from serving.
+/// Answers with a line for each condition. The status is 503 if the host cannot serve, or leaves its work to healthier hosts. If
+/// none is healthier, it stays ready for what it can still do, such as the deletions that free its disk.
 async fn ready(State(server): State<Arc<HealthServer>>) -> (StatusCode, String) {
     let odgm = &server.odgm;
-    let not_ready = |reason: &str| (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"));
-    if let Some(reason) = &*odgm.poisoned().borrow() {
-        return not_ready(&format!("not serving: {reason}"));
+    let health = odgm.health();
+    let severity = health.severity(None);
+    let (status, summary) = if !odgm.is_ready() {
+        let summary = "not serving: this host has not joined a cluster yet; its log says why";
+        (StatusCode::SERVICE_UNAVAILABLE, summary)
+    } else if severity >= Severity::Unavailable || odgm.has_healthier_host(severity) {
+        (StatusCode::SERVICE_UNAVAILABLE, "not ready")
+    } else {
+        (StatusCode::OK, "ready")
+    };
+    let mut lines = vec![summary.to_owned()];
+    for condition in &health.conditions {
+        let (name, detail) = (condition.kind().name(), &condition.detail);
+        lines.push(match condition.group {
+            Some(group) => format!("{name} in group {group}: {detail}"),
+            None => format!("{name}: {detail}"),
+        });
     }
-    if !odgm.is_ready() {
-        return not_ready("not serving: this host has not joined a cluster yet; its log says why");
-    }
-    if server.draining.is_cancelled() {
-        return not_ready("draining");
-    }
-    let mut lines = vec!["ready".to_owned()];
-    for (group, reason) in odgm.halted_groups() {
-        lines.push(format!("group {group} has halted: {reason}"));
-    }
-    for replica in odgm.quarantined_replicas() {
-        lines.push(format!(
-            "group {} is being rebuilt, because its state differed from the other replicas",
-            replica.group
-        ));
-    }
-    if let Some(seconds) = odgm.clock_wrong_by_ms().map(|ms| ms / 1_000) {
-        lines.push(format!(
-            "the clock is wrong by {seconds} s: this host leads nothing"
-        ));
-    }
-    lines.extend(odgm.disk_shortage());
-    (StatusCode::OK, lines.join("\n") + "\n")
+    (status, lines.join("\n") + "\n")
 }
 
 async fn metrics(State(server): State<Arc<HealthServer>>, headers: HeaderMap) -> Response {

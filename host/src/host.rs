@@ -74,9 +74,7 @@ pub struct Host {
     runtime: Runtime,
     tasks: TaskTracker,
     stop: CancellationToken,
-    /// Cancelled when the host begins to drain.
-    drain_token: CancellationToken,
-    /// Cancelled when it has drained, to end requests that wait for events or logs.
+    /// Cancelled when the host has drained, to end requests that wait for events or logs.
     drained: CancellationToken,
     metric_sources: Vec<Arc<dyn MetricSource>>,
 }
@@ -98,7 +96,6 @@ impl Host {
         .map_err(|error| HostError::Runtime(error.to_string()))?;
         let tasks = TaskTracker::new();
         let stop = CancellationToken::new();
-        let drain_token = CancellationToken::new();
         let peers = Arc::new(mesh.clone());
         let fetcher = ComponentFetcher::new(
             odgm.node_id(),
@@ -120,7 +117,6 @@ impl Host {
         turns.transactions.participant.get_or_init(|| participant);
         let metrics = HostMetrics {
             turns: turns.clone(),
-            draining: drain_token.clone(),
         };
         let server = Arc::new(Server {
             odgm: odgm.clone(),
@@ -130,7 +126,6 @@ impl Host {
                 classes,
                 deployments: Deployments::new(tasks.clone(), stop.clone()),
             },
-            drain_token: drain_token.clone(),
             drained: CancellationToken::new(),
             turns,
             invocations: Arc::default(),
@@ -143,7 +138,6 @@ impl Host {
             runtime,
             tasks,
             stop,
-            drain_token,
             drained: server.drained.clone(),
         };
         if let Some(address) = config.health {
@@ -184,7 +178,6 @@ impl Host {
         let server = HealthServer {
             address,
             odgm: self.odgm.clone(),
-            draining: self.drain_token.clone(),
             page: MetricsPage::new(self.sources().into_iter().chain([mesh_metrics])),
         };
         let serve = health_endpoint::serve(server, self.stop.clone()).await;
@@ -201,7 +194,7 @@ impl Host {
     /// ready, but still serves requests, which it forwards to the new leaders. Compilations end, and gateways repeat their
     /// deployments on another host. Partitions with running tasks first wait for them, for up to 20 s.
     pub async fn drain(&self) {
-        self.drain_token.cancel();
+        self.odgm.report_stopping();
         let _drained = self.drained.clone().drop_guard();
         self.runtime.compiler().stop().await;
         if self.odgm.poisoned().borrow().is_some() {

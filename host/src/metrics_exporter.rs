@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 
 use oprc_telemetry::metrics::{CallMetricNames, Counter, Encoder, MetricSource};
-use tokio_util::sync::CancellationToken;
 
 use crate::metrics::{AttemptResult, CallSource, Metrics, RETRY_CAUSES};
 use crate::turn::TurnExecutor;
@@ -25,7 +24,6 @@ const TURNS: CallMetricNames = CallMetricNames {
 /// The metrics of a host's turns, messages and runtime.
 pub(crate) struct HostMetrics {
     pub(crate) turns: Arc<TurnExecutor>,
-    pub(crate) draining: CancellationToken,
 }
 
 impl MetricSource for HostMetrics {
@@ -43,10 +41,7 @@ impl MetricSource for HostMetrics {
         let help = "Runs of messages and asynchronous calls, by result.";
         out.counters("oprc_host_message_attempts", help, attempts)?;
         let help = "Requests that read events or wait for them.";
-        out.gauge("oprc_host_event_readers", help, metrics.event_readers.len())?;
-        let draining = u64::from(self.draining.is_cancelled());
-        let help = "1 while the host drains before it stops.";
-        out.gauge("oprc_host_draining", help, draining)
+        out.gauge("oprc_host_event_readers", help, metrics.event_readers.len())
     }
 }
 

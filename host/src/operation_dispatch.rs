@@ -11,9 +11,8 @@ use oprc_types::audit::describe;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::wire::{
-    Answer, CatalogRead, ClassAddress, ClassStatistics, ClassVersions, Empty, HaltedGroup,
-    Initiator, ListCalls, LogPage, NodeStatus, Op, ReadCatalog, ReadLogs, TransactionRequest,
-    TransactionStep,
+    Answer, CatalogRead, ClassAddress, ClassStatistics, ClassVersions, Empty, Initiator, ListCalls,
+    LogPage, NodeStatus, Op, ReadCatalog, ReadLogs, TransactionRequest, TransactionStep,
 };
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -44,8 +43,6 @@ pub(crate) struct Server {
     pub(crate) deployer: DeployContext,
     pub(crate) turns: Arc<TurnExecutor>,
     pub(crate) invocations: Arc<RunningInvocations>,
-    /// Cancelled when the host begins to drain.
-    pub(crate) drain_token: CancellationToken,
     /// Cancelled when the host has drained, which ends the waiting requests. Until then, they get the output of its tasks.
     pub(crate) drained: CancellationToken,
     /// Slow responses of HTTP handlers.
@@ -250,28 +247,18 @@ impl Server {
                 .iter()
                 .map(|partition| partition.status())
                 .collect(),
-            poisoned_by: self.odgm.poisoned().borrow().clone().unwrap_or_default(),
+            health: self.odgm.health(),
             log_fsyncs: log.fsyncs,
             log_entries: log.entries,
             log_bytes: log.bytes,
             commits: self.turns.metrics.committed.get(),
-            draining: self.drain_token.is_cancelled(),
             catalog: Some(self.odgm.catalog_status()),
-            clock_wrong_by_ms: self.odgm.clock_wrong_by_ms().unwrap_or_default(),
             verifications: self.odgm.verifications(),
-            quarantined: self.odgm.quarantined_replicas(),
             stalled: self.odgm.stalled_replicas().borrow().clone(),
             old_copies: self.odgm.old_copies(),
-            disk_shortage: self.odgm.disk_shortage().unwrap_or_default(),
             reached_limits: self.odgm.reached_limits(),
             processor_percent: self.odgm.processor_percent(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            halted: self
-                .odgm
-                .halted_groups()
-                .into_iter()
-                .map(|(group, reason)| HaltedGroup { group, reason })
-                .collect(),
         }
     }
 }

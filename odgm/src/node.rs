@@ -9,8 +9,8 @@ use oprc_types::catalog::{CatalogView, Founding, NodeState, PartitionInfo};
 use oprc_types::error::{Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{
-    BackupRequest, BackupResult, BegunVerifications, Leadership, PeerRequest, PeerResponse,
-    QuarantinedReplica, ReplicaStatus, StalledReplica, TrustedReplica, Verification,
+    BackupRequest, BackupResult, BegunVerifications, Health, Leadership, PeerRequest, PeerResponse,
+    QuarantinedReplica, ReplicaStatus, Severity, StalledReplica, TrustedReplica, Verification,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -20,6 +20,7 @@ use tokio_util::task::TaskTracker;
 use crate::catalog::CATALOG_GROUP;
 use crate::catalog::client::Catalog;
 use crate::cluster::bootstrap::{Bootstrap, join_cluster, wait_for_rejection};
+use crate::cluster::health::HealthMonitor;
 use crate::cluster::leadership_drain::{drain, led_groups};
 use crate::cluster::load_statistics::ProcessorMonitor;
 use crate::cluster::peers::peer_requests::PeerRequests;
@@ -45,6 +46,7 @@ pub struct Odgm {
     pub(crate) backup: Arc<HostBackup>,
     pub(crate) bootstrap: Bootstrap,
     pub(crate) processor: Arc<ProcessorMonitor>,
+    pub(crate) health: Arc<HealthMonitor>,
     pub(crate) is_ready: AtomicBool,
     pub(crate) stalled: watch::Sender<Vec<StalledReplica>>,
     /// The background tasks, which end after `stop`.
@@ -171,15 +173,14 @@ impl Odgm {
         &self.catalog
     }
 
-    /// How far the system clock of this host is ahead of those of most hosts; negative if it is behind. `None`
-    /// if it is right, or if fewer than three hosts can compare. Such a host leads no group.
-    pub fn clock_wrong_by_ms(&self) -> Option<i64> {
-        self.context.rpc.clock().wrong_by_ms()
+    /// What is wrong with this host and its replicas.
+    pub fn health(&self) -> Health {
+        self.health.current()
     }
 
-    /// Why this host accepts only deletions; `None` if its disk has enough space.
-    pub fn disk_shortage(&self) -> Option<String> {
-        self.context.store.state.disk.shortage()
+    /// Whether this host reaches another one whose conditions are less severe than `severity`.
+    pub fn has_healthier_host(&self, severity: Severity) -> bool {
+        self.context.rpc.health().has_healthier_host(severity)
     }
 
     /// Checks that the disk has space for new data.
@@ -311,12 +312,18 @@ impl Odgm {
         self.catalog_group.status()
     }
 
+    /// Reports from now on that this host stops, so that it gets no further leaderships.
+    pub fn report_stopping(&self) {
+        self.drains.cancel();
+        self.context.rpc.health().publish_stopping();
+    }
+
     /// Transfers all leaderships to other hosts, and takes part in no further election. Call this before a
     /// shutdown, while the mesh is still connected. Takes up to 5 s, after up to 20 s for running tasks.
     /// Returns how many groups this host still leads.
     pub async fn drain(&self) -> usize {
-        self.drains.cancel();
-        let led = led_groups(&self.partitions);
+        self.report_stopping();
+        let led = led_groups(&self.partitions, Group::is_leader);
         drain(led, self.context.rpc.peers(), self.node_id()).await
     }
 

@@ -14,13 +14,13 @@ use crate::catalog::client::Catalog;
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
 use crate::cluster::bootstrap::Bootstrap;
 use crate::cluster::controller::{PlanConfig, Reconciler};
+use crate::cluster::health::HealthMonitor;
 use crate::cluster::load_monitor::LoadMonitor;
 use crate::cluster::peers::no_peers::NoPeers;
 use crate::cluster::peers::peer_client::PeerClient;
 use crate::cluster::peers::peer_requests::PeerRequests;
 use crate::cluster::shared_logs::manage_logs;
 use crate::cluster::stall_monitor::monitor_stalls;
-use crate::cluster::wrong_clock_handover;
 use crate::config::OdgmConfig;
 use crate::error::{OdgmError, blocking};
 use crate::index::maintain_indexes;
@@ -140,6 +140,7 @@ impl OpenedDataDir {
                 last_foreign_host: AtomicU64::new(0),
             },
             backup,
+            health: HealthMonitor::new(context.clone(), partitions.clone()),
             processor: Arc::default(),
             is_ready: AtomicBool::new(false),
             stalled: watch::Sender::default(),
@@ -255,7 +256,8 @@ fn spawn_cluster_tasks(odgm: &Odgm) {
     };
     tasks.spawn(monitor.run(stop()));
 
-    let hand_over = wrong_clock_handover::run(context.rpc.clone(), context.node, local());
+    tasks.spawn(stop().run_until_cancelled_owned(odgm.health.clone().measure()));
+    let hand_over = odgm.health.clone().hand_over();
     tasks.spawn(odgm.drains.clone().run_until_cancelled_owned(hand_over));
     let verify = replica_verification::run(groups(), peers.clone(), config.verify_interval, stop());
     tasks.spawn(verify);

@@ -11,7 +11,7 @@ embedded!(full_disk_permits_reads_and_deletions);
 async fn metrics_warn_before_writes_are_refused(kind: Kind) {
     let server = Server::start(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
-    let names = ["oprc_odgm_disk_low", "oprc_odgm_disk_full"];
+    let names = ["oprc_odgm_disk_low", "oprc_odgm_unhealthy"];
     let free_mib = Metrics::of_host(&server)
         .await
         .sum("oprc_odgm_disk_free_bytes", &[])

@@ -180,7 +180,7 @@ async fn storage_is_counted(server: Server) {
     ] {
         assert!(grew(name, &[]) >= 11, "{name}");
     }
-    assert_eq!(after.sum("oprc_odgm_poisoned", &[]), 0);
+    assert_eq!(after.sum("oprc_odgm_unhealthy", &[]), 0);
     assert_eq!(
         after.sum("oprc_odgm_groups", &[("role", "follower")]),
         0,

@@ -50,6 +50,9 @@ pub(crate) struct Node {
     leads: Value,
     #[serde(default)]
     holds: Value,
+    /// The names of its conditions.
+    #[serde(default)]
+    pub(crate) conditions: Vec<String>,
     /// What is wrong with the host; null if nothing is.
     #[serde(default)]
     pub(crate) reason: Value,

@@ -1,5 +1,6 @@
 //! Checks a cluster through its gateway.
 
+use oprc_types::wire::ConditionKind;
 use serde::Deserialize;
 
 use super::finding::Finding;
@@ -106,12 +107,16 @@ pub(super) fn host(node: &Node) -> Option<Finding> {
     let reason = node.reason.as_str().unwrap_or_default();
     let state = node.state.as_str().unwrap_or("unknown");
     match state {
-        "alive" if reason.is_empty() => None,
-        "alive" => {
-            let remedy =
-                "correct its clock, or free space on its disk: run oprc doctor on this machine";
+        "alive" | "draining" if !reason.is_empty() => {
+            let has = |kind: &ConditionKind| node.conditions.iter().any(|name| name == kind.name());
+            let remedies: Vec<_> = ConditionKind::all()
+                .filter(has)
+                .map(ConditionKind::remedy)
+                .collect();
+            let remedy = remedies.join("; ");
             Some(Finding::error(HOSTS, format!("host {id}: {reason}")).remedy(remedy))
         }
+        "alive" => None,
         "draining" => {
             let remedy =
                 format!("oprc node remove {id} when it holds nothing, or oprc node undrain {id}");
@@ -121,7 +126,7 @@ pub(super) fn host(node: &Node) -> Option<Finding> {
             Some(Finding::warning(HOSTS, format!("host {id} is stopping")).remedy("start it again"))
         }
         "failed" => {
-            let remedy = "check its disk and its log, and start it again";
+            let remedy = ConditionKind::StorageFailed.remedy();
             Some(Finding::error(HOSTS, format!("host {id} has failed: {reason}")).remedy(remedy))
         }
         "lost" | "down" if reason.contains("old copy") => {
@@ -220,7 +225,7 @@ mod tests {
         let nodes = json!([
             { "id": "a1", "state": "alive" },
             { "id": "b2", "state": "lost" },
-            { "id": "c3", "state": "alive", "reason": "its clock is 9 s ahead of the others" },
+            { "id": "c3", "state": "alive", "conditions": ["wrong-clock"], "reason": "its clock is 9 s ahead of the others" },
         ]);
         let text = texts(
             &nodes,
@@ -232,6 +237,7 @@ mod tests {
             "to solve this: wait if it is restarting",
             "oprc node drain b2, and oprc node remove b2",
             "host c3: its clock is 9 s ahead",
+            "correct its clock",
             "without a leader: default/0-1",
             "oprc recover --data-dir",
             "warning  partitions: 2 of 2 partitions have one copy",

@@ -102,7 +102,7 @@ mod tests {
     fn reply_without_room_becomes_an_error_that_says_whether_the_operation_may_have_run() {
         let text = "x".repeat(QUEUE_LIMITS.small_bytes);
         let answer = Answer::Status(NodeStatus {
-            poisoned_by: text.clone(),
+            version: text.clone(),
             ..NodeStatus::default()
         });
         let failure = Problem::new(Code::FunctionError, text.clone());

@@ -40,7 +40,7 @@ impl OperationHandler for Host {
             }
             match op {
                 Op::ReadStatus(_) => Ok(Answer::Status(NodeStatus {
-                    poisoned_by: "fine".into(),
+                    version: "fine".into(),
                     ..Default::default()
                 })),
                 Op::ReadField(read) => {
@@ -117,7 +117,7 @@ async fn check_results(mesh: &Mesh) {
         .call(NODE, Op::ReadStatus(Empty {}), soon(30_000))
         .await
         .unwrap();
-    assert!(matches!(status, Answer::Status(status) if status.poisoned_by == "fine"));
+    assert!(matches!(status, Answer::Status(status) if status.version == "fine"));
 
     let read = ReadField {
         class: "C".into(),
@@ -314,7 +314,7 @@ impl OperationHandler for WaitingHost {
             }
             self.0.wait().await;
             Ok(Answer::Status(NodeStatus {
-                poisoned_by: "x".repeat(500_000),
+                version: "x".repeat(500_000),
                 ..Default::default()
             }))
         })

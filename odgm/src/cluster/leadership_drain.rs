@@ -1,5 +1,6 @@
-//! Transfers leaderships to other hosts before this one stops, so that no client waits for an election.
+//! Transfers leaderships to other hosts before this one stops or while it is unhealthy, so that no client waits for an election.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,12 +8,13 @@ use std::time::Duration;
 use futures::future::join_all;
 use oprc_mesh::PeerNetwork;
 use oprc_types::id::NodeId;
+use oprc_types::wire::Severity;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::partition::handle::Partition;
 use crate::partition::local_partitions::LocalPartitions;
-use crate::raft::{Group, Members};
+use crate::raft::{CAUGHT_UP_ENTRIES, Group, Members};
 
 /// Time for the transfer of a group, after its tasks. If this host still leads it then, it will elect a new leader.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
@@ -22,7 +24,7 @@ const TRANSFER_MAX: Duration = Duration::from_millis(1_500);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Transfers at the same time.
 const CONCURRENT_MAX: usize = 32;
-/// How often a group that waits for its tasks checks that it still has a majority.
+/// How often a group that waits for its tasks checks that they can still commit.
 const QUORUM_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A group that this host may lead.
@@ -32,13 +34,18 @@ pub(crate) struct LedGroup {
     pub(crate) partition: Option<Arc<Partition>>,
 }
 
-/// All groups on this host, each log with one of its partitions, which can pause it.
-pub(crate) fn led_groups(local: &LocalPartitions) -> Vec<LedGroup> {
+/// The selected groups on this host, each log with one of its partitions, which can pause it.
+pub(crate) fn led_groups(local: &LocalPartitions, select: fn(&Group) -> bool) -> Vec<LedGroup> {
     let led = |group: Arc<Group>| LedGroup {
         partition: local.partitions_of(&group).pop(),
         group,
     };
-    local.all_groups().into_iter().map(led).collect()
+    local
+        .all_groups()
+        .into_iter()
+        .filter(|group| select(group))
+        .map(led)
+        .collect()
 }
 
 /// Transfers all groups that this host (`me`) leads and that have other voters. Returns how many it still leads.
@@ -60,12 +67,14 @@ async fn transfer(
     if group.members().voters.iter().all(|voter| *voter == me.0) {
         return true;
     }
-    group.disable_elections();
+    if group.severity() == Severity::Stopping {
+        group.disable_elections();
+    }
     let _no_new_tasks = group.running_tasks.pause();
     tokio::select! {
         () = group.running_tasks.finish() => {}
         // No task can commit its reply then, for example because the whole cluster stops.
-        () = wait_until_quorum_is_lost(group) => {}
+        () = wait_until_commits_fail(group) => {}
     }
     let deadline = Instant::now() + DRAIN_MAX;
     let _slot = slots.acquire().await;
@@ -76,11 +85,16 @@ async fn transfer(
         None => None,
     };
     let mut tried = BTreeSet::new();
-    while group.is_leader() && Instant::now() < deadline {
+    while leads(group) && Instant::now() < deadline {
         let mut alive = peers.watch_live_nodes().borrow().clone();
         alive.retain(|node| group.may_lead(node.0));
-        let progress = group.responsive_progress();
-        let Some(to) = successor(&group.members(), &progress, &alive, me, &tried) else {
+        let rank = |(node, index)| {
+            let is_caught_up = index + CAUGHT_UP_ENTRIES >= group.last_index();
+            let severity = group.severity_of(node);
+            (node, (is_caught_up, Reverse(severity), index))
+        };
+        let ranks = group.responsive_progress().into_iter().map(rank).collect();
+        let Some(to) = successor(&group.members(), &ranks, &alive, me, &tried) else {
             if tried.is_empty() {
                 return false;
             }
@@ -98,24 +112,31 @@ async fn transfer(
             .is_ok();
         tracing::debug!(group = group.id(), to = %NodeId(to), has_taken_over, "transferred a leadership");
     }
-    !group.is_leader()
+    !leads(group)
 }
 
-async fn wait_until_quorum_is_lost(group: &Group) {
-    while !group.has_lost_quorum() {
+/// Whether a transfer is incomplete. A host that stops also waits until its vote is stored, because the successor may need it.
+fn leads(group: &Group) -> bool {
+    group.is_leader() && (!group.is_deposed() || group.severity() == Severity::Stopping)
+}
+
+async fn wait_until_commits_fail(group: &Group) {
+    while !group.has_lost_quorum()
+        && !matches!(group.severity(), Severity::ReadOnly | Severity::Unavailable)
+    {
         sleep(QUORUM_INTERVAL).await;
     }
 }
 
 pub(super) async fn wait_until_not_leading(group: &Group) {
     let mut leader = group.watch_leader();
-    while group.is_leader() && leader.changed().await {}
+    while leads(group) && leader.changed().await {}
 }
 
-/// The next leader: of the other live voters that were not tried yet, the one with the longest log.
+/// The next leader: of the other live voters that were not tried yet, the one with the highest rank.
 fn successor(
     members: &Members,
-    progress: &BTreeMap<u64, u64>,
+    ranks: &BTreeMap<u64, impl Ord>,
     alive: &BTreeSet<NodeId>,
     me: NodeId,
     tried: &BTreeSet<u64>,
@@ -126,7 +147,7 @@ fn successor(
         .filter(|voter| **voter != me.0 && alive.contains(&NodeId(**voter)));
     others
         .filter(|voter| !tried.contains(voter))
-        .max_by_key(|voter| progress.get(voter))
+        .max_by_key(|voter| ranks.get(voter))
         .copied()
 }
 

@@ -4,12 +4,13 @@
 //! make it so: [`placement`] decides where replicas belong, the [`controller`] moves them there, and [`shared_logs`] splits
 //! Raft groups. None of these tasks stores its progress, so the next leader can continue any step.
 //!
-//! A host gives its leaderships away ([`leadership_drain`]) before it stops, and while its [`clock`] is wrong.
+//! A host gives its leaderships away ([`leadership_drain`]) before it stops, and while its [`health`] is worse than that of others.
 
 mod automatic_split;
 pub(crate) mod bootstrap;
 pub(crate) mod clock;
 pub(crate) mod controller;
+pub(crate) mod health;
 pub(crate) mod leadership_drain;
 pub(crate) mod load_monitor;
 pub(crate) mod load_statistics;
@@ -17,4 +18,3 @@ pub(crate) mod peers;
 pub(crate) mod placement;
 pub(crate) mod shared_logs;
 pub(crate) mod stall_monitor;
-pub(crate) mod wrong_clock_handover;

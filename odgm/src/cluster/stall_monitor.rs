@@ -1,14 +1,15 @@
 //! Finds the replicas that do not catch up, in the groups that this host leads.
 //!
 //! The cause does not matter: a full or slow disk, a halted replica, a broken link to the leader. A stalled replica does
-//! not help to commit, so it does not count when `oprc status` says how many hosts can be lost.
+//! not help to commit, so it does not count when `oprc status` says how many hosts can be lost. A replica whose health
+//! keeps it from storing new data counts at once, because gateways compute their metrics from this list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_types::id::NodeId;
-use oprc_types::wire::StalledReplica;
+use oprc_types::wire::{Severity, StalledReplica};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -65,7 +66,9 @@ pub(crate) async fn monitor_stalls(
     loop {
         sleep(ROUND).await;
         let before = std::mem::take(&mut replicas);
+        let mut unhealthy = BTreeSet::new();
         for group in groups().into_iter().filter(|group| group.is_leader()) {
+            unhealthy.extend(unhealthy_voters(&group));
             let last = group.last_index();
             let progress = if group.is_hibernating() {
                 hibernating_progress(group.voter_silences(), last)
@@ -81,12 +84,28 @@ pub(crate) async fn monitor_stalls(
             }
         }
         let now = replicas.iter().filter(|(_, state)| state.is_stalled);
-        let now: Vec<StalledReplica> = now.map(|(replica, _)| *replica).collect();
+        unhealthy.extend(now.map(|(replica, _)| *replica));
+        let now: Vec<StalledReplica> = unhealthy.into_iter().collect();
         if now != *stalled.borrow() {
             log_changes(&stalled.borrow(), &now);
             stalled.send_replace(now);
         }
     }
+}
+
+/// The voters of a group that this host leads which cannot store new data, by their own reports.
+fn unhealthy_voters(group: &Group) -> impl Iterator<Item = StalledReplica> {
+    let is_unhealthy = |node: &u64| {
+        matches!(
+            group.severity_of(*node),
+            Severity::ReadOnly | Severity::Unavailable
+        )
+    };
+    let voters = group.members().voters.into_iter().filter(is_unhealthy);
+    voters.map(|node| StalledReplica {
+        group: group.id(),
+        node,
+    })
 }
 
 /// The progress of the replicas of a hibernating group. They all have the whole log, and get no requests. So a message
@@ -110,7 +129,7 @@ fn log_changes(before: &[StalledReplica], now: &[StalledReplica]) {
     let before = hosts(before);
     let now = hosts(now);
     for node in now.difference(&before) {
-        tracing::warn!(%node, "replicas of a host do not catch up; see `oprc status`");
+        tracing::warn!(%node, "replicas of a host are unhealthy or do not catch up; see `oprc status`");
     }
     for node in before.difference(&now) {
         tracing::info!(%node, "a host has no stalled replicas in the groups that this host leads");

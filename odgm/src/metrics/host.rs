@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use oprc_telemetry::metrics::{Encoder, MetricSource};
-use oprc_types::wire::{StorageLimit, VerificationResult};
+use oprc_types::wire::{ConditionKind, StorageLimit, VerificationResult};
 
 use super::groups::{encode_grids, encode_groups};
 use crate::messaging::QueueDepths;
@@ -78,16 +78,13 @@ impl Odgm {
         let context = &self.context;
         let counts = &context.store.state.counters;
         let usage = context.store.usage();
-        let poisoned = u64::from(context.poison.check().is_err());
-        encoder.gauge(
-            "oprc_odgm_poisoned",
-            "1 after storage has failed: the host no longer serves requests.",
-            poisoned,
-        )?;
-        encoder.gauge(
-            "oprc_odgm_groups_halted",
-            "Partitions that this host no longer serves, because it cannot apply an entry.",
-            self.halted_groups().len(),
+        let health = self.health();
+        let count =
+            |kind: ConditionKind| ([("condition", kind.name())], health.of_kind(kind).count());
+        encoder.gauges(
+            "oprc_odgm_unhealthy",
+            "1 while the host has this condition, or the number of its replicas that have it.",
+            ConditionKind::all().map(count),
         )?;
         self.encode_disk(encoder)?;
         let name = "oprc_odgm_entries_applied";
@@ -114,7 +111,7 @@ impl Odgm {
             "Operations of the state database, by kind.",
             operations.map(|(kind, count)| ([("kind", kind)], count)),
         )?;
-        let wrong_by_ms = self.clock_wrong_by_ms().unwrap_or_default();
+        let wrong_by_ms = context.rpc.clock().wrong_by_ms().unwrap_or_default();
         encoder.gauge(
             "oprc_odgm_clock_wrong_seconds",
             "Difference of the host's clock from those of most hosts; 0 if it is right.",
@@ -231,20 +228,10 @@ impl Odgm {
             "oprc_odgm_disk_low",
             "1 while the free space is less than twice the reserve.",
             u64::from(disk.is_low()),
-        )?;
-        encoder.gauge(
-            "oprc_odgm_disk_full",
-            "1 while the host accepts only deletions, because its disk is almost full.",
-            u64::from(disk.is_short()),
         )
     }
 
     fn encode_verifications(&self, encoder: &mut Encoder<'_>) -> fmt::Result {
-        encoder.gauge(
-            "oprc_odgm_replicas_quarantined",
-            "Replicas on this host that are being rebuilt, because their states differed from the others.",
-            self.quarantined_replicas().len(),
-        )?;
         encoder.counter(
             "oprc_odgm_quarantines",
             "Replicas on this host whose states differed from the others.",
@@ -296,7 +283,7 @@ impl Odgm {
                 remaining.min(COUNTED_IN_PARTITION_MAX),
                 partition.now_ms(),
             );
-            // If the database cannot be read, `oprc_odgm_poisoned` shows it.
+            // If the database cannot be read, `oprc_odgm_unhealthy` shows it.
             let depths = depths.unwrap_or_default();
             let age_ms = depths
                 .ready_ms

@@ -37,7 +37,7 @@ use crate::{ReadyKey, SettleAction};
 /// A class may store this many times the space that is still available. So one class can fill 4/5 of the disk, two classes 4/9
 /// each, and some space always remains for smaller ones. (Choudhury and Hahne, "Dynamic queue length thresholds for
 /// shared-memory packet switches", 1998.)
-const AVAILABLE_SPACE_FACTOR: u64 = 4;
+pub(crate) const AVAILABLE_SPACE_FACTOR: u64 = 4;
 /// The turns of messages and nested calls can send until the backlog is this many times its limit. Otherwise clients could fill
 /// the backlog with messages that never run, because each of them sends others.
 const MESSAGE_BACKLOG_FACTOR: u64 = 2;

@@ -231,10 +231,16 @@ impl Partition {
     /// Checks that there is disk space for new data on this host, and on a majority of all.
     ///
     /// # Errors
-    /// `disk-full`
+    /// `disk-full`; `not-leader` if a host with space leads or is about to.
     pub(crate) fn check_space(&self) -> Result<(), Problem> {
-        self.state.db().disk.check()?;
         let group = &self.log.group;
+        if let Err(full) = self.state.db().disk.check() {
+            // In this order, because a transfer may end between the two checks.
+            if group.should_hand_over() {
+                return Err(not_leader(None));
+            }
+            return self.leader_term().and(Err(full));
+        }
         // If another host leads, it decides.
         if !group.is_leader() || group.majority_has_space() {
             Ok(())

@@ -102,7 +102,7 @@ impl Elections {
         let _ = self.raft.trigger().elect(true).await;
     }
 
-    fn leader(&self) -> Option<u64> {
+    pub(super) fn leader(&self) -> Option<u64> {
         self.server.borrow_watched().current_leader
     }
 

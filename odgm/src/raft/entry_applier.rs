@@ -267,6 +267,7 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
     {
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
+            let _pending = self.group.db().applying.begin();
             let reply = self.apply_or_halt(&entry)?;
             // A quarantined replica must not tell a caller whether a commit took effect: its state may decide
             // otherwise than those of the others.

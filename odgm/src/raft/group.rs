@@ -115,6 +115,7 @@ impl Group {
             group: id,
             quorum_contact: quorum_contact.clone(),
             peers: peers.clone(),
+            candidacy: Arc::default(),
             dropped: tasks.clone(),
         };
         let started = Raft::new(node, config(id)?, network, LogStore(log.clone()), applier).await;
@@ -257,6 +258,10 @@ impl Group {
         self.quorum_contact.since_last_ack()
     }
 
+    pub(super) fn node(&self) -> u64 {
+        self.node
+    }
+
     pub(crate) fn id(&self) -> u64 {
         self.id
     }
@@ -279,6 +284,7 @@ impl Group {
     pub(crate) fn watch_leader(&self) -> LeaderWatch {
         LeaderWatch {
             server: self.raft.server_metrics(),
+            newest_term: self.log.newest_term.subscribe(),
             applied_term: self.applied_term.clone(),
             quarantine: self.state.watch_quarantine(),
             partitions: self.partitions.clone(),
@@ -340,22 +346,19 @@ impl Group {
 
     /// The node id of the leader, if this replica knows it.
     pub(crate) fn leader(&self) -> Option<u64> {
-        self.server
-            .borrow_watched()
-            .current_leader
-            .filter(|_| !self.poison.is_halted())
+        let leader = self.server.borrow_watched().current_leader;
+        leader.filter(|_| !self.poison.is_halted() && !self.is_deposed())
     }
 
-    /// Disables elections by this replica.
+    /// Whether this replica has seen a later term, and is still the leader only until it has stored that.
+    pub(crate) fn is_deposed(&self) -> bool {
+        let server = self.server.borrow_watched();
+        server.state.is_leader() && *self.log.newest_term.borrow() > server.vote.leader_id.term
+    }
+
+    /// Disables elections by this replica, because its host stops.
     pub(crate) fn disable_elections(&self) {
         self.elections.set_enabled(false);
-    }
-
-    /// Enables them again. A replica that has just started enables them by itself, when older leases have expired.
-    pub(crate) fn enable_elections(&self) {
-        if self.started.elapsed() >= STARTING {
-            self.elections.set_enabled(true);
-        }
     }
 
     /// Makes sure that this replica still leads, and that it has applied all entries that were committed
@@ -365,7 +368,14 @@ impl Group {
     /// It does not lead, or does not reach a majority.
     pub(crate) async fn confirm_leadership(&self) -> Result<(), ProposalError> {
         self.hibernation.wake();
-        match self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
+        let term = self.server.borrow_watched().vote.leader_id.term;
+        let mut newest_term = self.log.newest_term.subscribe();
+        let confirmed = tokio::select! {
+            biased;
+            _ = newest_term.wait_for(|newest| *newest > term) => return Err(ProposalError::NotLeader { leader: None }),
+            confirmed = self.raft.ensure_linearizable(ReadPolicy::ReadIndex) => confirmed,
+        };
+        match confirmed {
             Ok(_) => Ok(()),
             Err(RaftError::Fatal(_)) => Err(ProposalError::Stopped),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {

@@ -32,9 +32,4 @@ impl Group {
                 .unwrap_or_default()
         })
     }
-
-    /// Whether a host may lead the group. One with a wrong clock may not.
-    pub(crate) fn may_lead(&self, node: u64) -> bool {
-        !self.rpc().clock().is_wrong_on(node)
-    }
 }

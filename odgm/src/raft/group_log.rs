@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use super::entry_cache::EntryCache;
 use super::log_codec;
@@ -20,6 +21,9 @@ const LOST: &str = "part of the data directory was lost or replaced";
 
 /// The log of one group, shared by its writer and its readers.
 pub(super) struct GroupLog {
+    /// The term of the last vote since the start, even if it is not durable yet. openraft neither publishes metrics nor takes
+    /// requests while it waits for that write, so only this tells a leader with a stuck disk that it is deposed.
+    pub(super) newest_term: watch::Sender<u64>,
     pub(crate) group: u64,
     pub(crate) db: Arc<LogDb>,
     pub(super) poison: Poison,
@@ -71,6 +75,7 @@ impl GroupLog {
             sizes: stored_sizes(db, group, last)?,
         };
         Ok(Self {
+            newest_term: watch::Sender::new(0),
             group,
             db: db.clone(),
             poison: poison.clone(),

@@ -12,6 +12,7 @@ use oprc_types::clock;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::health_reports::HealthReports;
 use super::rpc_messages::Heartbeat;
 use crate::cluster::clock::HostClock;
 
@@ -22,6 +23,7 @@ pub(super) struct HostHeartbeats {
     started: Instant,
     received: Mutex<HashMap<u64, LastContact>>,
     clock: HostClock,
+    pub(super) health: HealthReports,
 }
 
 /// The last contact to another host.
@@ -39,6 +41,7 @@ impl HostHeartbeats {
             started: Instant::now(),
             received: Mutex::default(),
             clock: HostClock::new(),
+            health: HealthReports::default(),
         }
     }
 
@@ -53,6 +56,7 @@ impl HostHeartbeats {
             process: self.process,
             at_ms,
             system_ms: clock::now_ms(),
+            health: None,
         }
     }
 
@@ -62,9 +66,12 @@ impl HostHeartbeats {
         // hosts also send heartbeats to themselves
         if let Some(heartbeat) = heartbeat.filter(|heartbeat| heartbeat.process != self.process) {
             self.clock.record(from, heartbeat.system_ms);
+            self.health
+                .record(from, heartbeat.health.unwrap_or_default());
         }
         let heartbeat = heartbeat.map(|heartbeat| Heartbeat {
             system_ms: 0,
+            health: None,
             ..heartbeat
         });
         let mut received = self.received.lock();

@@ -21,6 +21,8 @@ pub(crate) struct LeaderStatus {
 /// Follows the leader of a group.
 pub(crate) struct LeaderWatch {
     pub(super) server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    /// See `GroupLog::newest_term`.
+    pub(super) newest_term: watch::Receiver<u64>,
     /// The term of the last applied entry.
     pub(super) applied_term: watch::Receiver<u64>,
     /// See [`crate::storage::GroupState::watch_quarantine`].
@@ -57,6 +59,9 @@ impl LeaderWatch {
         }
         let is_quarantined = self.quarantine.borrow_and_update().is_some();
         let leads = server.state.is_leader();
+        if *self.newest_term.borrow_and_update() > term && leads {
+            return LeaderStatus::default();
+        }
         let may_serve = leads && server.vote.committed && has_applied_own_entry && !is_quarantined;
         // A quarantined leader hands over, so callers must look for another one.
         let leader = server.current_leader.filter(|_| !(leads && is_quarantined));
@@ -70,6 +75,7 @@ impl LeaderWatch {
     pub(crate) async fn changed(&mut self) -> bool {
         tokio::select! {
             server = self.server.changed() => server.is_ok(),
+            term = self.newest_term.changed() => term.is_ok(),
             applied = self.applied_term.changed() => applied.is_ok(),
             quarantine = self.quarantine.changed() => quarantine.is_ok(),
             partitions = self.partitions.changed() => partitions.is_ok(),

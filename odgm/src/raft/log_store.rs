@@ -31,6 +31,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &RaftVote) -> io::Result<()> {
+        self.0.newest_term.send_replace(vote.leader_id.term);
         let op = LogOp::Vote(log_codec::vote_record(vote));
         self.0.writer.write(self.0.group, op).await?;
         self.0.memory.lock().vote = Some(*vote);

@@ -15,6 +15,8 @@ use super::config::quorum_timeout;
 use super::group::Group;
 use super::types::TypeConfig;
 
+/// A replica that lacks no more than this number of entries has caught up.
+pub(crate) const CAUGHT_UP_ENTRIES: u64 = 1_024;
 /// Interval at which a replica tries to lead a new log, until there is a leader.
 const CAMPAIGN_INTERVAL: Duration = Duration::from_millis(50);
 /// After this time, the usual elections decide.

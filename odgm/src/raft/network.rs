@@ -24,6 +24,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::append_flow_control::HostWindow;
+use super::config::quorum_timeout;
+use super::health_reports::Candidacy;
 use super::peer_states::PeerStates;
 use super::quorum_contact::QuorumContact;
 use super::rpc::RaftRpc;
@@ -54,6 +56,7 @@ pub(super) struct Network {
     /// Set when the group has started.
     pub(super) quorum_contact: Arc<OnceLock<QuorumContact>>,
     pub(super) peers: PeerStates,
+    pub(super) candidacy: Arc<Candidacy>,
     /// Cancelled when the group is dropped. openraft waits for the replies of a closed stream, and keeps the log open meanwhile.
     pub(super) dropped: CancellationToken,
 }
@@ -138,6 +141,9 @@ impl Peer {
         last: Option<LogId>,
         timeout: Duration,
     ) -> BoxFuture<'_, AppendReply> {
+        if self.is_unanswered() {
+            return std::future::ready(Err(self.unreachable("it is silent").into())).boxed();
+        }
         let prev = append.prev.map(log_codec::log_id);
         let interpret = move |reply| {
             let Ok(Body::Appended(appended)) = &reply else {
@@ -153,6 +159,16 @@ impl Peer {
         let parts = entry_parts::send(append, move |part| self.call(Body::Part(part), timeout));
         let reply = async move { self.call(parts.await?, timeout).await };
         reply.map(interpret).boxed()
+    }
+
+    /// Whether this leader has no majority, and the replica's host has fallen silent. The link may still work in the other
+    /// direction. Then further requests would renew the lease there, and no other leader could be elected.
+    fn is_unanswered(&self) -> bool {
+        let heartbeats = self.network.rpc.client().heartbeats();
+        let silence = heartbeats.silence(self.to.node, Instant::now());
+        let since_ack = || self.network.quorum_contact.get()?.since_last_ack();
+        (quorum_timeout()..Duration::MAX).contains(&silence)
+            && since_ack().is_none_or(|elapsed| elapsed > quorum_timeout())
     }
 
     fn unreachable(&self, reason: impl Display) -> Unreachable<TypeConfig> {
@@ -308,6 +324,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
         let ballot = rpc_conversion::ballot(&request);
+        if self.network.candidacy.must_wait(self.network.rpc.health()) {
+            return Err(self.unreachable("a healthier host should lead").into());
+        }
         self.request_vote(Body::PreVote(ballot), option).await
     }
 

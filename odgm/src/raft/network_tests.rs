@@ -51,6 +51,7 @@ impl Replication {
         let connections = Network {
             rpc: rpc.clone(),
             group: 7,
+            candidacy: Arc::default(),
             quorum_contact: Arc::default(),
             peers: PeerStates::default(),
             dropped: CancellationToken::new(),

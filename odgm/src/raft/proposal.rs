@@ -30,7 +30,9 @@ impl Group {
         let is_expiring = self
             .since_quorum_ack()
             .is_some_and(|elapsed| elapsed >= used_lease());
-        if is_expiring && let Err(error) = self.confirm_leadership().await {
+        if (is_expiring || self.is_deposed())
+            && let Err(error) = self.confirm_leadership().await
+        {
             done(Err(error));
             return Ok(());
         }

@@ -20,6 +20,7 @@ use tokio_util::task::TaskTracker;
 use super::append_flow_control::AppendFlowControl;
 use super::archive_pin::ArchivePin;
 use super::config::lease;
+use super::health_reports::HealthReports;
 use super::request_handler::RequestHandler;
 use super::rollback_detector::RollbackDetector;
 use super::rpc_client::{Destination, HELD_BACK, RpcClient};
@@ -109,10 +110,10 @@ impl RaftRpc {
             group: NO_GROUP,
             priority: Priority::Urgent,
         };
+        let mut heartbeat = self.client.heartbeats().own();
+        heartbeat.health = Some(self.health().report_for(to.node));
         // if it is lost, the next one follows soon
-        let _ = self
-            .client
-            .send(to, 0, Body::Alive(self.client.heartbeats().own()));
+        let _ = self.client.send(to, 0, Body::Alive(heartbeat));
     }
 
     pub(crate) fn peers(&self) -> &Arc<dyn PeerNetwork> {
@@ -121,6 +122,11 @@ impl RaftRpc {
 
     pub(crate) fn client(&self) -> &Arc<RpcClient> {
         &self.client
+    }
+
+    /// The health of this host and the others, as heartbeats carry it.
+    pub(crate) fn health(&self) -> &HealthReports {
+        &self.client.heartbeats().health
     }
 
     /// The clock of this host.
@@ -249,6 +255,13 @@ impl RaftRpc {
                 if group.elections.may_begin_early(heartbeats, now) {
                     self.spawn(group.elections.clone().begin());
                 }
+            } else if group
+                .elections
+                .leader()
+                .is_some_and(|leader| self.health().is_unavailable(leader))
+            {
+                // The heartbeats of such a host do not show that it still leads.
+                group.hibernation.wake();
             } else if hibernate
                 && !group.hibernation.is_hibernating()
                 && let Some(proposal) = group.hibernation.propose_sleep(now)

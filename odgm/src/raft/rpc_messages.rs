@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use prost::Message;
 
+use super::health_reports::HealthReport;
 use crate::storage::records::{AppliedRecord, LogIdRecord, VoteRecord};
 
 /// Why a replica rejects data. The other replicas go on without this one, and it catches up later.
@@ -188,6 +189,9 @@ pub(super) struct Heartbeat {
     /// The sender's system clock, in milliseconds since the Unix epoch; 0 in a heartbeat that is returned.
     #[prost(uint64, tag = "3")]
     pub(super) system_ms: u64,
+    /// Absent in a heartbeat that is returned.
+    #[prost(message, optional, tag = "8")]
+    pub(super) health: Option<HealthReport>,
 }
 
 /// Reply to [`Append`].

@@ -16,7 +16,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The replica looks for the state, or for another leader, again after this time.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// Takes one step of the repair: hands over the leadership, or asks the leader for its state.
+/// Takes one step of the repair: asks the leader for its state. A quarantined leader first waits until
+/// [`crate::cluster::health`] has transferred its leadership.
 pub(super) async fn repair(group: &Arc<Group>, peers: &PeerClient) {
     let me = peers.me();
     if group.members().voters == BTreeSet::from([me.0]) {
@@ -26,9 +27,7 @@ pub(super) async fn repair(group: &Arc<Group>, peers: &PeerClient) {
         );
         // A failed write has poisoned the host.
         let _ = end_quarantine(group.state());
-    } else if group.is_leader() {
-        hand_over(group, me).await;
-    } else if let Some(leader) = group.leader().map(NodeId) {
+    } else if let Some(leader) = group.leader().map(NodeId).filter(|leader| *leader != me) {
         let operation = PeerOperation::SendState(SendState { group: group.id() });
         if let Err(problem) = peers
             .request(leader, operation, Instant::now() + REQUEST_TIMEOUT)
@@ -59,17 +58,6 @@ pub(super) fn end_quarantine_of_last_replica(group: &Group, me: NodeId) {
         );
         // A failed write has poisoned the host.
         let _ = end_quarantine(group.state());
-    }
-}
-
-/// Transfers the leadership to the voter with the longest log. If none can lead now, the next step tries again.
-async fn hand_over(group: &Group, me: NodeId) {
-    let others = healthy_voters(group, me)
-        .into_iter()
-        .filter(|(node, _)| group.may_lead(*node));
-    if let Some((successor, _)) = others.max_by_key(|(_, index)| *index) {
-        // An error means that the group has stopped.
-        let _ = group.transfer_leadership(successor).await;
     }
 }
 

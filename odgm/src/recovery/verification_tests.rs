@@ -49,7 +49,7 @@ impl OperationHandler for Grid {
 
 pub(crate) struct Cluster {
     pub(crate) hosts: Vec<Arc<Odgm>>,
-    network: LocalNetwork,
+    pub(crate) network: LocalNetwork,
     _dirs: Vec<TempDir>,
 }
 
@@ -105,7 +105,7 @@ impl Cluster {
     }
 
     /// The host that leads a group, and the others.
-    async fn roles(&self, group: u64) -> (Arc<Odgm>, Vec<Arc<Odgm>>) {
+    pub(crate) async fn roles(&self, group: u64) -> (Arc<Odgm>, Vec<Arc<Odgm>>) {
         let leads = |host: &&Arc<Odgm>| {
             host.partition(group)
                 .is_some_and(|partition| partition.leader_term().is_ok())
@@ -126,7 +126,7 @@ impl Cluster {
     }
 
     /// Creates an object with one field. Retries until that is acknowledged.
-    async fn create(&self, group: u64, object: &str) {
+    pub(crate) async fn create(&self, group: u64, object: &str) {
         let end = Instant::now() + TIMEOUT;
         loop {
             let (leader, _) = self.roles(group).await;

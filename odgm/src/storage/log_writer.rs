@@ -23,6 +23,7 @@ use tokio::sync::{Notify, oneshot};
 use super::failure_latch::Poison;
 use super::log_db::{LogDb, StoredEntry};
 use super::log_keys::{log_entry, log_purged, log_tombstone, log_vote};
+use super::pending_writes::{PendingWrite, PendingWrites};
 use super::records::{LogIdRecord, TombstoneRecord, VoteRecord};
 use crate::error::OdgmError;
 
@@ -87,6 +88,7 @@ struct QueuedOp {
     group: u64,
     op: LogOp,
     on_written: OnWritten,
+    _pending: PendingWrite,
 }
 
 #[derive(Default)]
@@ -129,6 +131,7 @@ pub(crate) struct CheckpointLimits {
 /// Handle of the thread. Clones share it.
 #[derive(Clone)]
 pub(crate) struct LogWriter {
+    pub(crate) pending: PendingWrites,
     shared: Arc<Shared>,
     thread: Arc<Thread>,
 }
@@ -191,7 +194,11 @@ impl LogWriter {
             shared: shared.clone(),
             join: Mutex::new(thread),
         });
-        Ok(Self { shared, thread })
+        Ok(Self {
+            pending: PendingWrites::default(),
+            shared,
+            thread,
+        })
     }
 
     /// Queues an operation. `on_written` is called when it is durable, or has failed.
@@ -206,6 +213,7 @@ impl LogWriter {
             group,
             op,
             on_written,
+            _pending: self.pending.begin(),
         });
         let is_first = queue.ops.len() == 1;
         drop(queue);

@@ -25,6 +25,7 @@ mod log_db;
 pub(crate) mod log_keys;
 pub(crate) mod log_writer;
 mod partition_states;
+mod pending_writes;
 mod range_deletion;
 #[cfg(test)]
 mod range_deletion_tests;

@@ -26,6 +26,7 @@ use super::failure_latch::Poison;
 use super::horizon::ExpiryFilter;
 use super::key_encoding::prefix_end;
 use super::key_layout::{KeySpace, is_expiring};
+use super::pending_writes::PendingWrites;
 use super::rocksdb_options::{self, CacheReads, SharedOptions};
 use super::usage_index::UsageTable;
 use crate::error::OdgmError;
@@ -62,6 +63,8 @@ pub(crate) struct StateDb {
     /// What each class stores in all partitions on this host.
     pub(crate) usage: Arc<UsageTable>,
     pub(crate) throttles: ClassThrottles,
+    /// The entries that are being applied, with their reads and writes.
+    pub(crate) applying: PendingWrites,
 }
 
 impl StateDb {
@@ -109,6 +112,7 @@ impl StateDb {
             disk,
             usage: Arc::default(),
             throttles: ClassThrottles::default(),
+            applying: PendingWrites::default(),
         })
     }
 

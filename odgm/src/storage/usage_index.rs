@@ -27,6 +27,17 @@ impl UsageTable {
         self.0.lock().clone()
     }
 
+    /// The bytes of the class that stores the most.
+    pub(crate) fn largest_bytes(&self) -> u64 {
+        self.0
+            .lock()
+            .values()
+            .copied()
+            .map(ClassUsage::bytes)
+            .max()
+            .unwrap_or(0)
+    }
+
     /// The usage of all classes together.
     pub(crate) fn total(&self) -> ClassUsage {
         self.0

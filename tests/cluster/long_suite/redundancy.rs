@@ -129,13 +129,10 @@ fn replica_that_does_not_catch_up_is_no_copy() {
             (write.try_send().await.ok()?.status < 300).then_some(())
         })
         .await;
-        let problem = format!(
-            "default/0-15 does not catch up on node {}",
-            cluster.node_id(cut).unwrap()
-        );
-        eventually("the status names the replica", || async {
+        let problem = "cannot exchange messages with a majority";
+        eventually("the status names the cause", || async {
             let status = cluster.cli(&["status"]).await;
-            (status.out.contains(&problem) && !status.out.contains("can be lost")).then_some(())
+            (status.out.contains(problem) && !status.out.contains("can be lost")).then_some(())
         })
         .await;
         measured(&cluster, 0, Some("no-spare")).await;

@@ -8,7 +8,7 @@ use crate::id::NodeId;
 pub struct Redundancy {
     /// All partitions that exist.
     pub partitions: usize,
-    /// They have a replica that does not catch up, although its host is alive. It counts as lost.
+    /// They have a replica that is unhealthy or does not catch up, although its host is alive. It counts as lost.
     pub with_stalled_replica: usize,
     /// Most of their replicas are not alive, so they accept no writes.
     pub without_majority: usize,
@@ -69,13 +69,13 @@ impl Redundancy {
         let mut warnings = Vec::new();
         if self.with_stalled_replica > 0 {
             warnings.push(format!(
-                "{} have a replica that does not catch up, so its host counts as lost: `oprc status` names the host; check its log, disk and network",
+                "{} have a replica that is unhealthy or does not catch up, so its host counts as lost: `oprc status` names the host; check its log, disk and network",
                 of_all(self.with_stalled_replica)
             ));
         }
         if self.without_majority > 0 {
             warnings.push(format!(
-                "{} accept no writes, because most of their hosts are lost: start these hosts again, or see `oprc recover` if their disks are lost",
+                "{} accept no writes, because most of their hosts are lost or unhealthy: start or repair these hosts, or see `oprc recover` if their disks are lost",
                 of_all(self.without_majority)
             ));
         }

@@ -14,7 +14,7 @@ pub enum ConditionKind {
     /// The free space is below the reserve.
     DiskFull = 2,
     /// The free space limits a class, for which the other hosts have room.
-    DiskLow = 3,
+    DiskLimitsClass = 3,
     /// Writes take much longer than on the other hosts.
     DiskSlow = 4,
     /// In none of its Raft groups does the host exchange messages with a majority, in both directions.
@@ -57,7 +57,7 @@ impl ConditionKind {
             Self::StorageFailed => "storage-failed",
             Self::DiskStuck => "disk-stuck",
             Self::DiskFull => "disk-full",
-            Self::DiskLow => "disk-low",
+            Self::DiskLimitsClass => "disk-limits-class",
             Self::DiskSlow => "disk-slow",
             Self::Isolated => "isolated",
             Self::WrongClock => "wrong-clock",
@@ -70,7 +70,7 @@ impl ConditionKind {
     /// How much it impairs the replicas that it concerns.
     pub fn severity(self) -> Severity {
         match self {
-            Self::DiskLow | Self::DiskSlow | Self::WrongClock => Severity::Degraded,
+            Self::DiskLimitsClass | Self::DiskSlow | Self::WrongClock => Severity::Degraded,
             Self::DiskFull => Severity::ReadOnly,
             Self::StorageFailed
             | Self::DiskStuck
@@ -86,7 +86,7 @@ impl ConditionKind {
         match self {
             Self::StorageFailed => "check its disk and its log, and start it again",
             Self::DiskStuck | Self::DiskSlow => "check its disk, and other programs that use it",
-            Self::DiskFull | Self::DiskLow => "free space on its disk, or enlarge the disk",
+            Self::DiskFull | Self::DiskLimitsClass => "free space on its disk, or enlarge the disk",
             Self::Isolated => {
                 "start the other hosts, or check its links to them in both directions"
             }

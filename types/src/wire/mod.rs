@@ -79,8 +79,8 @@ pub use job_listings::{
 };
 pub use jobs::{Failure, JobKind, Outcome, OutcomeKind, StepKind, TaskRun};
 pub use nodes::{
-    CatalogRead, HaltedGroup, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog,
-    ReplicaStatus, SetHost, SplitLog, StalledReplica,
+    CatalogRead, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog, ReplicaStatus, SetHost,
+    SplitLog, StalledReplica,
 };
 pub use object_locks::{
     ChangeObjectLock, EffectState, ListObjectLocks, ObjectLockAction, ObjectLockPage,

@@ -2,7 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{QuarantinedReplica, Verification};
+use super::{Health, Verification};
 use crate::catalog::{CatalogView, ClassList, NodeState};
 
 /// Reads the catalog and the leaders.
@@ -155,9 +155,9 @@ pub struct NodeStatus {
     /// Its replicas, in group order.
     #[prost(message, repeated, tag = "1")]
     pub replicas: Vec<ReplicaStatus>,
-    /// The error after which the host stopped serving; empty if it serves.
-    #[prost(string, tag = "2")]
-    pub poisoned_by: String,
+    /// What is wrong with it and its replicas.
+    #[prost(message, required, tag = "7")]
+    pub health: Health,
     /// Synced writes of its Raft log since it started.
     #[prost(uint64, tag = "3")]
     pub log_fsyncs: u64,
@@ -170,31 +170,15 @@ pub struct NodeStatus {
     /// Committed turns since the host started.
     #[prost(uint64, tag = "6")]
     pub commits: u64,
-    /// It is stopping and hands over its leaderships.
-    #[prost(bool, tag = "20")]
-    pub draining: bool,
     /// Its replica of the catalog.
     #[prost(message, optional, tag = "21")]
     pub catalog: Option<ReplicaStatus>,
-    /// The groups that have halted on it, in order.
-    #[prost(message, repeated, tag = "22")]
-    pub halted: Vec<HaltedGroup>,
-    /// How far its system clock is ahead of those of most hosts; negative if behind, 0 if it is right. A host with a
-    /// wrong clock leads nothing.
-    #[prost(sint64, tag = "23")]
-    pub clock_wrong_by_ms: i64,
     /// The last verification of each group that it leads.
     #[prost(message, repeated, tag = "24")]
     pub verifications: Vec<Verification>,
-    /// Its replicas that are rebuilt, because their states differed from those of the others.
-    #[prost(message, repeated, tag = "25")]
-    pub quarantined: Vec<QuarantinedReplica>,
     /// Processor time that all processes of its machine have used in the last minute, in percent; absent if unknown.
     #[prost(uint32, optional, tag = "26")]
     pub processor_percent: Option<u32>,
-    /// Why it accepts only deletions; empty if its disk has enough space.
-    #[prost(string, tag = "27")]
-    pub disk_shortage: String,
     /// A sentence for each limit that a class has reached on it.
     #[prost(string, repeated, tag = "28")]
     pub reached_limits: Vec<String>,
@@ -218,17 +202,6 @@ pub struct StalledReplica {
     /// The host.
     #[prost(uint64, tag = "2")]
     pub node: u64,
-}
-
-/// A partition's Raft group that has halted on one host, because the host cannot apply an entry.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct HaltedGroup {
-    /// The Raft group.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
-    /// The entry, and why it cannot be applied.
-    #[prost(string, tag = "2")]
-    pub reason: String,
 }
 
 /// The state of one replica of a partition.

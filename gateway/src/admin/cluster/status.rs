@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use oprc_types::catalog::{CatalogView, Grid, Node, NodeState, Redundancy};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{NodeStatus, ReplicaStatus, StalledReplica};
+use oprc_types::wire::{
+    ConditionKind, HealthCondition, NodeStatus, ReplicaStatus, Severity, StalledReplica,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -72,7 +74,10 @@ struct NodeDocument {
     version: Option<String>,
     /// The version of the formats that it stores and replicates.
     cluster_version: u32,
-    /// Why the host failed or is refused, why it leads nothing, or why it accepts only deletions.
+    /// What is wrong with the whole host, such as `disk-full`; absent if nothing is. It leads only where no healthier host can.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    conditions: Vec<String>,
+    /// The conditions in words, or why the host is refused.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
     /// Counters since the host's start; absent if unknown.
@@ -182,7 +187,7 @@ struct ReplicaDocument {
     /// True while the replica is rebuilt, because its state differed from the others; otherwise absent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     quarantined: bool,
-    /// True while the replica does not catch up with its leader, although its host responds; otherwise absent.
+    /// True while the replica does not catch up with its leader, although its host responds and reports no cause; otherwise absent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     stalled: bool,
 }
@@ -232,7 +237,8 @@ fn cluster_document(
     let partitions = partition_documents(view, reported, known_leader);
     let stalled = stalled_replicas(&partitions);
     let redundancy = Redundancy::of(view, is_alive, |partition, node| {
-        stalled.contains(&(partition.log, node.to_string()))
+        !stores_data(reported.get(&node), partition.log)
+            || stalled.contains(&(partition.log, node.to_string()))
     });
     ClusterDocument {
         id: view.founding.map(|first| format!("{:016x}", first.cluster)),
@@ -339,16 +345,18 @@ fn grid_document(grid: &Grid) -> GridDocument {
 }
 
 fn node_document(node: &Node, is_alive: bool, status: Option<&NodeStatus>) -> NodeDocument {
-    let failure = status.and_then(|status| non_empty(status.poisoned_by.clone()));
-    let state = match (&failure, node.state(), is_alive) {
-        (Some(_), ..) => HostState::Failed,
-        (None, NodeState::Down, _) => HostState::Down,
-        (None, _, false) => HostState::Lost,
-        (None, _, true) if status.is_some_and(|status| status.draining) => HostState::Stopping,
-        (None, NodeState::Draining, true) => HostState::Draining,
-        (None, _, true) => HostState::Alive,
+    let has = |kind| status.is_some_and(|status| status.health.has(kind));
+    let state = match node.state() {
+        _ if has(ConditionKind::StorageFailed) => HostState::Failed,
+        NodeState::Down => HostState::Down,
+        _ if !is_alive => HostState::Lost,
+        _ if has(ConditionKind::Stopping) => HostState::Stopping,
+        NodeState::Draining => HostState::Draining,
+        _ => HostState::Alive,
     };
-    let disk_shortage = status.and_then(|status| non_empty(status.disk_shortage.clone()));
+    let details: Vec<&str> = conditions(status, None)
+        .map(|one| one.detail.as_str())
+        .collect();
     let work = status.map(|status| NodeCounters {
         commits: status.commits,
         fsyncs: status.log_fsyncs,
@@ -364,18 +372,28 @@ fn node_document(node: &Node, is_alive: bool, status: Option<&NodeStatus>) -> No
         processor_percent: status.and_then(|status| status.processor_percent),
         version: status.and_then(|status| non_empty(status.version.clone())),
         cluster_version: node.cluster_version,
-        reason: failure.or_else(|| wrong_clock(status?)).or(disk_shortage),
+        conditions: conditions(status, None)
+            .map(|one| one.kind().name().to_owned())
+            .collect(),
+        reason: non_empty(details.join("; ")),
         work,
     }
 }
 
-/// The reason why a host with a wrong clock leads nothing.
-fn wrong_clock(status: &NodeStatus) -> Option<String> {
-    let ahead_ms = status.clock_wrong_by_ms;
-    let side = if ahead_ms > 0 { "ahead of" } else { "behind" };
-    let seconds = (ahead_ms.unsigned_abs() + 500) / 1_000;
-    (ahead_ms != 0)
-        .then(|| format!("its clock is {seconds} s {side} the others, so it leads nothing"))
+/// The conditions that a host reports for its replica of `group`, or with `None` for itself.
+fn conditions(
+    status: Option<&NodeStatus>,
+    group: Option<u64>,
+) -> impl Iterator<Item = &HealthCondition> {
+    let all = status
+        .into_iter()
+        .flat_map(|status| &status.health.conditions);
+    all.filter(move |condition| condition.group == group)
+}
+
+/// Whether no reported condition keeps a host's replica of `group` from storing new data.
+fn stores_data(status: Option<&NodeStatus>, group: u64) -> bool {
+    status.is_none_or(|status| status.health.severity(Some(group)) < Severity::ReadOnly)
 }
 
 /// The state of the group with replicas on `hosts`. `replica` returns the status that a host reported of its replica.
@@ -405,15 +423,16 @@ fn group_document<'s>(
     let stalled = of_leader.map_or(&[][..], |status| &status.stalled);
     let replica_document = |&node: &NodeId| {
         let status = reported.get(&node);
-        let halted = status.and_then(|host| host.halted.iter().find(|log| log.group == group));
-        let mut quarantined = status.into_iter().flat_map(|status| &status.quarantined);
+        let condition = |kind| conditions(status, Some(group)).find(|one| one.kind() == kind);
         let is_stalled = |other: &StalledReplica| other.group == group && other.node == node.0;
         ReplicaDocument {
             node: node.to_string(),
             lag: lag(node),
-            halted: halted.map(|halted| halted.reason.clone()),
-            quarantined: quarantined.any(|replica| replica.group == group),
-            stalled: status.is_some() && stalled.iter().any(is_stalled),
+            halted: condition(ConditionKind::GroupHalted).map(|halted| halted.detail.clone()),
+            quarantined: condition(ConditionKind::StateDamaged).is_some(),
+            stalled: status.is_some()
+                && stores_data(status, group)
+                && stalled.iter().any(is_stalled),
         }
     };
     // A former leader may still report an older one.

@@ -1,7 +1,7 @@
 //! Documents of the cluster, from reports of the hosts.
 
 use oprc_types::catalog::PartitionInfo;
-use oprc_types::wire::{HaltedGroup, QuarantinedReplica, ReplicaChecksum, Verification};
+use oprc_types::wire::{Health, ReplicaChecksum, Verification};
 use serde_json::json;
 
 use super::*;
@@ -192,16 +192,18 @@ fn unreported_status_is_unknown() {
     );
 }
 
+fn health(kind: ConditionKind, group: Option<u64>, detail: &str) -> Health {
+    let mut health = Health::default();
+    health.add(kind, group, detail);
+    health
+}
+
 #[test]
 fn halted_replica_has_a_reason() {
-    let halted = vec![HaltedGroup {
-        group: 7,
-        reason: "kind 9 is unknown".into(),
-    }];
     let reported = HashMap::from([(
         NodeId(2),
         NodeStatus {
-            halted,
+            health: health(ConditionKind::GroupHalted, Some(7), "kind 9 is unknown"),
             ..NodeStatus::default()
         },
     )]);
@@ -248,12 +250,8 @@ fn quarantined_replica_and_the_latest_verification_are_shown() {
         verifications: vec![latest, other],
         ..status(1, 5, 100, 100)
     };
-    let quarantined = vec![QuarantinedReplica {
-        group: 7,
-        index: 90,
-    }];
     let odd = NodeStatus {
-        quarantined,
+        health: health(ConditionKind::StateDamaged, Some(7), ""),
         verifications: vec![earlier],
         ..status(1, 5, 90, 90)
     };
@@ -272,24 +270,24 @@ fn quarantined_replica_and_the_latest_verification_are_shown() {
 }
 
 #[test]
-fn node_with_a_wrong_clock_has_a_reason() {
-    let status = NodeStatus {
-        clock_wrong_by_ms: -86_399_600,
-        ..NodeStatus::default()
-    };
-    let reported = HashMap::from([(NodeId(2), status)]);
-    let cluster = cluster_document(&view(), |_| true, &reported, |_| None);
-    let reason = "its clock is 86400 s behind the others, so it leads nothing";
-    assert_eq!(
-        (cluster.nodes[1].state, cluster.nodes[1].reason.as_deref()),
-        (HostState::Alive, Some(reason))
-    );
+fn condition_is_named_and_counts_as_a_loss_if_it_prevents_writes() {
+    for (kind, spare_hosts) in [(ConditionKind::WrongClock, 1), (ConditionKind::DiskFull, 0)] {
+        let status = NodeStatus {
+            health: health(kind, None, "why"),
+            ..NodeStatus::default()
+        };
+        let reported = HashMap::from([(NodeId(2), status)]);
+        let cluster = cluster_document(&view(), |_| true, &reported, |_| None);
+        assert_eq!(cluster.nodes[1].conditions, [kind.name()]);
+        assert_eq!(cluster.nodes[1].reason.as_deref(), Some("why"));
+        assert_eq!(cluster.spare_hosts, spare_hosts);
+    }
 }
 
 #[test]
 fn failed_node_has_a_reason() {
     let failed = NodeStatus {
-        poisoned_by: "fsync failed".into(),
+        health: health(ConditionKind::StorageFailed, None, "fsync failed"),
         ..NodeStatus::default()
     };
     let cluster = cluster_document(
@@ -304,7 +302,7 @@ fn failed_node_has_a_reason() {
     );
     assert_eq!(cluster.nodes[1].state, HostState::Alive);
     let stopping = NodeStatus {
-        draining: true,
+        health: health(ConditionKind::Stopping, None, ""),
         ..NodeStatus::default()
     };
     let cluster = cluster_document(

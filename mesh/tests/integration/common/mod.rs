@@ -74,7 +74,7 @@ impl OperationHandler for NamedHost {
         Box::pin(async move {
             match op {
                 Op::ReadStatus(_) => Ok(Answer::Status(NodeStatus {
-                    poisoned_by: self.0.clone(),
+                    version: self.0.clone(),
                     ..Default::default()
                 })),
                 Op::ReadCatalog(_) => Ok(Answer::Catalog(CatalogRead::default())),
@@ -246,7 +246,7 @@ pub(crate) async fn name_of(peers: &dyn PeerNetwork, node: NodeId) -> Result<Str
         .call(node, Op::ReadStatus(Empty {}), soon(30_000))
         .await?
     {
-        Answer::Status(status) => Ok(status.poisoned_by),
+        Answer::Status(status) => Ok(status.version),
         other => panic!("{other:?}"),
     }
 }

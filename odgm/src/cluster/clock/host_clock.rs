@@ -106,11 +106,6 @@ impl HostClock {
     pub(crate) fn wrong_by_ms(&self) -> Option<i64> {
         self.0.lock().wrong_by_ms(SELF, uptime_ms())
     }
-
-    /// Whether the system clock of another host differs from the majority.
-    pub(crate) fn is_wrong_on(&self, node: u64) -> bool {
-        self.0.lock().wrong_by_ms(node, uptime_ms()).is_some()
-    }
 }
 
 /// Milliseconds since the machine booted, including suspends. Time that a test has added counts, too. So it is not a step of

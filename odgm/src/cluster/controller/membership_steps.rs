@@ -8,10 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::raft::Members;
-
-/// A replica that lacks no more than this number of entries has caught up.
-const CAUGHT_UP_ENTRIES: u64 = 1_024;
+use crate::raft::{CAUGHT_UP_ENTRIES, Members};
 
 /// The desired members of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -156,6 +156,21 @@ impl Reconciler {
                 continue;
             };
             match next_step(&desired, &observed) {
+                // This host leaves the group, so it must transfer even if no successor is healthy.
+                Some(MembershipStep::Transfer(first)) => {
+                    let voters = desired
+                        .voters
+                        .intersection(&observed.members.voters)
+                        .copied();
+                    let healthiest = voters
+                        .filter(|node| observed.is_caught_up(*node))
+                        .min_by_key(|node| group.severity_of(*node));
+                    self.start(
+                        group,
+                        MembershipStep::Transfer(healthiest.unwrap_or(first)),
+                        info,
+                    );
+                }
                 Some(step) => self.start(group, step, info),
                 None if is_reached(&desired, &observed) => {
                     let preferred =

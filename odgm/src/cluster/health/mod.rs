@@ -1,0 +1,160 @@
+//! The [`Health`] of this host, and its effect on leaderships.
+//!
+//! 1. [`HealthMonitor::current`] collects the conditions from the components that know them. Those that need measurements over
+//!    time come from the [`detector`].
+//! 2. Heartbeats carry the highest [`Severity`] to the other hosts (`raft/health_reports.rs`).
+//! 3. A leader transfers its group to a replica with a lower severity, if there is one. Otherwise it goes on leading.
+//! 4. An unhealthy replica begins elections later than the others, and gets no leadership from a healthier one.
+//!
+//! A leader may be unable to transfer. If it hangs or receives nothing, its group's heartbeats end (`raft/network.rs`). Its report
+//! wakes the followers that hibernate, and they elect another leader.
+
+mod detector;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use oprc_types::wire::{ConditionKind, Health, Severity};
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use self::detector::{Detector, ROUND, Sample};
+use super::leadership_drain::{drain, led_groups};
+use crate::catalog::CATALOG_GROUP;
+use crate::partition::local_partitions::LocalPartitions;
+use crate::raft::{Group, GroupContext, HealthReport};
+use crate::storage::log_writer::LogOp;
+
+/// Determines the health of one host.
+pub(crate) struct HealthMonitor {
+    context: GroupContext,
+    local: Arc<LocalPartitions>,
+    /// The last result of the detector.
+    detected: Mutex<Health>,
+}
+
+impl HealthMonitor {
+    pub(crate) fn new(context: GroupContext, local: Arc<LocalPartitions>) -> Arc<Self> {
+        Arc::new(Self {
+            context,
+            local,
+            detected: Mutex::default(),
+        })
+    }
+
+    /// All conditions of the host and of its replicas. Does not wait for the disk.
+    pub(crate) fn current(&self) -> Health {
+        let mut health = self.of_host();
+        for (group, reason) in &*self.context.poison.watch_halted().borrow() {
+            health.add(ConditionKind::GroupHalted, Some(*group), reason);
+        }
+        for group in self.local.running_groups() {
+            if let Err(reason) = group.check_quarantine() {
+                health.add(
+                    ConditionKind::StateDamaged,
+                    Some(group.id()),
+                    reason.to_string(),
+                );
+            }
+        }
+        health
+    }
+
+    fn of_host(&self) -> Health {
+        let GroupContext {
+            poison, store, rpc, ..
+        } = &self.context;
+        let mut health = self.detected.lock().clone();
+        if let Some(reason) = &*poison.watch().borrow() {
+            health.add(ConditionKind::StorageFailed, None, reason);
+        }
+        if let Some(shortage) = store.state.disk.shortage() {
+            health.add(ConditionKind::DiskFull, None, shortage);
+        }
+        if let Some(ahead_ms) = rpc.clock().wrong_by_ms() {
+            let side = if ahead_ms > 0 { "ahead of" } else { "behind" };
+            let seconds = (ahead_ms.unsigned_abs() + 500) / 1_000;
+            let detail = format!("its clock is {seconds} s {side} the others");
+            health.add(ConditionKind::WrongClock, None, detail);
+        }
+        if rpc.health().severity() == Severity::Stopping {
+            health.add(
+                ConditionKind::Stopping,
+                None,
+                "it is draining before it stops",
+            );
+        }
+        health
+    }
+
+    /// Measures and publishes the health until it is dropped.
+    pub(crate) async fn measure(self: Arc<Self>) {
+        let GroupContext {
+            store, writer, rpc, ..
+        } = &self.context;
+        let mut detector = Detector::default();
+        let mut before = Health::default();
+        loop {
+            let peers = rpc.health().reachable();
+            let log_age = writer.pending.oldest_age();
+            let sample = Sample {
+                write_age: log_age
+                    .max(store.state.applying.oldest_age())
+                    .unwrap_or_default(),
+                available_bytes: store.state.disk.available_bytes(),
+                largest_class_bytes: store.state.usage.largest_bytes(),
+                is_isolated: self.is_isolated(&peers),
+                peers: peers.into_values().collect(),
+            };
+            *self.detected.lock() = detector.next(&sample);
+            if log_age.is_none() && detector.needs_probe(&sample) {
+                writer.submit(CATALOG_GROUP, LogOp::Append(Vec::new()), Box::new(drop));
+            }
+            let health = self.of_host();
+            rpc.health().publish(HealthReport {
+                severity: health.severity(None) as i32,
+                write_age_ms: detector.highest_age().as_millis() as u64,
+                available_bytes: sample.available_bytes,
+                misses_receiver: false,
+            });
+            log_changes(&before, &health);
+            before = health;
+            sleep(ROUND).await;
+        }
+    }
+
+    /// Whether this host is in groups, and reaches a majority of the voters in none of them.
+    fn is_isolated(&self, peers: &BTreeMap<u64, HealthReport>) -> bool {
+        let is_reached = |node: &&u64| **node == self.context.node.0 || peers.contains_key(node);
+        let has_majority =
+            |voters: BTreeSet<u64>| voters.iter().filter(is_reached).count() > voters.len() / 2;
+        let groups = self.local.running_groups().into_iter();
+        let voters = groups.map(|group| group.members().voters);
+        let mut voters = voters.filter(|voters| !voters.is_empty()).peekable();
+        voters.peek().is_some() && !voters.any(has_majority)
+    }
+
+    /// Transfers leaderships to healthier replicas until it is dropped.
+    pub(crate) async fn hand_over(self: Arc<Self>) {
+        loop {
+            sleep(ROUND).await;
+            let led = led_groups(&self.local, Group::should_hand_over);
+            drain(led, self.context.rpc.peers(), self.context.node).await;
+        }
+    }
+}
+
+fn log_changes(before: &Health, now: &Health) {
+    for kind in ConditionKind::all().filter(|kind| *kind != ConditionKind::Stopping) {
+        let condition = kind.name();
+        match (before.has(kind), now.of_kind(kind).next()) {
+            (false, Some(new)) => {
+                tracing::warn!(condition, "this host is unhealthy: {}", new.detail)
+            }
+            (true, None) => tracing::info!(condition, "a condition of this host has ended"),
+            _ => {}
+        }
+    }
+}

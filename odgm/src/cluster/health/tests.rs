@@ -1,0 +1,73 @@
+//! Three hosts, of which the leader becomes unhealthy.
+
+#![allow(clippy::unwrap_used)]
+
+use std::sync::{Arc, mpsc};
+
+use oprc_types::wire::ConditionKind;
+
+use crate::node::Odgm;
+use crate::recovery::verification_tests::{Cluster, until};
+use crate::storage::log_writer::LogOp;
+
+/// A cluster, one of its partitions, and the leader of that.
+async fn start() -> (Cluster, u64, Arc<Odgm>) {
+    let cluster = Cluster::with_logs(1, 1).await;
+    let partition = cluster.hosts[0].partitions()[0].group();
+    cluster.create(partition, "before").await;
+    let has_all_voters = |host: &Arc<Odgm>| {
+        let groups = host.partitions.running_groups();
+        groups.iter().all(|group| group.members().voters.len() == 3)
+    };
+    until("all hosts vote", || {
+        cluster.hosts.iter().all(has_all_voters)
+    })
+    .await;
+    let (leader, _) = cluster.roles(partition).await;
+    (cluster, partition, leader)
+}
+
+async fn others_take_over(
+    cluster: &mut Cluster,
+    partition: u64,
+    old: &Arc<Odgm>,
+    kind: ConditionKind,
+) {
+    until("the host knows its condition", || old.health().has(kind)).await;
+    cluster.hosts.retain(|host| host.node_id() != old.node_id());
+    cluster.create(partition, "after").await;
+    until("another host leads the catalog", || {
+        cluster
+            .hosts
+            .iter()
+            .any(|host| host.catalog_group.is_leader())
+    })
+    .await;
+    cluster.hosts.push(old.clone());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_whose_log_hangs_is_replaced_and_knows_it() {
+    let (mut cluster, partition, old) = start().await;
+    let (release, released) = mpsc::channel::<()>();
+    let hang = Box::new(move |_| released.recv().unwrap_or_default());
+    old.context
+        .writer
+        .submit(0, LogOp::Append(Vec::new()), hang);
+    others_take_over(&mut cluster, partition, &old, ConditionKind::DiskStuck).await;
+    until("it leads nothing", || old.leadership().borrow().is_empty()).await;
+    drop(release);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_that_sends_but_receives_nothing_is_replaced() {
+    let (mut cluster, partition, old) = start().await;
+    for other in cluster.hosts.iter().filter(|host| !Arc::ptr_eq(host, &old)) {
+        cluster.network.cut(other.node_id(), old.node_id());
+    }
+    others_take_over(&mut cluster, partition, &old, ConditionKind::Isolated).await;
+    cluster.network.heal();
+    until("it recovers", || !old.health().has(ConditionKind::Isolated)).await;
+    cluster.stop().await;
+}

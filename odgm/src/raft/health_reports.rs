@@ -1,0 +1,196 @@
+//! What hosts tell each other about their health with each heartbeat, and which replica should therefore lead a group.
+//!
+//! The reports only steer leaderships. Safety never depends on them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use oprc_types::wire::Severity;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::config::{lease, quorum_timeout};
+use super::group::Group;
+
+/// An unhealthy host waits this many leases longer than others before it asks for votes. That is enough for a healthy one to
+/// reach its election timeout.
+const CANDIDACY_DELAY_LEASES: u32 = 2;
+
+/// The health of the sender of a heartbeat.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct HealthReport {
+    /// Of the conditions that concern the whole host.
+    #[prost(enumeration = "Severity", tag = "1")]
+    pub(crate) severity: i32,
+    /// The highest age of an unfinished write in the last seconds.
+    #[prost(uint64, tag = "2")]
+    pub(crate) write_age_ms: u64,
+    /// Free disk space above the reserve.
+    #[prost(uint64, tag = "3")]
+    pub(crate) available_bytes: u64,
+    /// The sender gets no heartbeats from the receiver.
+    #[prost(bool, tag = "4")]
+    pub(crate) misses_receiver: bool,
+}
+
+/// The latest reports of this host and of the others.
+#[derive(Default)]
+pub(crate) struct HealthReports {
+    own: Mutex<HealthReport>,
+    received: Mutex<BTreeMap<u64, (Instant, HealthReport)>>,
+}
+
+impl HealthReports {
+    /// Sets what the next heartbeats carry. [`Severity::Stopping`] is final.
+    pub(crate) fn publish(&self, mut report: HealthReport) {
+        let mut own = self.own.lock();
+        if own.severity() == Severity::Stopping {
+            report.set_severity(Severity::Stopping);
+        }
+        *own = report;
+    }
+
+    pub(crate) fn publish_stopping(&self) {
+        self.own.lock().set_severity(Severity::Stopping);
+    }
+
+    /// The published severity of this host.
+    pub(crate) fn severity(&self) -> Severity {
+        self.own.lock().severity()
+    }
+
+    pub(super) fn report_for(&self, node: u64) -> HealthReport {
+        HealthReport {
+            misses_receiver: self.recent(node).is_none(),
+            ..*self.own.lock()
+        }
+    }
+
+    pub(super) fn record(&self, from: u64, report: HealthReport) {
+        self.received.lock().insert(from, (Instant::now(), report));
+    }
+
+    fn recent(&self, node: u64) -> Option<HealthReport> {
+        let (at, report) = *self.received.lock().get(&node)?;
+        (at.elapsed() <= quorum_timeout()).then_some(report)
+    }
+
+    /// The reports of the other hosts with which heartbeats are exchanged in both directions.
+    pub(crate) fn reachable(&self) -> BTreeMap<u64, HealthReport> {
+        let nodes: Vec<u64> = self.received.lock().keys().copied().collect();
+        let reports = nodes
+            .into_iter()
+            .filter_map(|node| Some((node, self.recent(node)?)));
+        reports
+            .filter(|(_, report)| !report.misses_receiver)
+            .collect()
+    }
+
+    /// What another host reports. A silent one counts as healthy: callers know by other means whether it replies.
+    fn severity_of(&self, node: u64) -> Severity {
+        self.recent(node).unwrap_or_default().severity()
+    }
+
+    /// Whether another host sends heartbeats, but cannot commit entries together with this one.
+    pub(super) fn is_unavailable(&self, node: u64) -> bool {
+        let report = self.recent(node).unwrap_or_default();
+        report.misses_receiver || report.severity() == Severity::Unavailable
+    }
+
+    /// Whether a reachable host reports less than `severity`.
+    pub(crate) fn has_healthier_host(&self, severity: Severity) -> bool {
+        let is_healthier = |report: &HealthReport| report.severity() < severity;
+        severity > Severity::Healthy && self.reachable().values().any(is_healthier)
+    }
+}
+
+/// The first and the last time at which a replica wanted pre-votes, in the current series of attempts.
+#[derive(Default)]
+pub(super) struct Candidacy(Mutex<Option<(Instant, Instant)>>);
+
+impl Candidacy {
+    /// Records an attempt, and returns whether it must be skipped so that a healthier replica wins. The delay is limited, because
+    /// this replica may be the only one whose log is long enough.
+    pub(super) fn must_wait(&self, reports: &HealthReports) -> bool {
+        let (now, delay) = (Instant::now(), lease() * CANDIDACY_DELAY_LEASES);
+        let mut attempts = self.0.lock();
+        // openraft repeats an attempt within two leases, so a much longer gap means that there was a leader.
+        let series = attempts.filter(|(_, last)| now < *last + 2 * delay);
+        let first = series.map_or(now, |(first, _)| first);
+        *attempts = Some((first, now));
+        now < first + delay && reports.has_healthier_host(reports.severity())
+    }
+}
+
+impl Group {
+    /// How much this replica is impaired.
+    pub(crate) fn severity(&self) -> Severity {
+        let of_replica = if self.check_quarantine().is_err() {
+            Severity::Unavailable
+        } else if self.state().db().disk.is_short() {
+            // Writes are refused from this moment on, which is before the next report.
+            Severity::ReadOnly
+        } else {
+            Severity::Healthy
+        };
+        self.rpc().health().severity().max(of_replica)
+    }
+
+    /// The same for any replica, as far as this leader knows.
+    pub(crate) fn severity_of(&self, node: u64) -> Severity {
+        if node == self.node() {
+            self.severity()
+        } else if self.peers().is_quarantined(node) {
+            Severity::Unavailable
+        } else {
+            self.rpc().health().severity_of(node)
+        }
+    }
+
+    /// Whether another host may get the leadership from this one: it is healthy, or at least healthier.
+    pub(crate) fn may_lead(&self, node: u64) -> bool {
+        let severity = self.severity_of(node);
+        severity == Severity::Healthy || severity < self.severity()
+    }
+
+    /// Whether this replica leads although a healthier one can take over now. A group commits nothing during a transfer, so the
+    /// other replica must have caught up, and a majority must be able to store their votes.
+    pub(crate) fn should_hand_over(&self) -> bool {
+        let own = self.severity();
+        if own == Severity::Healthy || self.leader() != Some(self.node()) || self.has_lost_quorum()
+        {
+            return false;
+        }
+        let reports = self.rpc().health();
+        let mut hosts = reports.reachable();
+        hosts.insert(self.node(), *reports.own.lock());
+        hosts.retain(|_, report| report.severity() < Severity::Unavailable);
+        let voters = self.members().voters;
+        let able: BTreeSet<u64> = &hosts.into_keys().collect() & &voters;
+        let can_take_over = |(node, index): (u64, u64)| {
+            node != self.node()
+                && able.contains(&node)
+                && self.may_lead(node)
+                && index + super::CAUGHT_UP_ENTRIES >= self.last_index()
+        };
+        able.len() > voters.len() / 2 && self.responsive_progress().into_iter().any(can_take_over)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn unhealthy_host_asks_for_votes_late_but_not_never() {
+        let (reports, candidacy) = (HealthReports::default(), Candidacy::default());
+        reports.own.lock().set_severity(Severity::ReadOnly);
+        reports.record(2, reports.report_for(2));
+        reports.record(2, reports.report_for(2));
+        assert!(!candidacy.must_wait(&reports), "no host is healthier");
+        for (leases, must_wait) in [(0, true), (1, true), (1, false), (2, false), (60, true)] {
+            tokio::time::advance(lease() * leases).await;
+            reports.record(3, HealthReport::default());
+            assert_eq!(candidacy.must_wait(&reports), must_wait);
+        }
+    }
+}

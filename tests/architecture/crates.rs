@@ -58,6 +58,18 @@ const LAYERS: &[(&str, &[&str])] = &[
             "oprc-gateway",
         ],
     ),
+    (
+        "oprc-simulator",
+        &[
+            "oprc-system",
+            "oprc-types",
+            "oprc-mesh",
+            "oprc-odgm",
+            "oprc-wasm",
+            "oprc-host",
+            "oprc-tests",
+        ],
+    ),
     ("oprc-tests", &["oprc-types", "oprc-telemetry", "oprc-mesh"]),
 ];
 
@@ -77,7 +89,7 @@ const OWNERS: &[(&str, &[&str])] = &[
     // the tests have a client of their own
     ("tonic", &["oprc-gateway", "oprc-tests"]),
     ("rmcp", &["oprc-gateway"]),
-    ("clap", &["oprc"]),
+    ("clap", &["oprc", "oprc-simulator"]),
     ("object_store", &["oprc"]),
 ];
 

@@ -59,6 +59,7 @@ fn only_listed_files_may_use_unsafe() {
         "cli/src/main.rs",
         "cli/tests/allocations.rs",
         "host/wasm/src/compiler/compiled_cache.rs",
+        "tests/simulator/src/libc_overrides.rs",
     ];
     assert_eq!(allowed, expected.map(|path| root().join(path)));
 }

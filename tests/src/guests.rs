@@ -66,6 +66,11 @@ pub fn mailer() -> Bytes {
     built("tests/guests/mailer")
 }
 
+/// From `tests/guests`: the class of the simulator.
+pub fn ledger() -> Bytes {
+    built("tests/guests/ledger")
+}
+
 /// From `tests/guests`: exports resources, and functions of the same name in two interfaces.
 pub fn purse() -> Bytes {
     built("tests/guests/purse")

@@ -304,7 +304,7 @@ pub(super) fn read_cluster(dir: &Path) -> Result<Option<u64>, OdgmError> {
 /// A random number other than 0, for ids. The standard library seeds its hashers with the operating system's
 /// randomness.
 pub(crate) fn random_id() -> u64 {
-    RandomState::new().hash_one(std::process::id()).max(1)
+    RandomState::new().hash_one(()).max(1)
 }
 
 /// Reads and parses a small file; `None` if it does not exist. `expected` describes its content in errors.

@@ -1,0 +1,72 @@
+//! The class of the simulator. `wit/world.wit` describes each function.
+
+use oprc::odgm::fields;
+use oprc::odgm::messages::{self, Due, Options};
+use oprc::odgm::objects::{self, ObjectRef};
+
+wit_bindgen::generate!({ path: ["../../../wit", "wit"], world: "test:ledger/ledger", generate_all });
+
+struct Ledger;
+
+impl Guest for Ledger {
+    fn get() -> i64 {
+        fields::get("balance").map_or(0, number)
+    }
+
+    fn add(amount: i64) -> i64 {
+        fields::increment("balance", amount)
+    }
+
+    fn transfer(to: String, amount: i64) -> i64 {
+        if objects::invoke(&ledger(to), "add", &arguments(amount)).is_err() {
+            return 0;
+        }
+        Self::add(-amount);
+        amount
+    }
+
+    fn transfer_atomically(to: String, amount: i64) -> i64 {
+        Self::transfer(to, amount)
+    }
+
+    fn transfer_later(to: String, amount: i64, delay: u64) -> i64 {
+        let due = if delay == 0 {
+            Due::Now
+        } else {
+            Due::Delay(delay)
+        };
+        messages::send(
+            &ledger(to),
+            "add",
+            &arguments(amount),
+            &Options { due, key: None },
+        );
+        Self::add(-amount);
+        amount
+    }
+
+    fn total(ids: Vec<String>) -> i64 {
+        let balance = |id| objects::invoke(&ledger(id), "get", &[]).expect("a read succeeds");
+        ids.into_iter().map(balance).map(number).sum()
+    }
+}
+
+fn ledger(id: String) -> ObjectRef {
+    ObjectRef {
+        class: "Ledger".into(),
+        id,
+    }
+}
+
+fn arguments(amount: i64) -> Vec<u8> {
+    format!(r#"{{"amount":{amount}}}"#).into_bytes()
+}
+
+fn number(text: Vec<u8>) -> i64 {
+    String::from_utf8(text)
+        .expect("text")
+        .parse()
+        .expect("a number")
+}
+
+export!(Ledger);

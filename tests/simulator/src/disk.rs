@@ -1,0 +1,150 @@
+//! The disk of a machine: files in memory, below the real RocksDB.
+//!
+//! A power cut keeps each file up to its last fsync, and a random part of the rest. The names in a directory are always durable.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::{MetadataExt as _, symlink};
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::time::Duration;
+
+use oprc_system::{DiskUsage, Simulation};
+use parking_lot::Mutex;
+use rand::random_range;
+use rand::seq::IndexedRandom as _;
+use tokio::time::sleep;
+
+use crate::clock;
+
+const TOTAL_BYTES: u64 = 100 << 30;
+/// Half the reserve of a host on such a disk.
+const LOW_BYTES: u64 = 1 << 30;
+
+/// The disk of the running process. The threads of RocksDB use it too: they only work while that process waits for them.
+static CURRENT: Mutex<Disk> = Mutex::new(Disk::Healthy);
+/// The length of each file at its last fsync, by its inode.
+static SYNCED: Mutex<BTreeMap<u64, u64>> = Mutex::new(BTreeMap::new());
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Disk {
+    Healthy,
+    /// Each fsync and other blocking work takes this long.
+    Slow(Duration),
+    /// Such work does not end.
+    Stuck,
+    /// The free space is below the reserve.
+    Low,
+    /// Writes fail with `ENOSPC`.
+    Full,
+}
+
+impl Disk {
+    /// Makes this the disk of all code during `run`.
+    pub(crate) fn mount(self, run: impl FnOnce()) {
+        *CURRENT.lock() = self;
+        run();
+        *CURRENT.lock() = Self::Healthy;
+    }
+
+    fn current() -> Self {
+        *CURRENT.lock()
+    }
+}
+
+/// The machine of the running process, as the product sees it.
+pub(crate) struct CurrentMachine;
+
+impl Simulation for CurrentMachine {
+    fn uptime(&self) -> Duration {
+        clock::uptime()
+    }
+
+    fn disk_usage(&self) -> DiskUsage {
+        let free_bytes = match Disk::current() {
+            Disk::Full => 0,
+            Disk::Low => LOW_BYTES,
+            _ => TOTAL_BYTES,
+        };
+        DiskUsage {
+            total_bytes: TOTAL_BYTES,
+            free_bytes,
+        }
+    }
+
+    fn disk_delay(&self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(async {
+            sleep(match Disk::current() {
+                Disk::Slow(latency) => latency,
+                _ => Duration::from_millis(random_range(0..6)),
+            })
+            .await;
+            while Disk::current() == Disk::Stuck {
+                sleep(Duration::from_millis(100)).await;
+            }
+        })
+    }
+}
+
+pub(crate) fn rejects_writes() -> bool {
+    Disk::current() == Disk::Full
+}
+
+pub(crate) fn record_sync(inode: u64, length: u64) {
+    SYNCED.lock().insert(inode, length);
+}
+
+/// Copies a data directory as the next process finds it. Without a power cut, unsynced data is kept, and remains unsynced.
+pub(crate) fn copy_after_crash(from: &Path, to: &Path, is_power_cut: bool) {
+    // One number for all files, because the sizes of RocksDB's own text logs differ between runs.
+    let kept_percent = if is_power_cut {
+        random_range(0..200u64).saturating_sub(100)
+    } else {
+        100
+    };
+    copy(from, to, kept_percent);
+}
+
+fn copy(from: &Path, to: &Path, kept_percent: u64) {
+    let status = from.symlink_metadata().unwrap();
+    if status.is_symlink() {
+        symlink(from.read_link().unwrap(), to).unwrap();
+    } else if status.is_dir() {
+        fs::create_dir(to).unwrap();
+        for entry in entries(from) {
+            copy(&entry, &to.join(entry.file_name().unwrap()), kept_percent);
+        }
+    } else {
+        let synced = SYNCED
+            .lock()
+            .remove(&status.ino())
+            .unwrap_or(0)
+            .min(status.len());
+        let kept = synced + (status.len() - synced) * kept_percent / 100;
+        fs::write(to, &fs::read(from).unwrap()[..kept as usize]).unwrap();
+        let durable = if kept_percent == 100 { synced } else { kept };
+        record_sync(to.metadata().unwrap().ino(), durable);
+    }
+}
+
+/// Inverts a byte in the first block of a table file of the state, if there is one.
+pub(crate) fn damage_state(data_dir: &Path) {
+    let mut tables = entries(&data_dir.join("state"));
+    tables.retain(|path| path.extension().is_some_and(|kind| kind == "sst"));
+    let Some(table) = tables.choose(&mut rand::rng()) else {
+        return;
+    };
+    let mut bytes = fs::read(table).unwrap();
+    if let Some(byte) = bytes.get_mut(random_range(0..32)) {
+        *byte = !*byte;
+    }
+    fs::write(table, bytes).unwrap();
+}
+
+/// The entries of a directory by name; none if it does not exist.
+fn entries(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten();
+    let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+    paths.sort();
+    paths
+}

@@ -1,0 +1,56 @@
+//! The class of the workload: `tests/guests/ledger`. It is compiled once, and all hosts of all runs load the same code.
+
+use std::path::Path;
+
+use bytes::Bytes;
+use oprc_types::id::{ClassName, Digest};
+use oprc_types::manifest::Manifest;
+use oprc_types::wire::{Deploy, PutChunk};
+use oprc_wasm::{CompilerConfig, CompilerProgram, Runtime, RuntimeConfig};
+
+const MANIFEST: &str = include_str!("../../guests/ledger/oprc.toml");
+const COMPONENT_FILE: &str = "ledger.wasm";
+/// The folder of a data directory with compiled code.
+pub(crate) const CODE_DIR: &str = "aot";
+
+pub(crate) fn class() -> ClassName {
+    ClassName::parse("Ledger").unwrap()
+}
+
+pub(crate) fn compiler() -> CompilerConfig {
+    CompilerConfig::new(CompilerProgram::ThisProcess)
+}
+
+/// Builds the component, and stores it with its machine code in `dir`.
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn prepare(dir: &Path) {
+    let component = oprc_tests::guests::ledger();
+    std::fs::write(dir.join(COMPONENT_FILE), &component).unwrap();
+    let runtime = Runtime::new(&RuntimeConfig::new(dir, compiler())).unwrap();
+    runtime.components().put(upload(dir)).await.unwrap();
+    runtime
+        .compile(&Digest::of(&component), &class())
+        .await
+        .unwrap();
+}
+
+/// The request that uploads the component from the folder of [`prepare`].
+pub(crate) fn upload(dir: &Path) -> PutChunk {
+    let data = Bytes::from(std::fs::read(dir.join(COMPONENT_FILE)).unwrap());
+    PutChunk {
+        digest: Bytes::copy_from_slice(Digest::of(&data).as_bytes()),
+        size: data.len() as u64,
+        offset: 0,
+        data,
+        upload: "simulator".into(),
+    }
+}
+
+pub(crate) fn deployment(upload: &PutChunk) -> Deploy {
+    Deploy {
+        class: class().to_string(),
+        digest: upload.digest.clone(),
+        settings: Manifest::parse(MANIFEST).unwrap().settings,
+        ..Deploy::default()
+    }
+}

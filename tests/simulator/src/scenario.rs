@@ -1,0 +1,261 @@
+//! One run. Its seed decides the cluster, the calls and the faults.
+//!
+//! 1. One host of a healthy cluster gets one fault. Writes must go on within [`FAILOVER_MAX`].
+//! 2. Any hosts get any faults, also all at once, while hosts are replaced and groups are split. Only safety is required.
+//! 3. All hosts but one are healed. All calls must end within [`RECOVERY_MAX`].
+//! 4. The last host is healed. The results of the calls must be right, and all replicas equal.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use oprc_odgm::OdgmConfig;
+use oprc_types::catalog::CATALOG_GROUP;
+use rand::{random_bool, random_range};
+
+use crate::clock;
+use crate::cluster::Cluster;
+use crate::faults::{self, Fault, pick, random_time};
+use crate::network::MachineId;
+use crate::workload::{Kind, Workload};
+use crate::world::World;
+
+const FAILOVER_MAX: Duration = Duration::from_secs(5);
+/// Longer, because locks of interrupted turns must expire, and retries have backed off.
+const RECOVERY_MAX: Duration = Duration::from_mins(1);
+
+/// The measurements of a run that has passed.
+pub(crate) struct Summary {
+    pub(crate) trace: u64,
+    /// The longest write in the first phase.
+    pub(crate) failover: Duration,
+    /// The messages that the busiest host sends in a second without calls.
+    pub(crate) idle_messages: u64,
+}
+
+struct Scenario {
+    cluster: Cluster,
+    workload: Workload,
+    /// The only host whose disk is damaged and whose clock is wrong. If a majority had such faults, there would be no right result.
+    unlucky: MachineId,
+}
+
+/// Runs the scenario with data directories below `dir`. Panics if a check fails.
+pub(crate) fn run(hosts: Option<u32>, dir: &Path, guest_dir: &Path) -> Summary {
+    let hosts = hosts.unwrap_or_else(|| pick(&[3, 3, 3, 3, 4, 5]));
+    let is_large = hosts > 5;
+    let config = OdgmConfig {
+        partitions: Some(if is_large { hosts } else { 4 }),
+        logs: if is_large { hosts } else { pick(&[1, 1, 2]) },
+        checkpoint_entries: pick(&[15, 40, 20_000]),
+        replace_after: pick(&[Duration::from_secs(4), Duration::from_mins(5)]),
+        ..OdgmConfig::new(dir)
+    };
+    let latency = Duration::from_millis(pick(&[0, 0, 0, 0, 5, 25, 100]));
+    tracing::info!(hosts, ?latency, config.logs, config.checkpoint_entries, ?config.replace_after);
+    let world = World::default();
+    world.network.lock().latency = latency;
+    let cluster = Cluster::start(world, hosts, config, guest_dir);
+    let mut scenario = Scenario {
+        cluster,
+        workload: Workload::default(),
+        unlucky: 0,
+    };
+    scenario.burst();
+    scenario.finish_calls("in a healthy cluster");
+    scenario.wait_for_placement();
+    let idle_messages = scenario.count_idle_messages(if is_large { 10 } else { 1 });
+    scenario.unlucky = faults::victim(&scenario.cluster);
+    let failover = scenario.one_sick_host();
+    for _ in 0..random_range(2..8) {
+        scenario.random_event();
+    }
+    scenario.heal_majority();
+    scenario.check_results();
+    let trace = scenario.cluster.world.network.lock().trace();
+    Summary {
+        trace,
+        failover,
+        idle_messages,
+    }
+}
+
+impl Scenario {
+    /// Begins some calls, and returns while they run. So a fault that follows meets them at any of their steps.
+    fn burst(&mut self) {
+        let latency_ms = self.cluster.world.network.lock().latency.as_millis() as u32;
+        for _ in 0..random_range(3..8) {
+            self.workload.begin(&mut self.cluster, Kind::random());
+            self.cluster
+                .world
+                .run_for(random_time(1, 30 + 4 * latency_ms));
+        }
+    }
+
+    fn finish_calls(&mut self, situation: &str) {
+        let pending = &self.workload.pending;
+        let have_ended = self
+            .cluster
+            .world
+            .run_until(RECOVERY_MAX, || pending.is_empty());
+        assert!(
+            have_ended,
+            "no progress: {} calls do not end {situation}",
+            pending.len()
+        );
+    }
+
+    /// Waits until no replica moves and no group splits.
+    fn wait_for_placement(&mut self) {
+        let mesh = self.cluster.gateways[0].mesh.clone();
+        let is_placed = || {
+            mesh.directory().catalog().partitions().all(|info| {
+                let is_desired = |node| info.desired_nodes.contains(node);
+                info.founded && info.next_log == 0 && info.current_nodes.iter().all(is_desired)
+            })
+        };
+        let has_ended = self.cluster.world.run_until(5 * RECOVERY_MAX, is_placed);
+        assert!(
+            has_ended,
+            "no progress: replicas still move: {:?}",
+            self.cluster.catalog().grids
+        );
+    }
+
+    fn count_idle_messages(&mut self, seconds: u64) -> u64 {
+        let world = &mut self.cluster.world;
+        world.network.lock().sent.clear();
+        world.run_for(Duration::from_secs(seconds));
+        world.network.lock().sent.values().max().unwrap() / seconds
+    }
+
+    /// Returns the longest time that a write has taken.
+    fn one_sick_host(&mut self) -> Duration {
+        if random_bool(0.9) {
+            self.burst();
+        } else {
+            self.cluster.world.run_for(Duration::from_secs(12)); // the groups hibernate
+        }
+        let fault = Fault::random(&self.cluster);
+        fault.inject(&mut self.cluster, self.unlucky);
+        let mut longest = Duration::ZERO;
+        for gateway in [0, 1, 0, 1].map(|index| self.cluster.gateways[index].clone()) {
+            let begun = clock::now();
+            let write = self.workload.clone().call(gateway.clone(), Kind::Write);
+            self.cluster
+                .world
+                .complete(gateway.machine, RECOVERY_MAX, write);
+            longest = longest.max(clock::now().saturating_sub(begun));
+            // An election and a write take some round trips, too.
+            let limit = FAILOVER_MAX + 20 * self.cluster.world.network.lock().latency;
+            assert!(
+                longest <= limit,
+                "no progress: a write waits for {longest:?} after {fault:?}"
+            );
+            self.workload.begin(&mut self.cluster, Kind::Read);
+            self.cluster.world.run_for(random_time(10, 1_000));
+        }
+        longest
+    }
+
+    fn random_event(&mut self) {
+        self.burst();
+        let cluster = &mut self.cluster;
+        let victim = faults::victim(cluster);
+        match random_range(0..12) {
+            0 => faults::cut_all_power(cluster),
+            1 => faults::partition_network(cluster),
+            2 => faults::replace_host(cluster, victim),
+            3 => faults::split_group(cluster),
+            _ => match Fault::random(cluster) {
+                fault @ (Fault::Damage | Fault::ClockStep { .. }) => {
+                    fault.inject(cluster, self.unlucky)
+                }
+                fault => fault.inject(cluster, victim),
+            },
+        }
+        cluster.world.run_for(random_time(50, 4_000));
+        for host in faults::hosts(cluster)
+            .into_iter()
+            .filter(|_| random_bool(0.5))
+        {
+            faults::heal(cluster, host, None);
+        }
+        cluster.world.run_for(random_time(1, 2_000));
+    }
+
+    fn heal_majority(&mut self) {
+        for host in faults::hosts(&self.cluster)
+            .into_iter()
+            .filter(|host| *host != self.unlucky)
+        {
+            faults::heal(&mut self.cluster, host, Some(self.unlucky));
+        }
+        self.burst();
+        self.finish_calls("although only one host is sick");
+    }
+
+    fn check_results(&mut self) {
+        faults::heal(&mut self.cluster, self.unlucky, None);
+        let gateway = self.cluster.gateways[0].clone();
+        let check = self.workload.clone().check(gateway.clone());
+        let checked = self
+            .cluster
+            .world
+            .complete(gateway.machine, 3 * RECOVERY_MAX, check);
+        checked.expect("no progress: the results cannot be read");
+        self.cluster.wait_for_hosts();
+        self.wait_for_placement();
+        self.compare_replicas();
+    }
+
+    /// Has the hosts compare their checksums, as `oprc verify` does, until all replicas of each group have reported one.
+    fn compare_replicas(&mut self) {
+        let mut groups: BTreeSet<u64> = self
+            .cluster
+            .catalog()
+            .partitions()
+            .map(|info| info.log)
+            .collect();
+        groups.insert(CATALOG_GROUP);
+        let deadline = clock::now() + 3 * RECOVERY_MAX;
+        let since_ms = clock::system_time().as_millis() as u64;
+        while !groups.is_empty() {
+            assert!(
+                clock::now() < deadline,
+                "no progress: replicas of the groups {groups:?} are missing"
+            );
+            let Cluster { hosts, world, .. } = &mut self.cluster;
+            let grids: Vec<_> = hosts
+                .iter()
+                .filter_map(|(id, host)| Some((*id, host.odgm()?)))
+                .collect();
+            for (machine, odgm) in grids.clone() {
+                world.spawn(
+                    machine,
+                    async move { drop(odgm.verify_replicas(None).await) },
+                );
+            }
+            for _ in 0..50 {
+                world.run_for(Duration::from_millis(200));
+                for result in grids.iter().flat_map(|(_, odgm)| odgm.verifications()) {
+                    let checksums: BTreeSet<_> = result
+                        .replicas
+                        .iter()
+                        .map(|replica| replica.checksum)
+                        .collect();
+                    assert!(
+                        checksums.iter().flatten().count() <= 1,
+                        "replicas differ: {result:?}"
+                    );
+                    if result.at_ms >= since_ms && !checksums.contains(&None) {
+                        groups.remove(&result.group);
+                    }
+                }
+                if groups.is_empty() {
+                    return;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! The calls of clients, and the checks of their results.
+//!
+//! Each write has a key, and its client repeats it until it has a result. So the final balance of each object is known exactly.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use oprc_mesh::cluster_client::{ClusterRequest, Idempotency, Target};
+use oprc_tests::linearizability::{Action, History, Outcome, Seen, State};
+use oprc_types::catalog::CatalogView;
+use oprc_types::error::Code;
+use oprc_types::id::ObjectId;
+use oprc_types::wire::{Answer, Invoke, Op};
+use parking_lot::Mutex;
+use rand::{random_bool, random_range};
+use tokio::time::{Instant, sleep};
+use tokio_util::task::TaskTracker;
+
+use crate::cluster::{Cluster, Gateway};
+use crate::faults::pick;
+use crate::guest;
+
+/// The objects of each kind of call.
+const OBJECTS: u32 = 3;
+/// The time after which a client repeats a call.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Kind {
+    /// Adds to a register.
+    Write,
+    /// Reads a register.
+    Read,
+    /// Moves money between vaults, in an atomic method.
+    Atomic,
+    /// Reads all vaults, in an atomic method.
+    Audit,
+    /// Moves money between accounts, by a nested call of a durable turn.
+    Durable,
+    /// Moves money between accounts, by a message or a timer.
+    Message,
+}
+
+impl Kind {
+    pub(crate) fn random() -> Self {
+        use Kind::{Atomic, Audit, Durable, Message, Read, Write};
+        pick(&[Write, Write, Read, Read, Atomic, Audit, Durable, Message])
+    }
+}
+
+/// All clients. Clones share everything.
+#[derive(Clone, Default)]
+pub(crate) struct Workload {
+    /// The calls that have no result yet.
+    pub(crate) pending: TaskTracker,
+    registers: History,
+    /// The balances after all calls that have a result.
+    balances: Arc<Mutex<BTreeMap<String, i64>>>,
+    /// The writes with their results.
+    answered: Arc<Mutex<Vec<(Call, Seen)>>>,
+}
+
+#[derive(Debug, Clone)]
+struct Call {
+    object: String,
+    method: &'static str,
+    arguments: String,
+    key: u64,
+}
+
+impl Workload {
+    /// Begins a call at a random gateway.
+    pub(crate) fn begin(&self, cluster: &mut Cluster, kind: Kind) {
+        let gateway = cluster.gateways[random_range(0..cluster.gateways.len())].clone();
+        let machine = gateway.machine;
+        cluster.world.spawn(
+            machine,
+            self.pending.track_future(self.clone().call(gateway, kind)),
+        );
+    }
+
+    pub(crate) async fn call(self, gateway: Gateway, kind: Kind) {
+        let amount = random_range(1..1_000_000);
+        let first = random_range(0..OBJECTS);
+        let second = (first + random_range(1..OBJECTS)) % OBJECTS;
+        let (family, method, more) = match kind {
+            Kind::Write => {
+                return self
+                    .use_register(&gateway, first, Action::Add(amount))
+                    .await;
+            }
+            Kind::Read => return self.use_register(&gateway, first, Action::Read).await,
+            Kind::Audit => {
+                let vaults: Vec<_> = (0..OBJECTS)
+                    .map(|number| format!("vault{number}"))
+                    .collect();
+                let audit = Call::new("auditor", "total", format!(r#"{{"objects":{vaults:?}}}"#));
+                let total = audit.send(&gateway).await.value;
+                return assert_eq!(
+                    total,
+                    Some(0),
+                    "an atomic method has seen half of a transfer"
+                );
+            }
+            Kind::Atomic => ("vault", "transfer-atomically", String::new()),
+            Kind::Durable => ("account", "transfer", String::new()),
+            Kind::Message => (
+                "account",
+                "transfer-later",
+                format!(r#","delay":{}"#, pick(&[0, 0, 700])),
+            ),
+        };
+        let (from, to) = (format!("{family}{first}"), format!("{family}{second}"));
+        let call = Call::new(
+            &from,
+            method,
+            format!(r#"{{"to":"{to}","amount":{amount}{more}}}"#),
+        );
+        let result = call.send(&gateway).await;
+        let moved = result.value.unwrap();
+        self.expect_change(from, -moved);
+        self.expect_change(to, moved);
+        self.answered.lock().push((call, result));
+    }
+
+    async fn use_register(&self, gateway: &Gateway, number: u32, action: Action) {
+        let object = format!("register{number}");
+        let pending = self
+            .registers
+            .invoke(gateway.machine as u32, &object, action);
+        let Action::Add(amount) = action else {
+            return pending.end(Outcome::Done(Call::read(&object).send(gateway).await));
+        };
+        let call = Call::new(&object, "add", format!(r#"{{"amount":{amount}}}"#));
+        let result = call.send(gateway).await;
+        pending.end(Outcome::Done(result));
+        self.expect_change(object, amount);
+        self.answered.lock().push((call, result));
+    }
+
+    fn expect_change(&self, object: String, amount: i64) {
+        *self.balances.lock().entry(object).or_default() += amount;
+    }
+
+    /// Checks that the calls were linearizable, and that each has taken effect exactly once. No call may be pending.
+    pub(crate) async fn check(self, gateway: Gateway) {
+        self.registers.check(State {
+            value: 0,
+            version: 0,
+        });
+        let answered = self.answered.lock().clone();
+        for (call, first) in answered.into_iter().filter(|_| random_bool(0.1)) {
+            assert_eq!(
+                call.send(&gateway).await,
+                first,
+                "a retry has another result: {call:?}"
+            );
+        }
+        // Messages and timers may still be on their way.
+        let deadline = Instant::now() + Duration::from_mins(1);
+        let expected = self.balances.lock().clone();
+        loop {
+            let mut found = BTreeMap::new();
+            for object in expected.keys() {
+                found.insert(
+                    object.clone(),
+                    Call::read(object).send(&gateway).await.value.unwrap(),
+                );
+            }
+            if found == expected || Instant::now() > deadline {
+                return assert_eq!(found, expected, "a call was lost or has run twice");
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
+
+impl Call {
+    fn new(object: &str, method: &'static str, arguments: String) -> Self {
+        Self {
+            object: object.to_owned(),
+            method,
+            arguments,
+            key: rand::random(),
+        }
+    }
+
+    fn read(object: &str) -> Self {
+        Self::new(object, "get", String::new())
+    }
+
+    /// Sends the call until it has a result. An error that does not ask for a retry fails the run.
+    async fn send(&self, gateway: &Gateway) -> Seen {
+        let (class, object) = (guest::class(), ObjectId::parse(&self.object).unwrap());
+        let is_read = self.method == "get";
+        let request = |catalog: &CatalogView| ClusterRequest {
+            idempotency: if is_read {
+                Idempotency::Natural
+            } else {
+                Idempotency::Deduplicated
+            },
+            op: Op::Invoke(Invoke {
+                class: class.shared(),
+                object: Some(object.shared()),
+                method: self.method.into(),
+                payload: self.arguments.clone().into(),
+                invocation: self.key.to_string().as_str().into(),
+                keyed: !is_read,
+                readonly: Some(is_read),
+                revision: catalog
+                    .class(class.as_str())
+                    .map_or(0, |class| class.revision),
+                ..Invoke::default()
+            }),
+        };
+        loop {
+            tracing::debug!("sending {self:?}");
+            let deadline = Instant::now() + CALL_TIMEOUT;
+            match gateway
+                .client
+                .call(Target::Object(&class, &object), deadline, request)
+                .await
+            {
+                Ok(Answer::Invoked(invoked)) => {
+                    let value = str::from_utf8(&invoked.payload.unwrap())
+                        .unwrap()
+                        .parse()
+                        .unwrap();
+                    tracing::debug!(value, "answered {self:?}");
+                    return Seen {
+                        value: Some(value),
+                        version: invoked.version,
+                    };
+                }
+                Err(problem) if asks_for_retry(problem.kind()) => {
+                    tracing::info!(code = ?problem.kind(), %problem, "retrying {self:?}");
+                }
+                other => panic!("{self:?} has failed: {other:?}"),
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+fn asks_for_retry(code: Code) -> bool {
+    use Code::{CallTimeout, Deadline, DiskFull, NoQuorum, NotLeader, Overloaded, Unavailable};
+    matches!(
+        code,
+        Unavailable | NotLeader | NoQuorum | Deadline | CallTimeout | DiskFull | Overloaded
+    )
+}

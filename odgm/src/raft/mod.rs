@@ -23,6 +23,7 @@ mod fuzz_tests;
 mod group;
 mod group_clock;
 mod group_context;
+mod group_health;
 mod group_log;
 mod health_reports;
 mod hibernation;

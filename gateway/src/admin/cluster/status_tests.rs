@@ -271,13 +271,17 @@ fn quarantined_replica_and_the_latest_verification_are_shown() {
 
 #[test]
 fn condition_is_named_and_counts_as_a_loss_if_it_prevents_writes() {
+    let mut view = view();
+    let partition = &mut view.grids[0].partitions[0];
+    partition.founded = true;
+    partition.current_nodes = vec![1, 2, 3];
     for (kind, spare_hosts) in [(ConditionKind::WrongClock, 1), (ConditionKind::DiskFull, 0)] {
         let status = NodeStatus {
             health: health(kind, None, "why"),
             ..NodeStatus::default()
         };
         let reported = HashMap::from([(NodeId(2), status)]);
-        let cluster = cluster_document(&view(), |_| true, &reported, |_| None);
+        let cluster = cluster_document(&view, |_| true, &reported, |_| None);
         assert_eq!(cluster.nodes[1].conditions, [kind.name()]);
         assert_eq!(cluster.nodes[1].reason.as_deref(), Some("why"));
         assert_eq!(cluster.spare_hosts, spare_hosts);

@@ -114,6 +114,15 @@ impl Directory {
             .map(|leads| NodeId(leads.node))
     }
 
+    /// Whether a live host is known to lead any group.
+    pub(crate) fn has_live_leader(&self) -> bool {
+        let alive = self.live_nodes();
+        self.leaders
+            .read()
+            .values()
+            .any(|leads| alive.contains(&NodeId(leads.node)))
+    }
+
     /// Stores a leader, unless one of a later term is known.
     pub fn update_leader(&self, leads: Leadership) {
         let mut leaders = self.leaders.write();

@@ -86,7 +86,9 @@ impl Processes {
 impl Cluster {
     fn prepare(plan: Plan) -> Self {
         let dir = Place::new();
-        let links = if plan.cuttable {
+        let links = if let Some(round_trip) = plan.round_trip {
+            Links::delayed(round_trip, dir.path())
+        } else if plan.cuttable {
             Links::cuttable(plan.protocol, dir.path())
         } else {
             Links::open(plan.protocol)

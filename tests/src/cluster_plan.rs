@@ -15,6 +15,7 @@ pub struct Plan {
     pub(crate) gateways: usize,
     pub(crate) router: bool,
     pub(crate) cuttable: bool,
+    pub(crate) round_trip: Option<Duration>,
     pub(crate) shares_compiled_code: bool,
     pub(crate) protocol: Protocol,
     /// The value of `--logs`; `None` is the product's default.
@@ -37,6 +38,7 @@ impl Plan {
             gateways: 1,
             router: false,
             cuttable: false,
+            round_trip: None,
             shares_compiled_code: false,
             protocol: Protocol::from_environment(),
             logs: None,
@@ -66,6 +68,14 @@ impl Plan {
     pub fn cuttable(self) -> Self {
         Self {
             cuttable: true,
+            ..self
+        }
+    }
+
+    /// With this round-trip time between any two processes. The links use TCP, and are cuttable.
+    pub fn round_trip(self, round_trip: Duration) -> Self {
+        Self {
+            round_trip: Some(round_trip),
             ..self
         }
     }

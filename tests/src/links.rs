@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use crate::namespaces::{Namespace, Namespaces};
 use crate::proxy::Flow;
@@ -69,6 +70,8 @@ enum Kind {
         proxies: Mutex<BTreeMap<(Party, Party), Proxy>>,
         /// The Zenoh configuration that disables gossip.
         config: PathBuf,
+        /// What each proxy adds to a round trip.
+        round_trip: Duration,
     },
 }
 
@@ -99,18 +102,27 @@ impl Links {
                 if let Err(why) = refused {
                     println!("no network namespaces here ({why}): links are cut by TCP proxies");
                 }
-                let config = dir.join("no-gossip.json5");
-                std::fs::write(&config, "{ scouting: { gossip: { enabled: false } } }")
-                    .expect("a file");
-                Kind::Proxies {
-                    proxies: Mutex::default(),
-                    config,
-                }
+                return Self::delayed(Duration::ZERO, dir);
             }
         };
         Self {
             protocol,
             kind,
+            members: Mutex::default(),
+        }
+    }
+
+    /// Links through TCP proxies, which add `round_trip` and can be cut; `dir` is for files.
+    pub(crate) fn delayed(round_trip: Duration, dir: &Path) -> Self {
+        let config = dir.join("no-gossip.json5");
+        std::fs::write(&config, "{ scouting: { gossip: { enabled: false } } }").expect("a file");
+        Self {
+            protocol: Protocol::Tcp,
+            kind: Kind::Proxies {
+                proxies: Mutex::default(),
+                config,
+                round_trip,
+            },
             members: Mutex::default(),
         }
     }
@@ -164,7 +176,12 @@ impl Links {
 
     /// The endpoint by which `from` reaches `to`; `None` if `to` opens the connection.
     pub(crate) async fn join(&self, from: Party, to: Party) -> Option<String> {
-        let Kind::Proxies { proxies, .. } = &self.kind else {
+        let Kind::Proxies {
+            proxies,
+            round_trip,
+            ..
+        } = &self.kind
+        else {
             return Some(self.mesh(to));
         };
         // one connection for each pair, so that cutting its proxy separates the pair
@@ -177,6 +194,7 @@ impl Links {
             port
         } else {
             let proxy = Proxy::to(target).await;
+            proxy.delay(*round_trip);
             lock(proxies).entry((from, to)).or_insert(proxy).port
         };
         Some(format!("tcp/127.0.0.1:{port}"))

@@ -1,11 +1,15 @@
-//! A TCP proxy that a test can cut or stall: the network between two processes.
+//! A TCP proxy that a test can cut, stall or delay: the network between two processes.
 
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep_until};
+
+/// What the proxy buffers in each direction of a connection.
+const CHUNKS_IN_TRANSIT_MAX: usize = 64;
 
 /// A running proxy. Dropping it closes all its connections.
 pub struct Proxy {
@@ -23,6 +27,8 @@ struct State {
     stalled: [bool; 2],
     /// New connections are refused.
     closed: bool,
+    /// The time that bytes need in each direction.
+    delay: Duration,
 }
 
 /// A direction of the traffic.
@@ -84,6 +90,11 @@ impl Proxy {
             .send_modify(|state| state.stalled[flow as usize] = held);
     }
 
+    /// Adds this time to each round trip, until [`Proxy::heal`].
+    pub fn delay(&self, round_trip: Duration) {
+        self.state.send_modify(|state| state.delay = round_trip / 2);
+    }
+
     /// Ends all faults.
     pub fn heal(&self) {
         self.state.send_modify(|state| {
@@ -106,6 +117,7 @@ async fn forward(client: TcpStream, target: u16, state: watch::Receiver<State>) 
     let Ok(server) = TcpStream::connect(("127.0.0.1", target)).await else {
         return;
     };
+    let _ = (client.set_nodelay(true), server.set_nodelay(true));
     let generation = state.borrow().generation;
     let (from_client, to_client) = client.into_split();
     let (from_server, to_server) = server.into_split();
@@ -123,16 +135,36 @@ async fn pump(
     flow: Flow,
     mut state: watch::Receiver<State>,
 ) {
-    let mut chunk = vec![0; 64 * 1024];
-    while let Ok(read @ 1..) = from.read(&mut chunk).await {
-        if state
-            .wait_for(|state| !state.stalled[flow as usize])
-            .await
-            .is_err()
-            || to.write_all(&chunk[..read]).await.is_err()
-        {
-            return;
+    let (sender, mut in_transit) = mpsc::channel(CHUNKS_IN_TRANSIT_MAX);
+    let delay = state.clone();
+    let read = async move {
+        let mut chunk = vec![0; 16 * 1024];
+        while let Ok(read @ 1..) = from.read(&mut chunk).await {
+            let due = Instant::now() + delay.borrow().delay;
+            let _ = sender.send((due, chunk[..read].to_vec())).await;
         }
+        drop(sender);
+        // the connection ends when the last chunk is written
+        std::future::pending::<()>().await;
+    };
+    let write = async {
+        while let Some((due, chunk)) = in_transit.recv().await {
+            if due > Instant::now() {
+                sleep_until(due).await;
+            }
+            if state
+                .wait_for(|state| !state.stalled[flow as usize])
+                .await
+                .is_err()
+                || to.write_all(&chunk).await.is_err()
+            {
+                return;
+            }
+        }
+    };
+    tokio::select! {
+        () = read => {}
+        () = write => {}
     }
 }
 

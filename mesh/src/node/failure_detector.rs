@@ -31,9 +31,12 @@ const CATALOG_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 const CATALOG_TIMEOUT_MAX: Duration = Duration::from_mins(1);
 /// Failed pings in a row after which the host counts as lost, even if its token exists.
 const MISSED_PINGS_MAX: u32 = 2;
-/// How long a direct link may be silent although the token exists. Then the session is replaced. This is
-/// longer than Zenoh takes to notice a broken link.
-const SILENCE_MS_MAX: u64 = 5_000;
+/// How long a direct link may be silent although the token exists, if this process reaches no leader. Then the session is replaced.
+/// This is longer than Zenoh takes to notice a broken link.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// The same for a process that is or reaches a leader. A new session interrupts all its links, so it is the last resort: the silent
+/// process may only be slow or stuck, and if the link is half-open, the other end notices that first.
+const SILENCE_WITH_LEADER_MAX: Duration = Duration::from_mins(2);
 
 /// Monitors one process of another host until its token disappears.
 pub(super) struct FailureDetector {
@@ -76,7 +79,7 @@ impl FailureDetector {
             silent_since = ping
                 .direct_failed
                 .then(|| silent_since.unwrap_or_else(Instant::now));
-            if self.needs_new_session(silent_since, ping.answered_by) {
+            if self.needs_new_session(&own, silent_since, ping.answered_by) {
                 tracing::warn!(node = %self.node, "a host has a liveliness token but its link is silent: renewing the mesh session");
                 renew_session(&own);
             }
@@ -158,10 +161,10 @@ impl FailureDetector {
         result
     }
 
-    /// Updates the live hosts after a ping. Returns false if the process has no token any longer.
+    /// Updates the live hosts after a ping. Returns false if the token has disappeared since this monitor began.
     fn update_directory(&self, own: &MeshNode, missed_pings: u32) -> bool {
         let processes = self.processes.lock(); // locked, so that the process cannot disappear meanwhile
-        if !processes.contains(self.node, &self.inbox) {
+        if !processes.is_monitored_by(self.node, &self.inbox, &self.wake) {
             return false;
         }
         if missed_pings == 0 {
@@ -177,6 +180,7 @@ impl FailureDetector {
     /// if a new session does not help, the process itself hangs.
     fn needs_new_session(
         &self,
+        own: &MeshNode,
         silent_since: Option<Instant>,
         answered_by: Option<PeerRoute>,
     ) -> bool {
@@ -184,8 +188,12 @@ impl FailureDetector {
         if answered_by == Some(PeerRoute::Direct) {
             processes.clear_silent(&self.inbox);
         }
-        let is_silent = silent_since
-            .is_some_and(|since| since.elapsed() >= Duration::from_millis(SILENCE_MS_MAX));
+        let silence_max = if own.directory.has_live_leader() {
+            SILENCE_WITH_LEADER_MAX
+        } else {
+            SILENCE_MAX
+        };
+        let is_silent = silent_since.is_some_and(|since| since.elapsed() >= silence_max);
         is_silent && processes.mark_silent(&self.inbox)
     }
 }

@@ -42,10 +42,13 @@ pub(super) enum LivenessChange {
 }
 
 impl PeerProcesses {
-    pub(super) fn contains(&self, node: NodeId, inbox: &str) -> bool {
+    /// Whether the monitor with `wake` is the current one of a process. A token that returns gets a new monitor, so that the
+    /// missed pings of the old link do not count against the new one.
+    pub(super) fn is_monitored_by(&self, node: NodeId, inbox: &str, wake: &Arc<Notify>) -> bool {
         self.by_node
             .get(&node)
-            .is_some_and(|processes| processes.contains_key(inbox))
+            .and_then(|processes| processes.get(inbox))
+            .is_some_and(|process| Arc::ptr_eq(&process.wake, wake))
     }
 
     /// The routes to a process, the best one first; empty if it has gone.
@@ -163,7 +166,8 @@ mod tests {
             processes.remove_route(HOST, "old", DIRECT),
             LivenessChange::None
         ));
-        assert!(processes.contains(HOST, "new") && !processes.contains(HOST, "old"));
+        assert_eq!(processes.routes(HOST, "new"), [DIRECT]);
+        assert!(processes.routes(HOST, "old").is_empty());
         assert!(matches!(
             processes.remove_route(HOST, "new", DIRECT),
             LivenessChange::Disappeared
@@ -172,6 +176,18 @@ mod tests {
             processes.add_route(HOST, "new", DIRECT),
             LivenessChange::Appeared(_)
         ));
+    }
+
+    #[test]
+    fn monitor_ends_with_its_token_even_if_that_returns() {
+        let mut processes = PeerProcesses::default();
+        let LivenessChange::Appeared(wake) = processes.add_route(HOST, "one", DIRECT) else {
+            panic!("the host is new");
+        };
+        assert!(processes.is_monitored_by(HOST, "one", &wake));
+        processes.remove_route(HOST, "one", DIRECT);
+        processes.add_route(HOST, "one", DIRECT);
+        assert!(!processes.is_monitored_by(HOST, "one", &wake));
     }
 
     #[test]

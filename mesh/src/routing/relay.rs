@@ -20,7 +20,6 @@ use crate::transport::key_expressions::{
 };
 use crate::transport::send_queue::{QUEUE_LIMITS, SendQueues};
 use crate::transport::session::{CurrentSession, frame_publisher};
-use crate::transport::traffic_class::TrafficClass;
 
 /// The liveliness tokens of all clusters.
 const ALIVE_TOKENS: &str = "**/oprc/n/*/alive/*";
@@ -105,7 +104,7 @@ async fn forward(
         let route = Route::Forwarded(Box::new(route));
         for message in frame.messages {
             // the sender notices a lost message as on a broken link
-            if let Err(error) = send_queues.push(&route, TrafficClass::Data, message) {
+            if let Err(error) = send_queues.push(&route, message) {
                 tracing::debug!(%error, "dropped a message that was to be forwarded");
             }
         }

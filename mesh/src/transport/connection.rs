@@ -48,8 +48,12 @@ impl Connection {
         class: TrafficClass,
         message: impl Into<Bytes>,
     ) -> Result<(), MeshError> {
+        let route = match class {
+            TrafficClass::Control => &Route::Control(Box::new(route.clone())),
+            TrafficClass::Data => route,
+        };
         match self {
-            Self::Zenoh(session) => session.send(route, class, message)?,
+            Self::Zenoh(session) => session.send(route, message)?,
             Self::Simulated(session) => {
                 session.publish(&route.key(), route.qos().priority as u8, message.into());
             }

@@ -60,6 +60,8 @@ pub(crate) enum Route {
     Leaders(NodeId),
     /// The newest catalog revision of the node, for all subscribers.
     Catalog(NodeId),
+    /// The same key for [control messages](super::traffic_class), with a queue and a priority of their own.
+    Control(Box<Route>),
     /// The same route through a router.
     ThroughRouter(RouterId, Box<Route>),
     /// An announcement that a router repeats.
@@ -89,6 +91,7 @@ impl Route {
             Self::Datagrams(node, Priority::Bulk) => format!("oprc/n/{node}/b"),
             Self::Leaders(node) => format!("oprc/n/{node}/leads"),
             Self::Catalog(node) => format!("oprc/n/{node}/catalog"),
+            Self::Control(route) => route.key(),
             Self::ThroughRouter(router, to) => format!("oprc/v/{router}/f/{}", to.key_suffix()),
             Self::FromRouter(router, of) => format!("oprc/v/{router}/{}", of.key_suffix()),
             Self::Forwarded(route) => {
@@ -125,7 +128,8 @@ impl Route {
     }
 
     /// How Zenoh transmits messages of this route. Urgent ones are sent at once, and dropped if a link is
-    /// congested, because the next one replaces them. All others wait.
+    /// congested, because the next one replaces them. Announcements are dropped too: one thread sends them on all links, so it
+    /// must not wait for any. Processes also poll for their content. All other messages wait.
     ///
     /// Bulk datagrams have the priority of requests and replies. Zenoh sends nothing of a priority while a higher one
     /// has data, and closes the link if a message waits for 5 s. Calls could otherwise stop all snapshots.
@@ -134,6 +138,16 @@ impl Route {
             Self::Datagrams(_, Priority::Urgent) => {
                 (ZenohPriority::RealTime, CongestionControl::Drop, true)
             }
+            Self::Leaders(_) | Self::Catalog(_) => (
+                ZenohPriority::InteractiveHigh,
+                CongestionControl::Drop,
+                false,
+            ),
+            Self::Control(_) => (
+                ZenohPriority::InteractiveLow,
+                CongestionControl::Block,
+                false,
+            ),
             Self::Datagrams(_, Priority::Data) => {
                 (ZenohPriority::DataHigh, CongestionControl::Block, false)
             }
@@ -276,6 +290,18 @@ mod tests {
         );
         let token = router_alive_key(router, node, "me");
         assert_eq!(parse_router_alive_key(&token), Some((router, node, "me")));
+    }
+
+    #[test]
+    fn neither_pings_nor_announcements_wait_for_log_entries() {
+        let node = NodeId(0xab);
+        let entries = Route::Datagrams(node, Priority::Data).qos();
+        let ping = Route::Control(Box::new(Route::Requests(node))).qos();
+        assert!((ping.priority as u8) < entries.priority as u8);
+        for announcement in [Route::Leaders(node).qos(), Route::Catalog(node).qos()] {
+            assert!((announcement.priority as u8) < ping.priority as u8);
+            assert_eq!(announcement.congestion, CongestionControl::Drop);
+        }
     }
 
     #[test]

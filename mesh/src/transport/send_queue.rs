@@ -4,8 +4,6 @@
 //! increases. No message waits for others to arrive. Zenoh blocks the thread while a link is congested; this
 //! delays neither callers nor other routes. A full queue rejects messages at once. A thread ends when its
 //! queue was empty for a while.
-//!
-//! Each [`TrafficClass`] has its own limits in a queue, and keeps its order. Control messages are sent first.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -20,7 +18,6 @@ use crate::error::MeshError;
 use crate::transport::frame;
 use crate::transport::frame::{FRAME_BYTES_MAX, FrameSender};
 use crate::transport::key_expressions::Route;
-use crate::transport::traffic_class::TrafficClass;
 use oprc_types::id::NodeId;
 
 /// How long an empty queue stays open.
@@ -31,7 +28,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Limits of the send queues.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct QueueLimits {
-    /// Messages of one traffic class in one queue.
+    /// Messages in one queue.
     pub(crate) messages: usize,
     /// Size of these messages. A single message may be larger.
     pub(crate) bytes: usize,
@@ -88,40 +85,31 @@ struct SendQueue {
 
 #[derive(Default)]
 struct QueueState {
-    control: WaitingMessages,
-    data: WaitingMessages,
+    /// Oldest first.
+    messages: VecDeque<Bytes>,
+    /// Size of these messages.
+    bytes: usize,
     /// The thread is sending a frame.
     sending: bool,
     /// The queue accepts no more messages; the thread still sends those in it.
     closed: bool,
 }
 
-/// The messages of one traffic class, oldest first.
-#[derive(Default)]
-struct WaitingMessages {
-    messages: VecDeque<Bytes>,
-    bytes: usize,
-}
-
 impl QueueState {
     fn len(&self) -> usize {
-        self.control.messages.len() + self.data.messages.len()
+        self.messages.len()
     }
 
-    /// Adds a message. Returns `false` if its traffic class is at its limits.
-    fn add(&mut self, class: TrafficClass, message: Bytes, limits: QueueLimits) -> bool {
-        let waiting = match class {
-            TrafficClass::Control => &mut self.control,
-            TrafficClass::Data => &mut self.data,
-        };
-        let bytes = waiting.bytes + message.len();
+    /// Adds a message. Returns `false` if the queue is at its limits.
+    fn add(&mut self, message: Bytes, limits: QueueLimits) -> bool {
+        let bytes = self.bytes + message.len();
         let is_too_large =
-            message.len() > limits.small_bytes && waiting.bytes > 0 && bytes > limits.bytes;
-        if is_too_large || waiting.messages.len() >= limits.messages {
+            message.len() > limits.small_bytes && self.bytes > 0 && bytes > limits.bytes;
+        if is_too_large || self.messages.len() >= limits.messages {
             return false;
         }
-        waiting.bytes = bytes;
-        waiting.messages.push_back(message);
+        self.bytes = bytes;
+        self.messages.push_back(message);
         true
     }
 
@@ -129,15 +117,13 @@ impl QueueState {
     fn take_frame(&mut self) -> Vec<Bytes> {
         let mut frame = Vec::new();
         let mut bytes = 0;
-        for waiting in [&mut self.control, &mut self.data] {
-            while let Some(next) = waiting.messages.front() {
-                bytes += next.len();
-                if bytes > FRAME_BYTES_MAX && !frame.is_empty() {
-                    return frame;
-                }
-                waiting.bytes -= next.len();
-                frame.extend(waiting.messages.pop_front());
+        while let Some(next) = self.messages.front() {
+            bytes += next.len();
+            if bytes > FRAME_BYTES_MAX && !frame.is_empty() {
+                return frame;
             }
+            self.bytes -= next.len();
+            frame.extend(self.messages.pop_front());
         }
         frame
     }
@@ -163,19 +149,14 @@ impl SendQueues {
     ///
     /// # Errors
     /// [`MeshError::Congested`], [`MeshError::Thread`] or [`MeshError::Closed`]. The message was not sent.
-    pub(crate) fn push(
-        &self,
-        route: &Route,
-        class: TrafficClass,
-        message: Bytes,
-    ) -> Result<(), MeshError> {
+    pub(crate) fn push(&self, route: &Route, message: Bytes) -> Result<(), MeshError> {
         let queue = self.queue(route)?;
         let mut state = queue.state.lock();
         if state.closed {
             drop(state); // it was closed just now, with nothing left to send: open another one
-            return self.push(route, class, message);
+            return self.push(route, message);
         }
-        if !state.add(class, message, self.limits) {
+        if !state.add(message, self.limits) {
             return Err(self.congested(route));
         }
         if state.len() == 1 {
@@ -198,7 +179,7 @@ impl SendQueues {
         for queue in queues {
             let state = queue.state.lock();
             load.messages += state.len();
-            load.bytes += state.control.bytes + state.data.bytes;
+            load.bytes += state.bytes;
         }
         load
     }

@@ -58,14 +58,10 @@ fn waiting(queues: &SendQueues, route: &Route) -> usize {
 #[test]
 fn waiting_messages_are_sent_in_one_frame_in_order() {
     let (queues, permits, frames) = gated(SMALL_LIMITS);
-    queues
-        .push(&to(1), TrafficClass::Data, Bytes::from_static(b"a"))
-        .unwrap();
+    queues.push(&to(1), Bytes::from_static(b"a")).unwrap();
     until(|| waiting(&queues, &to(1)) == 0);
     for message in ["b", "c", "d"] {
-        queues
-            .push(&to(1), TrafficClass::Data, Bytes::from(message))
-            .unwrap();
+        queues.push(&to(1), Bytes::from(message)).unwrap();
     }
     (0..2).for_each(|_| permits.send(()).unwrap());
     assert_eq!(frames.recv().unwrap().1, ["a"]);
@@ -75,43 +71,31 @@ fn waiting_messages_are_sent_in_one_frame_in_order() {
 #[test]
 fn full_queue_rejects_messages_and_others_accept_them() {
     let (queues, _permits, _frames) = gated(SMALL_LIMITS);
-    queues
-        .push(&to(1), TrafficClass::Data, Bytes::from(vec![0; 1_000]))
-        .unwrap(); // a single message may exceed the limit
+    queues.push(&to(1), Bytes::from(vec![0; 1_000])).unwrap(); // a single message may exceed the limit
     until(|| waiting(&queues, &to(1)) == 0);
-    queues
-        .push(&to(1), TrafficClass::Data, Bytes::from(vec![0; 99]))
-        .unwrap();
+    queues.push(&to(1), Bytes::from(vec![0; 99])).unwrap();
     assert!(matches!(
-        queues.push(&to(1), TrafficClass::Data, Bytes::from(vec![0; 2])),
+        queues.push(&to(1), Bytes::from(vec![0; 2])),
         Err(MeshError::Congested { .. })
     ));
     for _ in 0..3 {
-        queues
-            .push(&to(1), TrafficClass::Data, Bytes::new())
-            .unwrap();
+        queues.push(&to(1), Bytes::new()).unwrap();
     }
     assert!(matches!(
-        queues.push(&to(1), TrafficClass::Data, Bytes::new()),
+        queues.push(&to(1), Bytes::new()),
         Err(MeshError::Congested { .. })
     ));
-    queues
-        .push(&to(2), TrafficClass::Data, Bytes::new())
-        .unwrap();
+    queues.push(&to(2), Bytes::new()).unwrap();
 }
 
 #[test]
 fn frames_have_a_maximum_size() {
     let (queues, permits, frames) = gated(QUEUE_LIMITS);
     let half = Bytes::from(vec![0; FRAME_BYTES_MAX / 2]);
-    queues
-        .push(&to(1), TrafficClass::Data, half.clone())
-        .unwrap();
+    queues.push(&to(1), half.clone()).unwrap();
     until(|| waiting(&queues, &to(1)) == 0);
     (0..5).for_each(|_| {
-        queues
-            .push(&to(1), TrafficClass::Data, half.clone())
-            .unwrap();
+        queues.push(&to(1), half.clone()).unwrap();
     });
     (0..4).for_each(|_| permits.send(()).unwrap());
     let sizes: Vec<_> = (0..4).map(|_| frames.recv().unwrap().1.len()).collect();
@@ -121,23 +105,15 @@ fn frames_have_a_maximum_size() {
 #[test]
 fn idle_queues_are_closed_when_the_limit_is_reached() {
     let (queues, permits, frames) = gated(SMALL_LIMITS);
-    queues
-        .push(&to(1), TrafficClass::Data, Bytes::from_static(b"1"))
-        .unwrap();
-    queues
-        .push(&to(2), TrafficClass::Data, Bytes::from_static(b"2"))
-        .unwrap();
+    queues.push(&to(1), Bytes::from_static(b"1")).unwrap();
+    queues.push(&to(2), Bytes::from_static(b"2")).unwrap();
     assert!(matches!(
-        queues.push(&to(3), TrafficClass::Data, Bytes::new()),
+        queues.push(&to(3), Bytes::new()),
         Err(MeshError::Congested { .. })
     ));
     (0..3).for_each(|_| permits.send(()).unwrap());
     (0..2).for_each(|_| drop(frames.recv().unwrap()));
-    until(|| {
-        queues
-            .push(&to(3), TrafficClass::Data, Bytes::from_static(b"3"))
-            .is_ok()
-    });
+    until(|| queues.push(&to(3), Bytes::from_static(b"3")).is_ok());
     assert_eq!(
         frames.recv().unwrap(),
         (to(3), vec![Bytes::from_static(b"3")])
@@ -147,41 +123,24 @@ fn idle_queues_are_closed_when_the_limit_is_reached() {
 #[tokio::test]
 async fn close_sends_waiting_messages_and_rejects_new_ones() {
     let (queues, permits, frames) = gated(SMALL_LIMITS);
-    queues
-        .push(&to(1), TrafficClass::Data, Bytes::from_static(b"a"))
-        .unwrap();
+    queues.push(&to(1), Bytes::from_static(b"a")).unwrap();
     permits.send(()).unwrap();
     queues.close().await;
     assert_eq!(frames.recv().unwrap().1, ["a"]);
     assert!(matches!(
-        queues.push(&to(1), TrafficClass::Data, Bytes::new()),
+        queues.push(&to(1), Bytes::new()),
         Err(MeshError::Closed)
     ));
 }
 
-/// Adds data messages of this size until the queue rejects one. Returns their number.
+/// Adds messages of this size until the queue rejects one. Returns their number.
 fn fill(queue: &mut QueueState, size: usize) -> usize {
     let message = Bytes::from(vec![0; size]);
     let mut added = 0;
-    while queue.add(TrafficClass::Data, message.clone(), QUEUE_LIMITS) {
+    while queue.add(message.clone(), QUEUE_LIMITS) {
         added += 1;
     }
     added
-}
-
-#[test]
-fn ping_overtakes_a_full_queue() {
-    for size in [1, 16 * FRAME_BYTES_MAX] {
-        let mut queue = QueueState::default();
-        fill(&mut queue, size);
-        assert!(queue.add(TrafficClass::of(None), "ping".into(), QUEUE_LIMITS));
-        assert_eq!(queue.take_frame()[0], "ping");
-        while !queue.take_frame().is_empty() {}
-        assert_eq!(
-            (queue.len(), queue.control.bytes, queue.data.bytes),
-            (0, 0, 0)
-        );
-    }
 }
 
 #[test]
@@ -189,7 +148,7 @@ fn cancellation_does_not_overtake_its_large_request() {
     let mut queue = QueueState::default();
     let sizes = [1, FRAME_BYTES_MAX + 1, 2];
     for size in sizes {
-        assert!(queue.add(TrafficClass::Data, vec![0; size].into(), QUEUE_LIMITS));
+        assert!(queue.add(vec![0; size].into(), QUEUE_LIMITS));
     }
     assert_eq!(sizes.map(|_| queue.take_frame()[0].len()), sizes);
 }

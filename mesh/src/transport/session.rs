@@ -23,15 +23,14 @@ use crate::transport::frame;
 use crate::transport::frame::FrameSender;
 use crate::transport::key_expressions::{Route, session_key};
 use crate::transport::send_queue::{QUEUE_LIMITS, QueueLoad, SendFrame, SendQueues};
-use crate::transport::traffic_class::TrafficClass;
 use crate::transport::zenoh_config;
 
 /// How long a replaced session may take to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the last messages may travel before the links close. Unlike TCP, QUIC discards what it has not delivered by then.
 const CLOSE_LINGER: Duration = Duration::from_millis(100);
-/// The pause before another attempt to open a session.
-const REOPEN_PAUSE: Duration = Duration::from_secs(1);
+/// The pause before another attempt to open a session. A UDP port is free only when its last connection has ended.
+const REOPEN_PAUSE: Duration = Duration::from_millis(250);
 
 /// A Zenoh session that can be replaced.
 ///
@@ -96,13 +95,8 @@ impl MeshSession {
     ///
     /// # Errors
     /// See [`SendQueues::push`].
-    pub(crate) fn send(
-        &self,
-        route: &Route,
-        class: TrafficClass,
-        message: impl Into<Bytes>,
-    ) -> Result<(), MeshError> {
-        self.send_queues.push(route, class, message.into())
+    pub(crate) fn send(&self, route: &Route, message: impl Into<Bytes>) -> Result<(), MeshError> {
+        self.send_queues.push(route, message.into())
     }
 
     pub(crate) fn queue_load(&self) -> QueueLoad {
@@ -372,7 +366,7 @@ mod tests {
         let exchange = async {
             for text in ["before", "after"] {
                 while *last.borrow() != text {
-                    listener.send(&route, TrafficClass::Data, text).unwrap();
+                    listener.send(&route, text).unwrap();
                     sleep(Duration::from_millis(20)).await;
                 }
                 listener.renew(0).await;

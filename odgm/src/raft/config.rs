@@ -41,6 +41,12 @@ pub(super) fn quorum_timeout() -> Duration {
     2 * lease()
 }
 
+/// How long a leader waits for the reply to a heartbeat before it sends the next one. openraft suggests the interval of heartbeats,
+/// but a follower whose round trip is longer than this timeout never confirms the lease.
+pub(super) fn heartbeat_timeout() -> Duration {
+    lease() / 2
+}
+
 /// openraft's settings for a group.
 pub(super) fn config(group: u64) -> Result<Arc<Config>, OdgmError> {
     let lease_ms = lease().as_millis() as u64;

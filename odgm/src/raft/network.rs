@@ -19,12 +19,13 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use oprc_mesh::Priority;
+use oprc_types::id::NodeId;
 use oprc_types::limits::MIB;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::append_flow_control::HostWindow;
-use super::config::quorum_timeout;
+use super::config::{heartbeat_timeout, quorum_timeout};
 use super::health_reports::Candidacy;
 use super::peer_states::PeerStates;
 use super::quorum_contact::QuorumContact;
@@ -41,6 +42,10 @@ const REQUESTS_IN_FLIGHT_MAX: usize = 32;
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// A request gets one second more for this many bytes, because the follower must store them.
 const STORED_BYTES_PER_S: usize = 8 * MIB;
+/// The slowest link on which a follower still makes progress: 1 Mbit/s.
+const LINK_BYTES_PER_S_MIN: usize = 128 * 1024;
+/// The most time that a request gets for a slow link. It is enough for the largest message.
+const TRANSFER_TIME_MAX: Duration = Duration::from_secs(16);
 /// How long a request that only announces the commit index waits for one with entries, which replaces it. Under load, this
 /// saves half of the messages. It is longer than the time for which the proposer lets an entry grow.
 const ANNOUNCEMENT_DELAY: Duration = Duration::from_millis(5);
@@ -101,6 +106,9 @@ impl Network {
 impl Peer {
     /// Sends a request at once. The returned future waits for the reply. `timeout` counts from its first poll, because before
     /// that the request may wait behind earlier ones on a slow link.
+    ///
+    /// Entries get more time for the bytes in flight, while the set of live hosts has the follower and does not change. A link that
+    /// stays up loses nothing, so sending them again would only fill it with duplicates.
     fn call(&self, body: Body, timeout: Duration) -> impl Future<Output = Result<Body, String>> {
         let mut to = self.to;
         let bytes = match &body {
@@ -113,11 +121,30 @@ impl Peer {
             }
         };
         let in_flight = self.window.add(bytes);
-        let mut request = self.network.rpc.client().request(to, body);
+        let client = self.network.rpc.client();
+        let transfer_time =
+            Duration::from_secs((self.window.in_flight() / LINK_BYTES_PER_S_MIN) as u64);
+        let may_be_slow = to.priority == Priority::Data && !transfer_time.is_zero();
+        let live_nodes = may_be_slow
+            .then(|| client.peers().watch_live_nodes())
+            .and_then(|mut nodes| {
+                let is_alive = nodes.borrow_and_update().contains(&NodeId(to.node));
+                is_alive.then_some(nodes)
+            });
+        let mut request = client.request(to, body);
         async move {
-            let _in_flight = in_flight;
             let storing = Duration::from_secs((bytes / STORED_BYTES_PER_S) as u64);
-            request.reply(Instant::now() + timeout + storing).await
+            let deadline = Instant::now() + timeout + storing;
+            let reply = match live_nodes {
+                None => request.reply(deadline).await,
+                Some(mut nodes) => tokio::select! {
+                    biased;
+                    reply = request.reply(deadline + transfer_time.min(TRANSFER_TIME_MAX)) => reply,
+                    _ = nodes.changed() => request.reply(deadline).await,
+                },
+            };
+            in_flight.finish();
+            reply
         }
     }
 
@@ -278,14 +305,14 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     fn stream_append<S>(
         &mut self,
         input: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<'_, Rpc<BoxStream<'_, Rpc<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         let is_heartbeat = matches!(self.to.priority, Priority::Urgent);
         let timeout = if is_heartbeat {
-            option.hard_ttl()
+            heartbeat_timeout()
         } else {
             APPEND_TIMEOUT
         };

@@ -28,7 +28,7 @@ impl DatagramReceiver for Inbox {
 
 /// A stream of append requests, as openraft and the follower see it.
 struct Replication {
-    _network: LocalNetwork,
+    network: LocalNetwork,
     rpc: Arc<RaftRpc>,
     peers: PeerStates,
     requests: mpsc::UnboundedSender<AppendEntriesRequest<TypeConfig>>,
@@ -68,7 +68,7 @@ impl Replication {
             }
         });
         Self {
-            _network: network,
+            network,
             rpc,
             peers: connections.peers,
             requests,
@@ -129,4 +129,20 @@ async fn interruption_ends_only_streams_that_are_behind() {
     }
     let later = Instant::now() + Duration::from_millis(1);
     assert!(!replication.peers.is_interrupted(later, 3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn request_behind_large_ones_gets_more_time_while_its_link_is_up() {
+    let mut replication = Replication::start();
+    let _of_other_group = replication.rpc.flow_control().window(2).add(MIB);
+    for (prev, acknowledged) in [(1, Some(2)), (2, None)] {
+        replication.request(prev, 1);
+        let (number, _) = replication.receive().await;
+        if acknowledged.is_none() {
+            replication.network.isolate(NodeId(2));
+        }
+        tokio::time::sleep(3 * APPEND_TIMEOUT).await;
+        replication.accept(number);
+        assert_eq!(replication.acknowledged.next().await, acknowledged);
+    }
 }

@@ -3,7 +3,7 @@
 //! The group's records are sent in key order, in pieces, and a few pieces ahead of what the replica has
 //! stored. If a transfer fails, openraft starts a new one with a newer snapshot.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,19 +22,21 @@ use super::types::RaftVote;
 use crate::error::blocking;
 use crate::storage::StateView;
 
-/// The approximate size of a piece.
-const PIECE_BYTES: usize = 1024 * 1024;
-const PIECES_IN_FLIGHT_MAX: usize = 4;
-/// A large record is a piece of its own. Four of them would overflow the send queue of the mesh.
+/// The approximate size of a piece. Zenoh closes a link that needs more than 5 s for one.
+const PIECE_BYTES: usize = 512 * 1024;
+const PIECES_IN_FLIGHT_MAX: usize = 8;
+/// A large record is a piece of its own. Several of them would overflow the send queue of the mesh.
 const BYTES_IN_FLIGHT_MAX: usize = PIECES_IN_FLIGHT_MAX * PIECE_BYTES;
-/// The timeout of a piece grows by a second for this much data in flight. That is the part of each transfer on a link of 10 Mbit/s.
-const BYTES_PER_SECOND_MIN: usize = 512 * 1024;
+/// The timeout of a piece grows by a second for this much data in flight. That is the part of each transfer on a link of 2 Mbit/s.
+const BYTES_PER_SECOND_MIN: usize = 128 * 1024;
 /// How long the replica may take to store a piece. After the last one it also installs the snapshot.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Limits the load on network and disks, so that calls remain fast during a transfer.
 const BYTES_PER_SECOND_MAX: usize = 96 * 1024 * 1024;
 /// Snapshots that one host sends at the same time.
-const TRANSFERS_MAX: usize = 2;
+const TRANSFERS_MAX: usize = 3;
+/// Those of them to one host. They are fewer, so that a host behind a slow link does not delay the snapshots of others.
+const HOST_TRANSFERS_MAX: usize = 2;
 
 /// Why a log that was split is not sent.
 pub(super) const SPLITTING: &str = "the log was split, and the new one has no majority yet";
@@ -42,6 +44,7 @@ pub(super) const SPLITTING: &str = "the log was split, and the new one has no ma
 /// What all snapshot transfers of a host share.
 pub(super) struct SnapshotSenders {
     slots: Semaphore,
+    host_slots: Mutex<BTreeMap<u64, Arc<Semaphore>>>,
     receivers: Receivers,
     pub(super) log_pins: LogPins,
     /// Snapshots that other hosts have installed.
@@ -52,6 +55,7 @@ impl Default for SnapshotSenders {
     fn default() -> Self {
         Self {
             slots: Semaphore::new(TRANSFERS_MAX),
+            host_slots: Mutex::default(),
             receivers: Receivers::default(),
             log_pins: LogPins::default(),
             sent: Counter::default(),
@@ -86,6 +90,19 @@ impl SnapshotSenders {
         })
     }
 
+    /// Waits until a transfer to `node` may run. Dropping the result frees its slot.
+    async fn slot(&self, node: u64) -> impl Send {
+        let new = || Arc::new(Semaphore::new(HOST_TRANSFERS_MAX));
+        let of_host = self
+            .host_slots
+            .lock()
+            .entry(node)
+            .or_insert_with(new)
+            .clone();
+        // The semaphores are never closed.
+        (of_host.acquire_owned().await, self.slots.acquire().await)
+    }
+
     /// Whether a snapshot is being sent to a replica.
     pub(super) fn is_sending(&self, group: u64, node: u64) -> bool {
         self.receivers.lock().contains(&(group, node))
@@ -111,7 +128,7 @@ pub(super) async fn send(
     check_state(&view)?;
     // Before the wait: the replica needs the entries after the view.
     let _pin = senders.log_pins.pin(to.group);
-    let _slot = senders.slots.acquire().await; // The semaphore is never closed.
+    let _slot = senders.slot(to.node).await;
     tracing::info!(group = to.group, target = %format_args!("{:016x}", to.node), "sending a snapshot");
     let transfer = rpc.next_number();
     let start = Instant::now();
@@ -186,7 +203,17 @@ struct PieceInFlight {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+
     use super::*;
+
+    #[test]
+    fn transfers_to_one_host_leave_a_slot_for_others() {
+        let senders = SnapshotSenders::default();
+        let slow: Vec<_> = std::iter::from_fn(|| senders.slot(1).now_or_never()).collect();
+        assert_eq!(slow.len(), HOST_TRANSFERS_MAX);
+        assert!(senders.slot(2).now_or_never().is_some());
+    }
 
     #[test]
     fn window_is_limited_by_number_and_by_size() {

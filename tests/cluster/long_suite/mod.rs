@@ -8,6 +8,7 @@ mod catalog_leader;
 mod class_lifecycle;
 mod clock_skew;
 mod default_consistency;
+mod distant_hosts;
 mod event_fan_out;
 mod events;
 mod guest_logs;

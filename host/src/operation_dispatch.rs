@@ -98,6 +98,12 @@ impl Server {
         } = self;
         let fetcher = &turns.classes.fetcher;
         Ok(match op {
+            Op::ListVersions(_) | Op::ReadConfig(_) | Op::PreviewDeployment(_)
+                if !odgm.is_ready() =>
+            {
+                let detail = "this host has not caught up with the catalog since its start";
+                return Err(Problem::not_run(Code::Unavailable, detail));
+            }
             Op::ReadStatistics(address) => Answer::Statistics(self.read_statistics(&address)),
             Op::PreviewDeployment(request) => deploy::preview(deployer, *request, deadline).await?,
             Op::PutChunk(chunk) => Answer::ChunkStored(deploy::upload(deployer, chunk).await?),

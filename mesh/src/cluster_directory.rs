@@ -5,7 +5,7 @@
 //!
 //! Hosts of another cluster may be on the same mesh. Their groups have the same numbers, so the directory ignores them.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,18 +34,24 @@ struct StalledHosts {
 /// The catalog, leaders and live hosts that this process knows.
 pub struct Directory {
     catalog: watch::Sender<Arc<CatalogView>>,
+    /// See [`Self::last_known_catalog`].
+    unconfirmed_catalog: RwLock<Arc<CatalogView>>,
     leaders: RwLock<HashMap<u64, Leadership>>,
     stalled: RwLock<HashMap<u64, StalledHosts>>,
     nodes: watch::Sender<BTreeSet<NodeId>>,
+    /// For members to which this process has no link, the host that forwards its calls.
+    detours: watch::Sender<BTreeMap<NodeId, NodeId>>,
 }
 
 impl Default for Directory {
     fn default() -> Self {
         Self {
             catalog: watch::Sender::new(Arc::default()),
+            unconfirmed_catalog: RwLock::default(),
             leaders: RwLock::default(),
             stalled: RwLock::default(),
             nodes: watch::Sender::new(BTreeSet::new()),
+            detours: watch::Sender::default(),
         }
     }
 }
@@ -54,6 +60,24 @@ impl Directory {
     /// The newest known catalog; revision 0 if there is none yet.
     pub fn catalog(&self) -> Arc<CatalogView> {
         self.catalog.borrow().clone()
+    }
+
+    /// As [`Self::catalog`], or else the newest one of the hosts that have not caught up since their start. That one is only for
+    /// reports on a cluster without a majority: it may lack acknowledged changes.
+    pub fn last_known_catalog(&self) -> Arc<CatalogView> {
+        let confirmed = self.catalog();
+        if confirmed.revision > 0 {
+            return confirmed;
+        }
+        self.unconfirmed_catalog.read().clone()
+    }
+
+    /// Stores the catalog of a host that has not caught up, for [`Self::last_known_catalog`].
+    pub(crate) fn update_unconfirmed_catalog(&self, view: CatalogView) {
+        let mut known = self.unconfirmed_catalog.write();
+        if view.revision > known.revision {
+            *known = Arc::new(view);
+        }
     }
 
     /// Reports changes of the catalog.
@@ -237,6 +261,37 @@ impl Directory {
     /// Reports changes of the live hosts.
     pub fn watch_live_nodes(&self) -> watch::Receiver<BTreeSet<NodeId>> {
         self.nodes.subscribe()
+    }
+
+    /// The live host that forwards calls to `node`, if this process has no link to that.
+    pub fn detour(&self, node: NodeId) -> Option<NodeId> {
+        let via = *self.detours.borrow().get(&node)?;
+        (!self.is_alive(node) && self.is_alive(via)).then_some(via)
+    }
+
+    /// Reports changes of the detours.
+    pub fn watch_detours(&self) -> watch::Receiver<BTreeMap<NodeId, NodeId>> {
+        self.detours.subscribe()
+    }
+
+    pub(crate) fn set_detours(&self, detours: BTreeMap<NodeId, NodeId>) {
+        if *self.detours.borrow() != detours {
+            self.detours.send_replace(detours);
+        }
+    }
+
+    /// Whether this process reaches no majority of any partition, not even by detours. It then reaches no leader that can commit,
+    /// because such a leader would be a detour to its majority. An election does not change the result.
+    pub fn is_cut_off(&self) -> bool {
+        let is_reached =
+            |id: &&u64| self.is_alive(NodeId(**id)) || self.detour(NodeId(**id)).is_some();
+        let lacks_majority = |replicas: &[u64]| {
+            !replicas.is_empty() && 2 * replicas.iter().filter(is_reached).count() <= replicas.len()
+        };
+        let catalog = self.catalog();
+        let mut partitions = catalog.partitions().peekable();
+        partitions.peek().is_some()
+            && partitions.all(|partition| lacks_majority(&partition.current_nodes))
     }
 
     /// Records that a host is alive.

@@ -13,10 +13,10 @@ use tokio::time::Instant;
 use crate::cluster_directory::Directory;
 use crate::config::MeshConfig;
 use crate::error::MeshError;
-use crate::node::directory_updates;
 use crate::node::mesh_node::{CatalogSource, MeshNode};
 use crate::node::reachability_logging;
 use crate::node::request_server::RequestServer;
+use crate::node::{detours, directory_updates};
 use crate::operation_handler::OperationHandler;
 use crate::peer_network::{DatagramReceiver, PeerNetwork, Priority};
 use crate::transport::connection::{Connection, SimulatedSession};
@@ -90,6 +90,9 @@ impl Mesh {
         if let Some(session) = &node.session {
             node.receive_replies(session).await?;
             directory_updates::start(&node, session).await?;
+            let detours = detours::run(Arc::downgrade(&node));
+            node.tasks
+                .spawn(node.shutdown.clone().run_until_cancelled_owned(detours));
             let log = reachability_logging::run(Arc::downgrade(&node), config.connect);
             node.tasks
                 .spawn(node.shutdown.clone().run_until_cancelled_owned(log));
@@ -160,7 +163,8 @@ impl Mesh {
     }
 
     /// Sends `op` to `node` and waits for the result until `deadline`. If the future is dropped or the
-    /// deadline passes, the node cancels the operation, unless it has taken effect.
+    /// deadline passes, the node cancels the operation, unless it has taken effect. If this process has no link
+    /// to `node`, another host forwards the operation.
     ///
     /// # Errors
     /// The problem that the node answered with; `unavailable` with execution `not-run` if the node is
@@ -172,7 +176,8 @@ impl Mesh {
         op: Op,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Answer, Problem>> {
-        self.node.call(node, op, deadline)
+        self.node
+            .call(node, self.directory().detour(node), op, deadline)
     }
 
     /// Pings `node`. Returns whether it answered before `deadline`. The time that this takes shows how busy
@@ -256,7 +261,10 @@ impl Mesh {
     /// Reads the catalog and the known leaders from `node`. Returns false if it did not answer, belongs to another
     /// cluster, or is still catching up with the catalog.
     pub(crate) async fn read_catalog_from(&self, node: NodeId, deadline: Instant) -> bool {
-        self.node.read_catalog_from(node, deadline).await == CatalogSource::OwnCluster
+        self.node
+            .read_catalog_from(node, self.directory().detour(node), deadline)
+            .await
+            == CatalogSource::OwnCluster
     }
 
     fn announce(&self, route: impl Fn(NodeId) -> Route, message: Vec<u8>) {
@@ -316,7 +324,7 @@ impl PeerNetwork for Mesh {
         op: Op,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Answer, Problem>> {
-        self.node.call(to, op, deadline)
+        self.node.call(to, None, op, deadline)
     }
 
     fn watch_live_nodes(&self) -> watch::Receiver<BTreeSet<NodeId>> {

@@ -174,6 +174,7 @@ async fn end_response(State(state): State<Arc<GatewayState>>, response: Response
 async fn report_health(state: Arc<GatewayState>, reporter: HealthReporter) {
     let mut catalogs = state.mesh.directory().watch_catalog();
     let mut hosts = state.mesh.directory().watch_live_nodes();
+    let mut detours = state.mesh.directory().watch_detours();
     let mut last = None;
     loop {
         let status = match check_ready(&state) {
@@ -188,6 +189,7 @@ async fn report_health(state: Arc<GatewayState>, reporter: HealthReporter) {
         tokio::select! {
             Ok(()) = catalogs.changed() => {}
             Ok(()) = hosts.changed() => {}
+            Ok(()) = detours.changed() => {}
             () = state.shutdown.cancelled() => return,
         }
     }

@@ -23,6 +23,8 @@ const PING_MS_MIN: u64 = 250;
 const PING_MS_MAX: u64 = 2_000;
 /// The pause between pings of a process that answers.
 const PING_INTERVAL_MS: u64 = 1_000;
+/// The same while this process waits for its first catalog, without which it cannot serve.
+const FIRST_CATALOG_INTERVAL_MS: u64 = 100;
 /// How often the catalog is read without an announcement, in case one was lost.
 const CATALOG_INTERVAL_MS: u64 = 5_000;
 /// How long a read of the catalog may take. The time doubles after each timeout: otherwise a large change would never pass a slow link,
@@ -88,7 +90,11 @@ impl FailureDetector {
                 let interval = Duration::from_millis(CATALOG_INTERVAL_MS);
                 if catalog_read.is_none_or(|read| read.elapsed() >= interval) {
                     let source = self.read_catalog(&own, &mut catalog_timeout).await;
-                    catalog_read = (source != CatalogSource::Silent).then(Instant::now);
+                    let is_final = matches!(
+                        source,
+                        CatalogSource::OwnCluster | CatalogSource::OtherCluster
+                    );
+                    catalog_read = is_final.then(Instant::now);
                     if source == CatalogSource::OtherCluster
                         && !std::mem::replace(&mut is_foreign, true)
                     {
@@ -102,13 +108,16 @@ impl FailureDetector {
                         return own.node_lost(self.node);
                     }
                 }
+                let has_catalog = catalog_read.is_some() || own.directory.catalog().revision > 0;
+                let pause_ms = if has_catalog {
+                    PING_INTERVAL_MS
+                } else {
+                    FIRST_CATALOG_INTERVAL_MS
+                };
                 drop(own);
-                if timeout(
-                    Duration::from_millis(PING_INTERVAL_MS),
-                    self.wake.notified(),
-                )
-                .await
-                .is_ok()
+                if timeout(Duration::from_millis(pause_ms), self.wake.notified())
+                    .await
+                    .is_ok()
                 {
                     catalog_read = None;
                 }
@@ -123,7 +132,7 @@ impl FailureDetector {
     /// Reads the catalog within `timeout`, and sets the timeout of the next read.
     async fn read_catalog(&self, own: &MeshNode, timeout: &mut Duration) -> CatalogSource {
         let deadline = Instant::now() + *timeout;
-        let source = own.read_catalog_from(self.node, deadline).await;
+        let source = own.read_catalog_from(self.node, None, deadline).await;
         if source != CatalogSource::Silent {
             *timeout = CATALOG_TIMEOUT_MIN;
         } else if Instant::now() >= deadline {

@@ -141,15 +141,20 @@ impl MeshNode {
         self.peer_routes.set(node, PeerRoute::Direct);
     }
 
-    /// Reads the catalog and the known leaders from `node`.
-    pub(crate) async fn read_catalog_from(&self, node: NodeId, deadline: Instant) -> CatalogSource {
+    /// Reads the catalog and the known leaders from `node`, through the host `via` if there is one.
+    pub(crate) async fn read_catalog_from(
+        &self,
+        node: NodeId,
+        via: Option<NodeId>,
+        deadline: Instant,
+    ) -> CatalogSource {
         let known = self.directory.catalog();
         for accepts_changes in [true, false] {
             let read = Op::ReadCatalog(ReadCatalog {
                 known_revision: known.revision,
                 accepts_changes,
             });
-            let read = match self.call(node, read, deadline).await {
+            let read = match self.call(node, via, read, deadline).await {
                 Ok(Answer::Catalog(read)) => read,
                 Ok(_) => {
                     tracing::warn!(%node, "a host answered another operation than reading the catalog");
@@ -163,6 +168,11 @@ impl MeshNode {
             let Some(mut catalog) = read.whole_catalog(&known) else {
                 continue;
             };
+            // Its catalog may have revoked keys and replaced classes, so a gateway must not begin to serve with it.
+            if read.is_catching_up && self.id.is_none() && known.revision == 0 {
+                self.directory.update_unconfirmed_catalog(catalog);
+                return CatalogSource::CatchingUp;
+            }
             // not `known`: a concurrent read may have stored some of the changed classes
             catalog
                 .classes
@@ -182,15 +192,16 @@ impl MeshNode {
         CatalogSource::Silent
     }
 
-    /// See [`crate::Mesh::call`].
+    /// See [`crate::Mesh::call`]. The host `via` forwards the operation, if there is one.
     pub(crate) fn call(
         &self,
         node: NodeId,
+        via: Option<NodeId>,
         op: Op,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Answer, Problem>> {
         let span = Span::current().child(SpanKind::Client, || "mesh call".into());
-        let result = self.send(node, op, deadline);
+        let result = self.send(node, via, op, deadline);
         if span.is_none() {
             return result;
         }
@@ -209,6 +220,7 @@ impl MeshNode {
     fn send(
         &self,
         node: NodeId,
+        via: Option<NodeId>,
         op: Op,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Answer, Problem>> {
@@ -223,8 +235,15 @@ impl MeshNode {
             });
         }
         Box::pin(async move {
+            let (next, forward_to) = via.map_or((node, None), |via| (via, Some(node)));
             let reply = self
-                .round_trip(self.peer_routes.get(node), node, Some(op), deadline)
+                .round_trip(
+                    self.peer_routes.get(next),
+                    next,
+                    forward_to,
+                    Some(op),
+                    deadline,
+                )
                 .await?;
             into_result(reply)
         })
@@ -238,7 +257,7 @@ impl MeshNode {
         node: NodeId,
         deadline: Instant,
     ) -> bool {
-        self.round_trip(peer_route, node, None, deadline)
+        self.round_trip(peer_route, node, None, None, deadline)
             .await
             .is_ok()
     }
@@ -251,6 +270,7 @@ impl MeshNode {
         &self,
         peer_route: PeerRoute,
         node: NodeId,
+        forward_to: Option<NodeId>,
         op: Option<Op>,
         deadline: Instant,
     ) -> Result<Reply, Problem> {
@@ -272,6 +292,7 @@ impl MeshNode {
             trace: Span::current().to_wire(),
             op,
             cancelled: false,
+            forward_to: forward_to.map_or(0, |node| node.0),
         };
         let route = peer_route.apply(Route::Requests(node));
         if let Err(error) = session.send(&route, class, request.encode_to_vec()) {

@@ -23,6 +23,7 @@ use crate::transport::frame::FrameSender;
 use crate::transport::traffic_class::TrafficClass;
 use oprc_telemetry::trace::Span;
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::NodeId;
 use oprc_types::wire::{Answer, Op, Request, UNKNOWN_OPERATION, VERSION};
 
 /// Concurrent requests of one [`RequestKind`]; one more is `overloaded`.
@@ -188,7 +189,12 @@ impl RequestServer {
         let span = Span::from_wire(request.trace.as_ref());
         let tasks = node.tasks.clone();
         let task = async move {
-            let work = run(&*handler, request.version, request.op, request.timeout_ms);
+            let handle = |op, deadline| match request.forward_to {
+                0 => handler.handle(op, deadline),
+                // never by a detour, so that no request travels in a circle
+                to => node.call(NodeId(to), None, op, deadline),
+            };
+            let work = run(handle, request.version, request.op, request.timeout_ms);
             // a panic of the handler still leads to a reply
             let work = AssertUnwindSafe(span.within(work)).catch_unwind();
             let work = CURRENT_REQUEST.scope(guard.clone(), work);
@@ -212,8 +218,8 @@ impl RequestServer {
     }
 }
 
-async fn run(
-    handler: &dyn OperationHandler,
+async fn run<Work: Future<Output = Result<Answer, Problem>>>(
+    handle: impl FnOnce(Op, Instant) -> Work,
     version: u32,
     op: Option<Op>,
     timeout_ms: u64,
@@ -227,7 +233,7 @@ async fn run(
         return Err(no_operation());
     };
     let deadline = Instant::now() + Duration::from_millis(timeout_ms.min(op.timeout_ms_max()));
-    timeout_at(deadline, handler.handle(op, deadline))
+    timeout_at(deadline, handle(op, deadline))
         .await
         .unwrap_or_else(|_| Err(deadline_passed()))
 }

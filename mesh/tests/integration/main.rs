@@ -5,6 +5,7 @@
 mod common;
 mod contract;
 mod datagrams;
+mod directory;
 mod events;
 mod local_network;
 mod quic;

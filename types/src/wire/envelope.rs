@@ -30,6 +30,9 @@ pub struct Request {
     /// The trace that the request belongs to; absent if it is not recorded.
     #[prost(message, optional, tag = "6")]
     pub trace: Option<Trace>,
+    /// The host to which the receiver forwards the operation, because the caller has no link to it; 0 if the receiver runs it.
+    #[prost(uint64, tag = "7")]
+    pub forward_to: u64,
     /// The operation.
     #[prost(
         oneof = "Op",

@@ -198,7 +198,7 @@ struct ReplicaDocument {
 pub(crate) async fn read(context: Context) -> Json<ClusterDocument> {
     let alive = context.state.live_hosts();
     let reported = read_statuses(&context, alive.clone()).await;
-    let view = context.state.catalog();
+    let view = context.state.mesh.directory().last_known_catalog();
     let known_leader = |group| context.state.mesh.directory().leader(group);
     let is_alive = |node| alive.contains(&node);
     Json(cluster_document(&view, is_alive, &reported, known_leader))

@@ -1,0 +1,136 @@
+//! What a gateway learns of a cluster whose hosts are out of its reach, or have just started.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures::future::BoxFuture;
+use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Target};
+use oprc_mesh::{Mesh, MeshConfig, OperationHandler};
+use oprc_types::catalog::{CatalogView, Grid, Node, PartitionInfo};
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::NodeId;
+use oprc_types::wire::{Answer, CatalogRead, Empty, Leadership, NodeStatus, Op};
+use tokio::time::Instant;
+
+use crate::common::{eventually, free_endpoint, soon};
+
+const LEADER: Leadership = Leadership {
+    group: 7,
+    term: 1,
+    node: 2,
+};
+
+/// One of the three members of a cluster with one partition. Only the leader serves.
+struct Member {
+    leads: bool,
+    is_catching_up: AtomicBool,
+}
+
+impl OperationHandler for Member {
+    fn handle(&self, op: Op, _deadline: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
+        let partition = PartitionInfo {
+            group: LEADER.group,
+            current_nodes: vec![1, 2, 3],
+            ..PartitionInfo::default()
+        };
+        let catalog = CatalogView {
+            revision: 1,
+            nodes: (1..=3)
+                .map(|id| Node {
+                    id,
+                    ..Node::default()
+                })
+                .collect(),
+            grids: vec![Grid {
+                partitions: vec![partition],
+                ..Grid::default()
+            }],
+            ..CatalogView::default()
+        };
+        Box::pin(std::future::ready(match op {
+            Op::ReadCatalog(_) => Ok(Answer::Catalog(CatalogRead {
+                catalog,
+                leaderships: self.leads.then_some(LEADER).into_iter().collect(),
+                is_catching_up: self.is_catching_up.load(Ordering::SeqCst),
+                ..CatalogRead::default()
+            })),
+            _ if self.leads => Ok(Answer::Status(NodeStatus::default())),
+            _ => Err(Problem::new(Code::NotLeader, "a follower")),
+        }))
+    }
+}
+
+/// Starts a host that has not caught up. Only host 1 listens, so the other processes have no links to each other.
+async fn member(id: u64, endpoint: &str) -> (Mesh, Arc<Member>) {
+    let mut config = MeshConfig {
+        node: Some(NodeId(id)),
+        ..MeshConfig::default()
+    };
+    let endpoints = if id == 1 {
+        &mut config.listen
+    } else {
+        &mut config.connect
+    };
+    endpoints.push(endpoint.into());
+    let mesh = Mesh::open(config).await.unwrap();
+    let member = Arc::new(Member {
+        leads: id == LEADER.node,
+        is_catching_up: true.into(),
+    });
+    mesh.serve(member.clone()).await.unwrap();
+    (mesh, member)
+}
+
+async fn gateway(endpoint: &str) -> (Mesh, ClusterClient) {
+    let config = MeshConfig {
+        connect: vec![endpoint.into()],
+        ..MeshConfig::default()
+    };
+    let mesh = Mesh::open(config).await.unwrap();
+    (mesh.clone(), ClusterClient::new(mesh))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gateway_has_no_catalog_until_a_host_has_caught_up() {
+    let endpoint = free_endpoint();
+    let (host, state) = member(1, &endpoint).await;
+    let (gateway, client) = gateway(&endpoint).await;
+    let directory = gateway.directory();
+    eventually("the host has answered", || {
+        directory.last_known_catalog().revision == 1
+    })
+    .await;
+    let problem = client.load_catalog(soon(30_000)).await.unwrap_err();
+    assert_eq!(problem.kind(), Code::Unavailable);
+    assert_eq!(directory.catalog().revision, 0);
+    state.is_catching_up.store(false, Ordering::SeqCst);
+    eventually("the gateway has the catalog", || {
+        directory.catalog().revision == 1
+    })
+    .await;
+    tokio::join!(gateway.close(), host.close());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gateway_calls_the_leader_through_a_follower_or_is_cut_off() {
+    let endpoint = free_endpoint();
+    let (follower, state) = member(1, &endpoint).await;
+    state.is_catching_up.store(false, Ordering::SeqCst);
+    let (gateway, client) = gateway(&endpoint).await;
+    let directory = gateway.directory();
+    eventually("one host is no majority", || directory.is_cut_off()).await;
+    let (leader, _) = member(LEADER.node, &endpoint).await;
+    eventually("there is a detour", || !directory.is_cut_off()).await;
+    let request = |_: &CatalogView| ClusterRequest {
+        op: Op::ReadStatus(Empty {}),
+        idempotency: Idempotency::None,
+    };
+    client
+        .call(Target::Group(LEADER.group), soon(30_000), request)
+        .await
+        .unwrap();
+    assert!(!directory.is_alive(NodeId(LEADER.node)));
+    leader.close().await;
+    eventually("the detour has ended", || directory.is_cut_off()).await;
+    tokio::join!(gateway.close(), follower.close());
+}

@@ -17,6 +17,8 @@ pub struct MeshConfig {
     pub listen: Vec<String>,
     /// Zenoh endpoints to connect to. Zenoh retries without limit.
     pub connect: Vec<String>,
+    /// The file in which the process keeps the addresses of the hosts that it has known, to find them after a restart.
+    pub address_file: Option<PathBuf>,
     /// Host names and IP addresses by which others reach this process, besides those in `listen`. Its certificate contains them, if that is
     /// derived from the secret.
     pub names: Vec<String>,

@@ -16,7 +16,7 @@ use crate::error::MeshError;
 use crate::node::mesh_node::{CatalogSource, MeshNode};
 use crate::node::reachability_logging;
 use crate::node::request_server::RequestServer;
-use crate::node::{detours, directory_updates};
+use crate::node::{detours, directory_updates, reconnection};
 use crate::operation_handler::OperationHandler;
 use crate::peer_network::{DatagramReceiver, PeerNetwork, Priority};
 use crate::transport::connection::{Connection, SimulatedSession};
@@ -90,6 +90,7 @@ impl Mesh {
         if let Some(session) = &node.session {
             node.receive_replies(session).await?;
             directory_updates::start(&node, session).await?;
+            reconnection::start(&node, &config).await?;
             let detours = detours::run(Arc::downgrade(&node));
             node.tasks
                 .spawn(node.shutdown.clone().run_until_cancelled_owned(detours));

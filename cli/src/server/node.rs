@@ -19,6 +19,9 @@ use crate::args::{ClusterArgs, CompilerArgs, LinkArgs, StoreArgs};
 use crate::default_data_dir;
 use crate::failure::Failure;
 
+/// The name of [`MeshConfig::address_file`] in the data directory.
+const ADDRESS_FILE: &str = "peers";
+
 /// A running host.
 pub(super) struct Node {
     odgm: Arc<Odgm>,
@@ -43,10 +46,12 @@ impl Node {
         default_data_dir::check_if_default(&data_dir)?;
         let failed = |error| Failure::operation(format!("opening {}", data_dir.display()), error);
         let has_data = std::fs::read_dir(&data_dir).is_ok_and(|mut files| files.next().is_some());
-        let may_be_a_copy = has_data && !mesh.connect.is_empty();
+        let address_file = data_dir.join(ADDRESS_FILE);
+        let may_be_a_copy = has_data && (!mesh.connect.is_empty() || address_file.exists());
         let prepared = threads.enter(Odgm::prepare(config)).await.map_err(failed)?;
         let mesh = mesh_config::open(MeshConfig {
             node: Some(prepared.node_id()),
+            address_file: Some(address_file),
             ..mesh
         });
         let mesh = threads.enter(mesh).await?;

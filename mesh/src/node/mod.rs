@@ -9,5 +9,6 @@ pub(crate) mod mesh_node;
 mod peer_processes;
 mod pending_calls;
 pub(crate) mod reachability_logging;
+pub(crate) mod reconnection;
 mod reply_route;
 pub(crate) mod request_server;

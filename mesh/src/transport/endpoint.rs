@@ -1,5 +1,7 @@
 //! The parts of a Zenoh endpoint, such as `quic/10.0.0.1:7447?metadata#settings`.
 
+use std::net::IpAddr;
+
 use crate::error::MeshError;
 
 /// The host and the port.
@@ -12,6 +14,32 @@ pub(crate) fn address(endpoint: &str) -> &str {
 pub(super) fn host(endpoint: &str) -> &str {
     let address = address(endpoint);
     address.rsplit_once(':').map_or(address, |(host, _)| host)
+}
+
+/// The endpoints by which others can connect to `listener`, without its settings, which can contain a private key. A wildcard stands for
+/// the IPv4 addresses of the machine, without loopback if there are others. The result is empty if the system chooses the port.
+pub(super) fn public_forms(listener: &str) -> Vec<String> {
+    let listener = listener.split('#').next().unwrap_or_default();
+    if address(listener).ends_with(":0") {
+        return Vec::new();
+    }
+    let wildcard @ ("0.0.0.0" | "[::]") = host(listener) else {
+        return vec![listener.to_owned()];
+    };
+    let networks = pnet_datalink::interfaces()
+        .into_iter()
+        .flat_map(|interface| interface.ips);
+    let mut addresses: Vec<_> = networks
+        .map(|network| network.ip())
+        .filter(IpAddr::is_ipv4)
+        .collect();
+    if !addresses.iter().all(IpAddr::is_loopback) {
+        addresses.retain(|address| !address.is_loopback());
+    }
+    addresses
+        .iter()
+        .map(|address| listener.replacen(wildcard, &address.to_string(), 1))
+        .collect()
 }
 
 /// Rejects an endpoint that can never carry a link. Zenoh would try to connect to it forever, without an error.
@@ -41,6 +69,14 @@ mod tests {
         assert_eq!(address("tcp/[::1]:1?a=b#c"), "[::1]:1");
         assert_eq!(host("tcp/[::1]:1?a=b#c"), "[::1]");
         assert_eq!(host("quic/example.com:1#bind=a:2"), "example.com");
+    }
+
+    #[test]
+    fn public_forms_have_no_wildcard_and_no_settings() {
+        assert_eq!(public_forms("quic/a:1#key=private"), ["quic/a:1"]);
+        assert!(public_forms("tcp/a:0").is_empty());
+        let forms = public_forms("tcp/0.0.0.0:1");
+        assert!(!forms.is_empty() && forms.iter().all(|form| host(form) != "0.0.0.0"));
     }
 
     #[test]

@@ -10,6 +10,7 @@
 //! | `oprc/n/<node>/alive/<inbox>` | liveliness token of a process |
 //! | `oprc/v/<router>/...` | the same through a router |
 //! | `oprc/s/<Zenoh id>` | liveliness token of a session |
+//! | `oprc/a/<node>/<endpoint>` | liveliness token with an address of a host |
 //! | `oprc/events/<class>/<id>` | events of an object, for Zenoh clients ([`crate::EventPublisher`]) |
 //! | `oprc/api/<class>/...` | queries of Zenoh clients ([`crate::QueryHandler`]) |
 //!

@@ -1,5 +1,6 @@
 //! Messages over Zenoh: the session, what it sends and how it is configured.
 
+pub(crate) mod address_book;
 pub(crate) mod connection;
 mod derived_certificates;
 pub(crate) mod endpoint;

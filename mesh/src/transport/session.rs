@@ -40,6 +40,8 @@ const REOPEN_PAUSE: Duration = Duration::from_millis(250);
 /// (<https://github.com/eclipse-zenoh/zenoh/issues/2806>).
 pub(crate) struct MeshSession {
     config: MeshConfig,
+    /// Endpoints that each new session connects to, besides the configured ones.
+    pub(crate) more_endpoints: RwLock<Vec<String>>,
     current: Arc<CurrentSession>,
     send_queues: SendQueues,
     declarations: Mutex<Declarations>,
@@ -75,13 +77,14 @@ pub(crate) type DeclareFn =
 
 impl MeshSession {
     pub(crate) async fn open(config: &MeshConfig) -> Result<Self, MeshError> {
-        let (session, token) = open_with_token(config).await?;
+        let (session, token) = open_with_token(config, Vec::new()).await?;
         let current = Arc::new(CurrentSession::new(session));
         let publisher_session = current.clone();
         let open_route = Arc::new(move |route: &Route| frame_publisher(&publisher_session, route));
         let send_queues = SendQueues::new(config.node, QUEUE_LIMITS, open_route);
         Ok(Self {
             config: config.clone(),
+            more_endpoints: RwLock::default(),
             current,
             send_queues,
             declarations: Mutex::new(Declarations {
@@ -212,7 +215,17 @@ impl MeshSession {
     /// Replaces the session with this generation, unless that has happened already. All links are connected
     /// again, and messages in transit are lost. Returns when there is a new session or this one was closed.
     pub(crate) async fn renew(&self, generation: u64) {
+        self.renew_with(generation, None).await;
+    }
+
+    /// As [`Self::renew`]. If this call replaces the session, it first adds `endpoint` to [`Self::more_endpoints`].
+    pub(crate) async fn renew_with(&self, generation: u64, endpoint: Option<&str>) {
         let mut declarations = self.declarations.lock().await;
+        if self.generation() == generation {
+            self.more_endpoints
+                .write()
+                .extend(endpoint.map(str::to_owned));
+        }
         while !declarations.closed && self.generation() == generation {
             declarations.active.clear();
             let old_session = self.session();
@@ -239,7 +252,8 @@ impl MeshSession {
         &self,
         declarations: &mut Declarations,
     ) -> Result<Session, MeshError> {
-        let (session, token) = open_with_token(&self.config).await?;
+        let more_endpoints = self.more_endpoints.read().clone();
+        let (session, token) = open_with_token(&self.config, more_endpoints).await?;
         let mut active = Vec::with_capacity(declarations.declare_fns.len());
         for declare in &declarations.declare_fns {
             active.push(declare(session.clone()).await?);
@@ -266,8 +280,11 @@ impl MeshSession {
     }
 }
 
-async fn open_with_token(config: &MeshConfig) -> Result<(Session, LivelinessToken), MeshError> {
-    let session = zenoh_config::open(config, false).await?;
+async fn open_with_token(
+    config: &MeshConfig,
+    more_endpoints: Vec<String>,
+) -> Result<(Session, LivelinessToken), MeshError> {
+    let session = zenoh_config::open_dialing(config, more_endpoints).await?;
     let key = session_key(session.zid());
     let token = session.liveliness().declare_token(key.clone()).await;
     let token = token.map_err(|source| MeshError::Declare { key, source })?;

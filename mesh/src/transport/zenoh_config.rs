@@ -34,7 +34,57 @@ const LINK_LEASE_MS: u64 = 2_000;
 
 /// Opens a session, for a router or for another process.
 pub(crate) async fn open(config: &MeshConfig, router: bool) -> Result<Session, MeshError> {
-    let mut settings = build(config, router)?;
+    open_with(config, build(config, router)?).await
+}
+
+/// Opens the session of a host or gateway that also connects to `endpoints`.
+pub(super) async fn open_dialing(
+    config: &MeshConfig,
+    mut endpoints: Vec<String>,
+) -> Result<Session, MeshError> {
+    let mut settings = build(config, false)?;
+    if !endpoints.is_empty() {
+        endpoints.extend(texts(&value(&settings, "connect/endpoints")));
+        set(&mut settings, "connect/endpoints", &json_list(&endpoints))?;
+    }
+    open_with(config, settings).await
+}
+
+/// Opens a further session with the credentials of this process, which has links only to `endpoints`.
+pub(crate) async fn open_temporary(
+    config: &MeshConfig,
+    endpoints: &[String],
+) -> Result<Session, MeshError> {
+    let mut settings = build(config, false)?;
+    for (key, value) in [
+        ("id", "null"),
+        ("listen/endpoints", "[]"),
+        ("connect/endpoints", &json_list(endpoints)),
+        ("connect/exit_on_failure", "false"),
+        ("scouting/multicast/enabled", "false"),
+        ("scouting/gossip/autoconnect", "[]"),
+    ] {
+        set(&mut settings, key, value)?;
+    }
+    open_with(config, settings).await
+}
+
+/// The endpoints by which others can connect to this process. `None` if its configuration file restricts it to the configured links.
+pub(crate) fn public_endpoints(config: &MeshConfig) -> Result<Option<Vec<String>>, MeshError> {
+    let settings = build(config, false)?;
+    let discovers = value(&settings, "mode") == "peer"
+        && value(&settings, "scouting/gossip/enabled") != false
+        && texts(&value(&settings, "scouting/gossip/autoconnect")).contains(&"peer".to_owned());
+    let listeners = texts(&value(&settings, "listen/endpoints"));
+    Ok(discovers.then(|| {
+        listeners
+            .iter()
+            .flat_map(|listener| endpoint::public_forms(listener))
+            .collect()
+    }))
+}
+
+async fn open_with(config: &MeshConfig, mut settings: zenoh::Config) -> Result<Session, MeshError> {
     let mut credentials = None;
     if let Some(secret) = &config.secret {
         derive_certificates(secret, &config.names, &mut settings)?;

@@ -7,7 +7,7 @@ use crate::common::{
     TcpProxy, eventually, free_endpoint, host, name_of, until_alive, until_received,
 };
 use futures::future::BoxFuture;
-use oprc_mesh::{Mesh, MeshConfig, OperationHandler, PeerNetwork as _, Priority};
+use oprc_mesh::{Mesh, MeshConfig, OperationHandler, PeerNetwork as _, Priority, Router};
 use oprc_types::error::Problem;
 use oprc_types::id::NodeId;
 use oprc_types::wire::{Answer, CatalogRead, Op};
@@ -160,4 +160,40 @@ async fn slow_catalog_reaches_a_gateway() {
     for mesh in [gateway, slow] {
         mesh.close().await;
     }
+}
+
+/// The only endpoint that the processes were given belongs to a router that has gone.
+#[tokio::test(flavor = "multi_thread")]
+async fn processes_find_the_hosts_that_they_have_known() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("peers");
+    let joining = MeshConfig {
+        connect: vec![free_endpoint()],
+        ..MeshConfig::default()
+    };
+    let router = MeshConfig {
+        listen: joining.connect.clone(),
+        ..MeshConfig::default()
+    };
+    let router = Router::open(&router).await.unwrap();
+    let config = |address_file| MeshConfig {
+        listen: vec![free_endpoint()],
+        address_file,
+        ..joining.clone()
+    };
+    let (of_one, of_two) = (config(Some(file.clone())), config(None));
+    let gateway = Mesh::open(joining.clone()).await.unwrap();
+    let (one, _) = host(ONE, of_one.clone()).await;
+    let (two, _) = host(TWO, of_two.clone()).await;
+    eventually("host one has stored an address", || file.exists()).await;
+    router.close().await;
+    until_alive(&gateway, TWO, true).await;
+    tokio::join!(one.close(), two.close());
+    until_alive(&gateway, TWO, false).await;
+
+    let (two, _) = host(TWO, of_two).await;
+    let (one, _) = host(ONE, of_one).await;
+    until_alive(&one, TWO, true).await;
+    until_alive(&gateway, TWO, true).await;
+    tokio::join!(gateway.close(), one.close(), two.close());
 }

@@ -80,9 +80,9 @@ impl GatewayState {
         self.mesh.directory().catalog()
     }
 
-    /// The hosts that are alive, as far as this gateway knows.
+    /// The hosts that this gateway reaches, directly or through another host.
     pub(crate) fn live_hosts(&self) -> BTreeSet<NodeId> {
-        self.mesh.directory().live_nodes()
+        self.mesh.directory().reachable_nodes()
     }
 
     /// The consistency of a request that has asked for this one, or for none.

@@ -264,9 +264,21 @@ impl Directory {
     }
 
     /// The live host that forwards calls to `node`, if this process has no link to that.
-    pub fn detour(&self, node: NodeId) -> Option<NodeId> {
+    pub(crate) fn detour(&self, node: NodeId) -> Option<NodeId> {
         let via = *self.detours.borrow().get(&node)?;
         (!self.is_alive(node) && self.is_alive(via)).then_some(via)
+    }
+
+    /// The live hosts, and the members to which they forward calls.
+    pub fn reachable_nodes(&self) -> BTreeSet<NodeId> {
+        let alive = self.live_nodes();
+        let detours = self.detours.borrow();
+        let forwarded = detours.iter().filter(|(_, via)| alive.contains(via));
+        forwarded
+            .map(|(node, _)| node)
+            .chain(&alive)
+            .copied()
+            .collect()
     }
 
     /// Reports changes of the detours.
@@ -283,8 +295,8 @@ impl Directory {
     /// Whether this process reaches no majority of any partition, not even by detours. It then reaches no leader that can commit,
     /// because such a leader would be a detour to its majority. An election does not change the result.
     pub fn is_cut_off(&self) -> bool {
-        let is_reached =
-            |id: &&u64| self.is_alive(NodeId(**id)) || self.detour(NodeId(**id)).is_some();
+        let reachable = self.reachable_nodes();
+        let is_reached = |id: &&u64| reachable.contains(&NodeId(**id));
         let lacks_majority = |replicas: &[u64]| {
             !replicas.is_empty() && 2 * replicas.iter().filter(is_reached).count() <= replicas.len()
         };

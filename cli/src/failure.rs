@@ -219,7 +219,7 @@ impl Failure {
                 "the version that is deployed keeps running; the next change of a file starts another build",
             ),
             Self::DamagedBackup(_) => Some(
-                "choose another backup; if the file is deleted and the cluster still runs, `oprc backup create` writes it again",
+                "choose another backup; if the cluster still has this data, `oprc backup create` writes it again",
             ),
             Self::ObjectStore { hint, .. } => *hint,
             Self::ExistingObjects(_) => Some("--overwrite replaces them by those of the backup"),

@@ -97,8 +97,9 @@ impl BackupStore {
         if digests.is_empty()
             || self
                 .files
-                .contains(&format!("{SEGMENTS}/{segment}"))
+                .get(&format!("{SEGMENTS}/{segment}"))
                 .await?
+                .is_some()
         {
             return Ok(());
         }
@@ -117,10 +118,6 @@ impl BackupStore {
     ) -> Result<Bytes, Failure> {
         self.read_checked(&format!("{ENTRIES}/{}-", segment.to_ms), digest)
             .await
-    }
-
-    pub(crate) async fn has_archived_component(&self, digest: &Digest) -> Result<bool, Failure> {
-        self.files.contains(&format!("{COMPONENTS}/{digest}")).await
     }
 
     pub(crate) async fn put_archived_component(&self, component: Bytes) -> Result<(), Failure> {

@@ -33,10 +33,6 @@ impl Directory {
         Ok(if_found(content)?.map(Bytes::from))
     }
 
-    pub(super) async fn contains(&self, file: &str) -> io::Result<bool> {
-        self.with_path(file, |path| Ok(path.is_file())).await
-    }
-
     pub(super) async fn list(&self, folder: &str) -> io::Result<Vec<String>> {
         let name = |entry: fs::DirEntry| entry.file_name().to_string_lossy().into_owned();
         let read = move |path: &Path| fs::read_dir(path)?.map(|entry| entry.map(name)).collect();

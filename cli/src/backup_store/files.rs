@@ -50,14 +50,6 @@ impl Files {
         }
     }
 
-    pub(crate) async fn contains(&self, file: &str) -> Result<bool, Failure> {
-        let failed = |source| self.unreadable(file, source);
-        match self {
-            Self::Directory(directory) => directory.contains(file).await.map_err(failed),
-            Self::Bucket(bucket) => bucket.contains(file).await,
-        }
-    }
-
     /// The sorted names of the files and folders in a folder. A folder that does not exist has none.
     pub(crate) async fn list(&self, folder: &str) -> Result<Vec<String>, Failure> {
         let failed = |source| self.unreadable(folder, source);

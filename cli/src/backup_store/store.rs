@@ -124,18 +124,15 @@ impl BackupStore {
         self.files.put(&file, digest.into()).await
     }
 
-    /// Whether a piece is stored.
-    pub(crate) async fn contains(&self, digest: &str) -> Result<bool, Failure> {
-        match piece_file(digest) {
-            Some(file) => self.files.contains(&file).await,
-            None => Ok(false),
-        }
+    /// Whether a piece is stored and intact. It is read for that. One that cannot be read counts as missing, so that it is written again.
+    pub(crate) async fn is_intact(&self, digest: &str) -> bool {
+        self.read(digest).await.is_ok()
     }
 
-    /// Stores a piece, unless it exists. Returns its digest.
+    /// Stores a piece, unless it is intact already. Returns its digest.
     pub(crate) async fn put(&self, content: Bytes) -> Result<String, Failure> {
         let digest = Digest::of(&content).to_string();
-        if !self.contains(&digest).await? {
+        if !self.is_intact(&digest).await {
             let file = format!("{PIECES}/{digest}");
             self.files.put(&file, content).await?;
         }
@@ -268,7 +265,7 @@ mod tests {
         let dir = BackupStore::open(temp.path()).unwrap();
         fs::write(temp.path().join("other"), "").unwrap();
         dir.put(Bytes::new()).await.unwrap();
-        assert!(!dir.contains("../other").await.unwrap());
+        assert!(!dir.is_intact("../other").await);
         // an attempt to read this directory would fail in another way
         assert!(matches!(
             dir.read("../pieces").await,

@@ -14,7 +14,9 @@ use crate::failure::Failure;
 /// A backup that is being written. If it is dropped, only pieces remain, which the next backup can use.
 pub(crate) struct BackupWriter {
     store: BackupStore,
-    /// The pieces that are stored or being written. One listing is much faster than a request for each piece.
+    /// The pieces that were there at the start, and may be damaged. One listing spares a request for each new piece.
+    unchecked: HashSet<String>,
+    /// The pieces that are intact or being written.
     digests: HashSet<String>,
     writes: JoinSet<Result<(), Failure>>,
 }
@@ -23,7 +25,8 @@ impl BackupWriter {
     pub(crate) async fn begin(store: &BackupStore) -> Result<Self, Failure> {
         Ok(Self {
             store: store.clone(),
-            digests: store.files.list(PIECES).await?.into_iter().collect(),
+            digests: HashSet::new(),
+            unchecked: store.files.list(PIECES).await?.into_iter().collect(),
             writes: JoinSet::new(),
         })
     }
@@ -34,6 +37,7 @@ impl BackupWriter {
         Self {
             store: self.store.clone(),
             digests: self.digests.clone(),
+            unchecked: self.unchecked.clone(),
             writes: JoinSet::new(),
         }
     }
@@ -43,18 +47,22 @@ impl BackupWriter {
         self.wait_for_writes(0).await
     }
 
-    /// Whether the backup can refer to this piece without [`Self::put`].
-    pub(crate) fn contains(&self, digest: &str) -> bool {
+    /// Whether the backup can refer to this piece without [`Self::put`]. A piece of an earlier backup is read once, to check it.
+    pub(crate) async fn can_reuse(&mut self, digest: &str) -> bool {
+        if self.unchecked.remove(digest) && self.store.is_intact(digest).await {
+            self.digests.insert(digest.to_owned());
+        }
         self.digests.contains(digest)
     }
 
-    /// Begins to store a piece, unless it exists. Returns its digest.
+    /// Begins to store a piece, unless it is intact already. Returns its digest.
     ///
     /// # Errors
     /// An earlier piece could not be stored.
     pub(crate) async fn put(&mut self, content: Bytes) -> Result<String, Failure> {
         let digest = Digest::of(&content).to_string();
-        if self.digests.insert(digest.clone()) {
+        if !self.can_reuse(&digest).await {
+            self.digests.insert(digest.clone());
             self.wait_for_writes(TRANSFERS_MAX - 1).await?;
             let files = self.store.files.clone();
             let file = format!("{PIECES}/{digest}");
@@ -112,8 +120,20 @@ mod tests {
         writer.finish("first", &manifest()).await.unwrap();
         let read: Vec<Bytes> = store.read_all(&digests).try_collect().await.unwrap();
         assert_eq!(read, contents);
-        let next = BackupWriter::begin(&store).await.unwrap();
-        assert!(digests.iter().all(|digest| next.contains(digest)));
+    }
+
+    #[tokio::test]
+    async fn intact_piece_is_reused_and_damaged_one_is_written_again() {
+        let temp = tempfile::tempdir().unwrap();
+        let store = BackupStore::open(temp.path()).unwrap();
+        let intact = store.put("intact".into()).await.unwrap();
+        let damaged = store.put("damaged".into()).await.unwrap();
+        fs::write(temp.path().join(PIECES).join(&damaged), "Damaged").unwrap();
+        let mut writer = BackupWriter::begin(&store).await.unwrap();
+        assert!(writer.can_reuse(&intact).await && !writer.fork().can_reuse(&damaged).await);
+        writer.put("damaged".into()).await.unwrap();
+        writer.flush().await.unwrap();
+        assert_eq!(store.read(&damaged).await.unwrap(), "damaged");
     }
 
     #[tokio::test]

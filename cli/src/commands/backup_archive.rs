@@ -401,11 +401,9 @@ impl Archiver {
             self.client
                 .unexpected_response("a component has no valid digest")
         };
-        if !self
-            .store
-            .has_archived_component(&digest.parse::<Digest>().map_err(invalid)?)
-            .await?
-        {
+        digest.parse::<Digest>().map_err(invalid)?;
+        // A copy that is damaged is written again.
+        if self.store.archived_component(digest).await.is_err() {
             let component = download_component(&self.client, digest).await?;
             self.store.put_archived_component(component).await?;
         }

@@ -142,8 +142,12 @@ async fn copy_components(
     mut writer: BackupWriter,
     digests: &[String],
 ) -> Result<(), Failure> {
-    let mut missing = digests.to_vec();
-    missing.retain(|digest| !writer.contains(digest));
+    let mut missing = Vec::new();
+    for digest in digests {
+        if !writer.can_reuse(digest).await {
+            missing.push(digest.clone());
+        }
+    }
     // In tasks, so that no download runs into its timeout while the store is slow.
     let mut downloads = JoinSet::new();
     loop {
@@ -172,10 +176,10 @@ async fn copy_piece(
         .pieces
         .last()
         .map_or("", |piece| piece.end.as_str());
-    let known = log
-        .known
-        .get(after)
-        .filter(|piece| writer.contains(&piece.digest));
+    let known = match log.known.get(after) {
+        Some(piece) if writer.can_reuse(&piece.digest).await => Some(piece),
+        _ => None,
+    };
     let backup = backup.to_string();
     let number = log.state.log.to_string();
     let mut query = vec![

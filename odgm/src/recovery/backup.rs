@@ -37,20 +37,20 @@ use crate::storage::StateView;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// A backup ends after this time without a read. Until then, the disk keeps all data that its states contain.
 const IDLE_MAX: Duration = Duration::from_mins(5);
+/// Backups whose states a host keeps. A further one ends the one that was not read for the longest time.
+const BACKUPS_MAX: usize = 8;
 
 const OTHER_LEADER: &str = "a log may have another leader since the pause";
 
 /// The states of a backup, by log.
 type States = BTreeMap<u64, StateView>;
 
-/// This host's part of a backup. There is one at a time, and the next one replaces it.
+/// This host's part of backups. Several can be read at the same time, but their pauses take turns.
 pub(crate) struct HostBackup {
     rpc: Arc<RaftRpc>,
     catalog: Arc<SharedCatalog>,
-    backup_pause: Slot<Pause>,
-    /// The pause for a mark of the archive, which must not replace that of a backup.
-    mark_pause: Slot<Pause>,
-    kept: Slot<States>,
+    pauses: Expiring<Pause>,
+    kept: Expiring<States>,
 }
 
 /// No entry is proposed on this host while this exists.
@@ -60,45 +60,46 @@ struct Pause {
     _proposals: OwnedRwLockWriteGuard<()>,
 }
 
-/// Holds a value for the next step of a backup, for a limited time: the client may be lost.
-struct Slot<T> {
-    held: Mutex<Option<Held<T>>>,
+/// Holds a value for the next step of each backup, for a limited time: the client may be lost.
+struct Expiring<T> {
+    held: Mutex<BTreeMap<u64, Held<T>>>,
     filled: Notify,
 }
 
 struct Held<T> {
-    backup: u64,
     until: Instant,
     value: T,
 }
 
-impl<T> Slot<T> {
+impl<T> Expiring<T> {
     fn new() -> Self {
         Self {
-            held: Mutex::new(None),
+            held: Mutex::default(),
             filled: Notify::new(),
         }
     }
 
     fn fill(&self, backup: u64, time: Duration, value: T) {
-        *self.held.lock() = Some(Held {
-            backup,
-            until: Instant::now() + time,
-            value,
-        });
+        let mut held = self.held.lock();
+        let oldest = held.iter().min_by_key(|(_, held)| held.until);
+        if let Some((&oldest, _)) = oldest.filter(|_| held.len() >= BACKUPS_MAX) {
+            held.remove(&oldest);
+        }
+        let until = Instant::now() + time;
+        held.insert(backup, Held { until, value });
         self.filled.notify_one();
     }
 
-    /// Drops each value when its time is over, and the last one when `stop` is cancelled.
+    /// Drops each value when its time is over, and all when `stop` is cancelled.
     async fn expire(&self, stop: &CancellationToken) {
         while !stop.is_cancelled() {
             let now = Instant::now();
-            self.held.lock().take_if(|held| held.until <= now);
-            let until = self.held.lock().as_ref().map(|held| held.until);
+            self.held.lock().retain(|_, held| held.until > now);
+            let until = self.held.lock().values().map(|held| held.until).min();
             let wait = timeout_at(until.unwrap_or(now + IDLE_MAX), self.filled.notified());
             stop.run_until_cancelled(wait).await;
         }
-        *self.held.lock() = None;
+        self.held.lock().clear();
     }
 }
 
@@ -108,19 +109,14 @@ impl HostBackup {
         Arc::new(Self {
             rpc,
             catalog,
-            backup_pause: Slot::new(),
-            mark_pause: Slot::new(),
-            kept: Slot::new(),
+            pauses: Expiring::new(),
+            kept: Expiring::new(),
         })
     }
 
     /// Ends pauses and backups that no client uses any longer, and all of them when `stop` is cancelled.
     pub(crate) async fn expire(self: Arc<Self>, stop: CancellationToken) {
-        tokio::join!(
-            self.backup_pause.expire(&stop),
-            self.mark_pause.expire(&stop),
-            self.kept.expire(&stop)
-        );
+        tokio::join!(self.pauses.expire(&stop), self.kept.expire(&stop));
     }
 
     /// See [`crate::Odgm::back_up`]. `groups` are those that run on this host.
@@ -132,22 +128,16 @@ impl HostBackup {
         let number = request.backup;
         let unknown = || Problem::not_run(Code::Invalid, "this step of a backup is unknown");
         Ok(match request.step.ok_or_else(unknown)? {
-            BackupStep::Pause(_) => {
-                *self.kept.held.lock() = None;
-                self.pause(&self.backup_pause, number, groups).await
-            }
+            BackupStep::Pause(_) | BackupStep::PauseForMark(_) => self.pause(number, groups).await,
             BackupStep::KeepStates(_) => {
-                let (kept, states) = self.end_pause(&self.backup_pause, number).await?;
+                let (kept, states) = self.end_pause(number).await?;
                 self.kept.fill(number, IDLE_MAX, states);
                 BackupStepResult::Kept(kept)
             }
             BackupStep::ReadPiece(read) => {
                 BackupStepResult::Piece(self.read_piece(number, read).await?)
             }
-            BackupStep::PauseForMark(_) => self.pause(&self.mark_pause, number, groups).await,
-            BackupStep::Mark(_) => {
-                BackupStepResult::Kept(self.end_pause(&self.mark_pause, number).await?.0)
-            }
+            BackupStep::Mark(_) => BackupStepResult::Kept(self.end_pause(number).await?.0),
             BackupStep::ReadEntries(read) => {
                 let group = groups.into_iter().find(|group| group.id() == read.log);
                 let group =
@@ -161,14 +151,8 @@ impl HostBackup {
         })
     }
 
-    /// Commits nothing until [`Self::end_pause`].
-    async fn pause(
-        &self,
-        slot: &Slot<Pause>,
-        number: u64,
-        groups: Vec<Arc<Group>>,
-    ) -> BackupStepResult {
-        *slot.held.lock() = None; // The last pause would keep this one from beginning.
+    /// Waits for the end of another pause, and then commits nothing until [`Self::end_pause`].
+    async fn pause(&self, number: u64, groups: Vec<Arc<Group>>) -> BackupStepResult {
         let proposals = self.rpc.pause_proposals().await;
         let lead = |group: Arc<Group>| {
             let term = group.watch_leader().status().leading_term?;
@@ -178,7 +162,7 @@ impl HostBackup {
             led: groups.into_iter().filter_map(lead).collect(),
             _proposals: proposals,
         };
-        slot.fill(number, PAUSE_MAX, pause);
+        self.pauses.fill(number, PAUSE_MAX, pause);
         BackupStepResult::Paused(Empty {})
     }
 
@@ -186,13 +170,9 @@ impl HostBackup {
     ///
     /// # Errors
     /// The pause has ended already; this host no longer leads one of the logs; a log is being split.
-    async fn end_pause(
-        &self,
-        slot: &Slot<Pause>,
-        number: u64,
-    ) -> Result<(KeptStates, States), Problem> {
+    async fn end_pause(&self, number: u64) -> Result<(KeptStates, States), Problem> {
         let ended = || unavailable("the host has not paused, or the pause took too long");
-        let held = slot.held.lock().take_if(|held| held.backup == number);
+        let held = self.pauses.held.lock().remove(&number);
         let pause = held.ok_or_else(ended)?.value;
         // No other host may have committed to these logs until now.
         let groups = pause.led.iter().map(|(group, _)| group);
@@ -241,8 +221,8 @@ impl HostBackup {
     /// `not-found` if this host does not keep the state; `unavailable` if the database cannot be read.
     async fn read_piece(&self, number: u64, read: ReadPiece) -> Result<StatePiece, Problem> {
         let Some(view) = self.kept_state(number, read.log) else {
-            let detail = "the backup was replaced by another one, or has expired";
-            return Err(Problem::new(Code::NotFound, detail));
+            let detail = "the backup has expired, or its host has restarted";
+            return Err(Problem::new(Code::NotFound, detail).hint("create the backup again"));
         };
         blocking(move || {
             let piece = view.read_backup_piece(&read.after)?;
@@ -260,7 +240,7 @@ impl HostBackup {
 
     fn kept_state(&self, number: u64, log: u64) -> Option<StateView> {
         let mut held = self.kept.held.lock();
-        let held = held.as_mut().filter(|held| held.backup == number)?;
+        let held = held.get_mut(&number)?;
         held.until = Instant::now() + IDLE_MAX;
         held.value.get(&log).cloned()
     }

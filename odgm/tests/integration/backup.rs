@@ -202,3 +202,20 @@ async fn restore_needs_an_empty_directory() {
     let error = begun.err().unwrap();
     assert!(matches!(error, OdgmError::NotEmpty { .. }), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_can_be_read_after_another_one_has_begun() {
+    let dir = tempfile::tempdir().unwrap();
+    let host = open(dir.path()).await;
+    for backup in [1, 2] {
+        for step in [
+            BackupStep::Pause(Empty {}),
+            BackupStep::KeepStates(Empty {}),
+        ] {
+            let step = Some(step);
+            host.back_up(BackupRequest { backup, step }).await.unwrap();
+        }
+    }
+    assert!(!read_pieces(&host, 0).await.is_empty());
+    host.shutdown().await;
+}

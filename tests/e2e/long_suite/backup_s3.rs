@@ -28,11 +28,11 @@ fn backups_in_a_bucket_are_created_verified_and_restored() {
         let first = create(&server, &env).await;
         oprc(&["backup", "archive", LOCATION]).await.ok();
 
-        // The next backup does not write the component again, so both have the damage.
+        // Two backups share the component, so both have the damage. The third one repairs it.
         let component = format!("of/test/pieces/{}", Digest::of(&guests::counter()));
-        s3.tamper(&component, Some("damaged")).await;
         object.put(&json!({ "n": 2 })).send().await.expect(200);
         let second = create(&server, &env).await;
+        s3.tamper(&component, Some("damaged")).await;
         let damaged = oprc(&verify).await;
         for name in [&first, &second] {
             let line = format!("{name}: s3://backups/{component} is missing or damaged");
@@ -42,6 +42,7 @@ fn backups_in_a_bucket_are_created_verified_and_restored() {
         s3.tamper(&component, None).await;
         let missing = oprc(&verify).await.fails(1);
         assert!(missing.contains(&component), "{missing}");
+        s3.tamper(&component, Some("damaged")).await;
         let third = create(&server, &env).await;
         let complete = oprc(&verify).await.ok();
         let listed = oprc(&["backup", "ls", LOCATION]).await.ok();

@@ -39,12 +39,6 @@ impl Bucket {
         if_found(content.await).map_err(|error| self.failure("read", file, &error))
     }
 
-    pub(crate) async fn contains(&self, file: &str) -> Result<bool, Failure> {
-        if_found(self.client.head(&self.path(file)).await)
-            .map(|found| found.is_some())
-            .map_err(|error| self.failure("read", file, &error))
-    }
-
     pub(crate) async fn list(&self, folder: &str) -> Result<Vec<String>, Failure> {
         let path = self.path(folder);
         let listed = self.client.list_with_delimiter(Some(&path)).await;

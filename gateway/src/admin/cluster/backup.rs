@@ -35,13 +35,13 @@ pub(super) const STEP_MAX: Duration = Duration::from_millis(800);
 /// Attempts to get the states of all logs. A log may have no leader at the moment, or be split.
 const ATTEMPTS_MAX: u32 = 5;
 
-/// Pause between two attempts.
+/// Mean pause between two attempts. It is random, so that two backups that have blocked each other do not meet again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The `after` of the next piece. Absent if there is no further content.
 const PIECE_END: HeaderName = HeaderName::from_static("oprc-piece-end");
 
-/// States that the hosts keep for a backup, until no piece was read for five minutes or another backup begins.
+/// States that the hosts keep for a backup, until no piece was read for five minutes.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Backup)]
 pub(crate) struct BackupDocument {
@@ -98,7 +98,7 @@ pub(crate) async fn create(context: Context) -> Result<(StatusCode, Json<BackupD
             Err(error) if attempts == ATTEMPTS_MAX => return Err(error),
             Err(_) => attempts += 1,
         }
-        sleep(RETRY_PAUSE).await;
+        sleep(RETRY_PAUSE.mul_f64(0.5 + rand::random::<f64>())).await;
     }
 }
 

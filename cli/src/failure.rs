@@ -54,6 +54,9 @@ pub(crate) enum Failure {
     /// A server ended before it was asked to.
     #[error("{0}")]
     Stopped(String),
+    /// A host has stopped, and recovers from a storage fault by its next start.
+    #[error("the host must start again: {0}")]
+    Restart(&'static str),
     /// `oprc verify` has found replicas that differ, or could not compare all of them.
     #[error("{0}")]
     Verification(String),

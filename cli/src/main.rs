@@ -80,6 +80,7 @@ fn main() -> ExitCode {
         Err(error) => return error.report(),
     };
     let json = cli.command.wants_json();
+    let can_restart = matches!(cli.command, Command::Up(_) | Command::Host(_));
     let result = logging::init(&cli).and_then(|logging| {
         let result = runtime().and_then(|runtime| runtime.block_on(run_with_context(cli)));
         drop(logging); // writes the queued log lines before the error below
@@ -87,6 +88,7 @@ fn main() -> ExitCode {
     });
     match result {
         Ok(()) => ExitCode::SUCCESS,
+        Err(Failure::Restart(_)) if can_restart => server::restart().report(json),
         Err(failure) => failure.report(json),
     }
 }

@@ -98,6 +98,12 @@ pub enum OdgmError {
         /// The first failure.
         reason: String,
     },
+    /// The caller must stop this host and start it again, which ends a storage fault.
+    #[error("the host must start again: {reason}")]
+    Restart {
+        /// What the start will achieve.
+        reason: &'static str,
+    },
     /// This host cannot apply an entry of a partition, so it no longer serves the partition.
     #[error("the partition's raft group {group} has halted on this host: {reason}")]
     Halted {
@@ -132,6 +138,15 @@ pub enum OdgmError {
     Catalog(Problem),
 }
 
+/// A storage error that a host can recover from: see `recovery/storage_faults.rs`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StorageFault {
+    /// A write has found no space.
+    DiskFull,
+    /// A file of a database has a checksum error or an unreadable sector.
+    Damage,
+}
+
 /// The hint of a problem, after the problem itself.
 fn hint_of(problem: &Problem) -> String {
     if problem.hint.is_empty() {
@@ -142,6 +157,21 @@ fn hint_of(problem: &Problem) -> String {
 }
 
 impl OdgmError {
+    /// The storage fault that has caused this error. `RocksDB` and openraft pass on causes only as text.
+    pub(crate) fn fault(&self) -> Option<StorageFault> {
+        // It may be the error of another host.
+        if matches!(self, Self::Catalog(_)) {
+            return None;
+        }
+        let text = self.to_string().to_lowercase();
+        let has = |part| text.contains(part);
+        if has("no space left on device") || has("quota exceeded") {
+            return Some(StorageFault::DiskFull);
+        }
+        let is_bad_sector = has("while pread") && has("input/output error");
+        (has("corruption: ") || is_bad_sector).then_some(StorageFault::Damage)
+    }
+
     /// For `map_err`: adds operation and path to an `io::Error`.
     pub(crate) fn io(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io {
@@ -179,6 +209,9 @@ impl From<OdgmError> for Problem {
     fn from(error: OdgmError) -> Self {
         match error {
             OdgmError::Catalog(problem) => problem,
+            full if full.fault() == Some(StorageFault::DiskFull) => {
+                Problem::new(Code::DiskFull, full.to_string())
+            }
             other => Problem::new(Code::Unavailable, other.to_string()),
         }
     }

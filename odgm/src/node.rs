@@ -32,6 +32,7 @@ use crate::partition::local_partitions::LocalPartitions;
 use crate::raft::{Group, GroupContext, RpcReceiver};
 use crate::recovery::backup::HostBackup;
 use crate::recovery::replica_verification::begin_verification;
+use crate::recovery::storage_faults::Outcome;
 use crate::recovery::verification_state::last_verification;
 use crate::storage::log_writer::LogStats;
 
@@ -47,6 +48,7 @@ pub struct Odgm {
     pub(crate) bootstrap: Bootstrap,
     pub(crate) processor: Arc<ProcessorMonitor>,
     pub(crate) health: Arc<HealthMonitor>,
+    pub(crate) fault_outcome: watch::Sender<Option<Outcome>>,
     pub(crate) is_ready: AtomicBool,
     pub(crate) stalled: watch::Sender<Vec<StalledReplica>>,
     /// The background tasks, which end after `stop`.
@@ -63,13 +65,35 @@ impl Odgm {
     ///
     /// # Errors
     /// This host was removed from its cluster, or has started from an old copy of its data directory; only
-    /// hosts of other clusters are on the mesh; storage fails.
+    /// hosts of other clusters are on the mesh; those of [`Self::failed`].
     pub async fn ready(&self) -> Result<(), OdgmError> {
-        let mut poisoned = self.poisoned();
-        tokio::select! {
-            joined = join_cluster(&self.bootstrap) => joined?,
-            _ = poisoned.wait_for(Option::is_some) => self.context.poison.check()?,
+        let joined = tokio::select! {
+            joined = self.join() => joined,
+            error = self.failed() => return Err(error),
+        };
+        match joined {
+            Err(error) if error.fault().is_some() || self.context.poison.check().is_err() => {
+                self.context.poison.latch(&error);
+                Err(self.failed().await)
+            }
+            joined => joined,
         }
+    }
+
+    /// Waits until a storage fault requires that the caller stops this host. After [`OdgmError::Restart`] the caller starts it
+    /// again; after any other error an operator must look at the disk.
+    pub async fn failed(&self) -> OdgmError {
+        let mut outcomes = self.fault_outcome.subscribe();
+        loop {
+            if let Some(outcome) = outcomes.borrow_and_update().clone() {
+                return outcome.into_error();
+            }
+            let _ = outcomes.changed().await; // `self` has the sender.
+        }
+    }
+
+    async fn join(&self) -> Result<(), OdgmError> {
+        join_cluster(&self.bootstrap).await?;
         self.partitions.set_catalog_current();
         let view = self.catalog.view();
         self.partitions.reconcile().await?;

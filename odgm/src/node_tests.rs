@@ -145,7 +145,7 @@ async fn full_disk_rejects_a_large_end_of_a_lock_unless_it_was_prepared() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failed_write_stops_the_host_with_the_reason() {
+async fn write_without_space_gives_disk_full_until_the_host_restarts() {
     let temp = tempfile::tempdir().unwrap();
     let odgm = open(temp.path(), u64::MAX).await;
     let partitions = odgm.partitions();
@@ -156,11 +156,11 @@ async fn failed_write_stops_the_host_with_the_reason() {
     let other = set(second, "b", Tag::default(), 1);
     odgm.context
         .writer
-        .fail_next(io::Error::from(io::ErrorKind::StorageFull));
+        .fail_next(io::Error::other("No space left on device"));
     let problem = first.commit(next.clone()).await.unwrap_err();
     assert_eq!(
         (problem.kind(), problem.execution),
-        (Code::Unavailable, Execution::Unknown as i32)
+        (Code::DiskFull, Execution::Unknown as i32)
     );
     let reason = odgm
         .poisoned()
@@ -174,14 +174,12 @@ async fn failed_write_stops_the_host_with_the_reason() {
         let problem = partition.commit(commit).await.unwrap_err();
         assert_eq!(
             (problem.kind(), problem.execution),
-            (Code::Unavailable, Execution::NotRun as i32)
+            (Code::DiskFull, Execution::NotRun as i32)
         );
         assert!(problem.detail.contains(&reason), "{problem}");
-        assert_eq!(
-            partition.leader_term().unwrap_err().kind(),
-            Code::Unavailable
-        );
+        assert_eq!(partition.leader_term().unwrap_err().kind(), Code::DiskFull);
     }
+    assert!(matches!(odgm.failed().await, OdgmError::Restart { .. }));
     odgm.shutdown().await;
 
     // A restart reads what is on the disk.

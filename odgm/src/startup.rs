@@ -22,7 +22,7 @@ use crate::cluster::peers::peer_requests::PeerRequests;
 use crate::cluster::shared_logs::manage_logs;
 use crate::cluster::stall_monitor::monitor_stalls;
 use crate::config::OdgmConfig;
-use crate::error::{OdgmError, blocking};
+use crate::error::{OdgmError, StorageFault, blocking};
 use crate::index::maintain_indexes;
 use crate::messaging::{RelayContext, fire_timers, relay_messages, run_schedules, while_leading};
 use crate::node::Odgm;
@@ -35,34 +35,42 @@ use crate::raft::{
 };
 use crate::recovery::backup::HostBackup;
 use crate::recovery::replica_verification;
+use crate::recovery::storage_faults::{FaultRecovery, SPACE_RETRY};
 use crate::storage::cluster_identity::ClusterIdentity;
 use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::{CheckpointLimits, LogWriter};
-use crate::storage::{Store, compaction};
+use crate::storage::{DataDir, Store, compaction};
 
 /// An opened data directory. It tells the host's id, which the mesh needs before the host can start.
 pub struct OpenedDataDir {
     config: OdgmConfig,
-    store: Arc<Store>,
+    node: NodeId,
+    /// The error is that of a damaged file.
+    store: Result<Arc<Store>, OdgmError>,
     poison: Poison,
+    dir: DataDir,
 }
 
 impl Odgm {
-    /// Opens and locks the data directory. Creates it if it does not exist.
+    /// Opens and locks the data directory. Creates it if it does not exist. Waits while its disk is full.
     ///
     /// # Errors
     /// The directory cannot be written, another process uses it, a database is missing, or another version
     /// has written it.
     pub async fn prepare(config: OdgmConfig) -> Result<OpenedDataDir, OdgmError> {
-        blocking(move || {
-            let poison = Poison::new();
-            Ok(OpenedDataDir {
-                store: Arc::new(Store::open(&config, &poison)?),
-                config,
-                poison,
-            })
-        })
-        .await?
+        let mut is_logged = false;
+        loop {
+            let config = config.clone();
+            match blocking(move || OpenedDataDir::open(config)).await? {
+                Err(error) if error.fault() == Some(StorageFault::DiskFull) => {
+                    if !std::mem::replace(&mut is_logged, true) {
+                        tracing::error!(%error, "the disk is full: this host starts when there is space");
+                    }
+                    tokio::time::sleep(SPACE_RETRY).await;
+                }
+                opened => return opened,
+            }
+        }
     }
 
     /// Starts a host without a mesh. A new one founds a cluster with itself as the only host. Returns when it
@@ -82,19 +90,64 @@ impl Odgm {
 }
 
 impl OpenedDataDir {
+    fn open(config: OdgmConfig) -> Result<Self, OdgmError> {
+        let poison = Poison::new();
+        let dir = DataDir::open(&config.data_dir)?;
+        let (node, store) = match (Store::open_in(dir.clone(), &config, &poison), dir.node()) {
+            (Ok(store), _) => (store.node(), Ok(Arc::new(store))),
+            // A rebuild needs the mesh, so it is left to `start`.
+            (Err(error), Some(node)) if error.fault() == Some(StorageFault::Damage) => {
+                (node, Err(error))
+            }
+            (Err(error), _) => return Err(error),
+        };
+        Ok(Self {
+            config,
+            node,
+            store,
+            poison,
+            dir,
+        })
+    }
+
     /// This host's id. It is created at the first start and stored in the data directory.
     pub fn node_id(&self) -> NodeId {
-        self.store.node()
+        self.node
     }
 
     /// Starts the object grid. It serves the partitions that it leads from then on. A new host belongs to a
     /// cluster only after [`Odgm::ready`].
     ///
     /// # Errors
-    /// Storage fails, or stored data cannot be read.
+    /// Storage fails, or stored data cannot be read. [`OdgmError::Restart`] after a full disk or a damaged file; for the latter,
+    /// this waits until the other hosts permit a rebuild.
     pub async fn start(self, peers: Arc<dyn PeerNetwork>) -> Result<Arc<Odgm>, OdgmError> {
+        let mut recovery = FaultRecovery {
+            node: self.node,
+            dir: self.dir.clone(),
+            poison: self.poison.clone(),
+            peers: peers.clone(),
+            may_be_alone: self.config.joining.founders() == 1,
+            running: None,
+        };
+        let odgm = match self.start_grid(peers).await {
+            Err(error) if error.fault().is_some() => {
+                recovery.poison.latch(&error);
+                return Err(recovery.run().await.into_error());
+            }
+            started => started?,
+        };
+        recovery.running = Some(odgm.context.clone());
+        let outcome = odgm.fault_outcome.clone();
+        let recover = async move { outcome.send_replace(Some(recovery.run().await)) };
+        odgm.tasks
+            .spawn(odgm.stop.clone().run_until_cancelled_owned(recover));
+        Ok(odgm)
+    }
+
+    async fn start_grid(self, peers: Arc<dyn PeerNetwork>) -> Result<Arc<Odgm>, OdgmError> {
+        let (config, poison) = (self.config.clone(), self.poison.clone());
         let context = self.group_context(peers.clone())?;
-        let Self { config, poison, .. } = self;
         let expect = config.joining.founders();
         finish_destroying_replicas(&context).await?;
         let identity = Arc::new(ClusterIdentity::open(&context.store, expect)?);
@@ -142,6 +195,7 @@ impl OpenedDataDir {
             backup,
             health: HealthMonitor::new(context.clone(), partitions.clone()),
             processor: Arc::default(),
+            fault_outcome: watch::Sender::default(),
             is_ready: AtomicBool::new(false),
             stalled: watch::Sender::default(),
             bootstrap: Bootstrap {
@@ -172,15 +226,16 @@ impl OpenedDataDir {
         self.group_context(Arc::new(NoPeers::default()))
     }
 
-    fn group_context(&self, peers: Arc<dyn PeerNetwork>) -> Result<GroupContext, OdgmError> {
+    fn group_context(self, peers: Arc<dyn PeerNetwork>) -> Result<GroupContext, OdgmError> {
+        let store = self.store?;
         let due = CheckpointLimits {
             bytes: self.config.checkpoint_bytes,
             entries: self.config.checkpoint_entries,
         };
         Ok(GroupContext {
-            node: self.store.node(),
-            store: self.store.clone(),
-            writer: LogWriter::start(self.store.log.clone(), self.poison.clone(), due)?,
+            node: self.node,
+            store: store.clone(),
+            writer: LogWriter::start(store.log.clone(), self.poison.clone(), due)?,
             poison: self.poison.clone(),
             rpc: RaftRpc::new(peers),
             garbage: Arc::default(),

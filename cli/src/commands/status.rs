@@ -276,9 +276,7 @@ fn problems_of_group(name: &str, partition: &str, group: &RaftGroup) -> Vec<Stri
             )
         }));
         problems.extend(quarantined.then(|| {
-            format!(
-                "{name} is being rebuilt on node {node}, because its state differed from the other replicas"
-            )
+            format!("{name} is being rebuilt on node {node}, because its state was damaged")
         }));
     }
     if let Some(last) = group

@@ -59,7 +59,7 @@ fn differing_replicas_are_named_with_what_to_do() {
         "{shared}"
     );
     let text = text(&serde_json::from_value(cluster(&[3])).unwrap());
-    let rebuilt = "\n\nthe catalog is being rebuilt on node b1, because its state differed from the other replicas";
+    let rebuilt = "\n\nthe catalog is being rebuilt on node b1, because its state was damaged";
     assert!(text.contains(rebuilt), "{text}");
     assert!(
         text.contains("\n\npartition default/3 has different states on nodes a1, b1, "),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use oprc_types::catalog::CATALOG_GROUP;
+use oprc_types::wire::ConditionKind;
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +35,15 @@ struct BegunVerification {
 struct Cluster {
     catalog: RaftGroup,
     partitions: Vec<Partition>,
+    #[serde(default)]
+    nodes: Vec<Host>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Host {
+    id: String,
+    #[serde(default)]
+    conditions: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -159,6 +169,14 @@ async fn wait(client: &Client, begun: &Begun, timeout: Duration) -> Result<Clust
 }
 
 impl Cluster {
+    /// Whether a host has found a damaged file.
+    fn is_damaged(&self, id: &str) -> bool {
+        let hosts = self.nodes.iter().filter(|host| host.id == id);
+        hosts
+            .flat_map(|host| &host.conditions)
+            .any(|name| name == ConditionKind::FileDamaged.name())
+    }
+
     /// The Raft group of a partition, such as `default/3`, or of the `catalog`.
     fn group(&self, name: &str) -> Option<u64> {
         if name == "catalog" {
@@ -215,7 +233,10 @@ impl GroupResult {
 fn results(cluster: &Cluster, begun: &Begun) -> Vec<GroupResult> {
     let result = |grid: &str, partition: Option<u64>, group: u64, state: &RaftGroup| {
         let begun = begun.items.iter().find(|item| item.group == group);
+        let hosts = state.replicas.iter().map(|replica| &replica.node);
+        let damaged: Vec<_> = hosts.filter(|id| cluster.is_damaged(id)).cloned().collect();
         let (result, nodes) = match begun.map(|begun| cluster.ended(begun)) {
+            _ if !damaged.is_empty() => ("damaged", damaged),
             Some(Some(ended)) => (
                 ended.result.as_str(),
                 [&ended.differing[..], &ended.silent[..]].concat(),

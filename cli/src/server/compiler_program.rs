@@ -1,10 +1,14 @@
-//! Finds the program of this process, which a host starts again to compile components.
+//! Finds the program of this process, which a host starts again to compile components, and after a storage fault.
 
 use std::env;
 use std::ffi::OsStr;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf, absolute};
+use std::process::Command;
 
 use oprc_host::CompilerProgram;
+
+use crate::failure::Failure;
 
 /// The program of this process. On Linux this stays the same program if its file is replaced by another version.
 const RUNNING_PROGRAM: &str = "/proc/self/exe";
@@ -20,6 +24,18 @@ pub(super) fn program() -> CompilerProgram {
         program,
         args: Vec::new(),
     }
+}
+
+/// Runs the program anew in this process, with the same arguments. Returns only if that fails.
+pub(crate) fn restart() -> Failure {
+    // The process is named after the file. On Linux, the path does not exist if another version has replaced the file.
+    let file = Some(program_file()).filter(|file| file.exists());
+    let mut args = env::args_os();
+    let error = Command::new(file.unwrap_or_else(|| RUNNING_PROGRAM.into()))
+        .arg0(args.next().unwrap_or_default())
+        .args(args)
+        .exec();
+    Failure::operation("starting the host again", error)
 }
 
 /// The file of this process's program, for systems without `/proc`. If it is not found, compilations fail with its name.

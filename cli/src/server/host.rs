@@ -27,9 +27,8 @@ pub(crate) async fn run(args: HostArgs) -> Result<(), Failure> {
         mesh,
         args.health_listen,
         RaftThreads::start()?,
-    )
-    .await?;
-    let Some(node) = node.join(&mut signals).await? else {
+    );
+    let Some(node) = Node::join(node, &mut signals).await? else {
         return Ok(());
     };
     let failed = node.failed();

@@ -17,6 +17,7 @@ mod shutdown;
 mod signals;
 mod up;
 
+pub(crate) use compiler_program::restart;
 pub(crate) use gateway::run as gateway;
 pub(crate) use host::run as host;
 pub(crate) use router::run as router;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use oprc_gateway::MetricSources;
 use oprc_host::{Host, HostConfig, SecretKeys};
 use oprc_mesh::{Mesh, MeshConfig};
-use oprc_odgm::{JoinConfig, Odgm, OdgmConfig};
+use oprc_odgm::{JoinConfig, Odgm, OdgmConfig, OdgmError};
 use oprc_types::access::ClassPatterns;
 use oprc_types::id::NodeId;
 
@@ -44,7 +44,7 @@ impl Node {
     ) -> Result<Self, Failure> {
         let data_dir = config.data_dir.clone();
         default_data_dir::check_if_default(&data_dir)?;
-        let failed = |error| Failure::operation(format!("opening {}", data_dir.display()), error);
+        let failed = |error| store_failure(&format!("opening {}", data_dir.display()), error);
         let has_data = std::fs::read_dir(&data_dir).is_ok_and(|mut files| files.next().is_some());
         let address_file = data_dir.join(ADDRESS_FILE);
         let may_be_a_copy = has_data && (!mesh.connect.is_empty() || address_file.exists());
@@ -89,20 +89,29 @@ impl Node {
         })
     }
 
-    /// Waits until this host belongs to its cluster. Closes it after an error, or if a signal arrives first: then the result is `None`.
-    pub(super) async fn join(self, signals: &mut Signals) -> Result<Option<Self>, Failure> {
+    /// Waits until a host has started and belongs to its cluster. Closes it after an error, or if a signal arrives first: then the
+    /// result is `None`.
+    pub(super) async fn join(
+        start: impl Future<Output = Result<Self, Failure>>,
+        signals: &mut Signals,
+    ) -> Result<Option<Self>, Failure> {
+        // A start can wait for disk space, or for other hosts.
+        let node = tokio::select! {
+            node = Box::pin(start) => node?,
+            _ = signals.next() => return Ok(None),
+        };
         let has_joined = tokio::select! {
-            joined = self.threads.enter(self.odgm.ready()) => joined.map(|()| true),
+            joined = node.threads.enter(node.odgm.ready()) => joined.map(|()| true),
             signal = signals.next() => {
                 tracing::info!(signal, "stopping before the host joined a cluster");
                 Ok(false)
             }
         };
         if matches!(has_joined, Ok(true)) {
-            return Ok(Some(self));
+            return Ok(Some(node));
         }
-        self.close().await;
-        has_joined.map_err(|error| Failure::operation("joining the cluster", error))?;
+        node.close().await;
+        has_joined.map_err(|error| store_failure("joining the cluster", error))?;
         Ok(None)
     }
 
@@ -124,19 +133,12 @@ impl Node {
     }
 
     /// Waits until this host can no longer serve, and returns the reason.
-    pub(super) fn failed(&self) -> impl Future<Output = String> + use<> {
+    pub(super) fn failed(&self) -> impl Future<Output = Failure> + use<> {
         let odgm = self.odgm.clone();
         async move {
-            let mut poisoned = odgm.poisoned();
             tokio::select! {
-                reason = poisoned.wait_for(Option::is_some) => match reason {
-                    Ok(reason) => {
-                        let reason = reason.clone().unwrap_or_default();
-                        format!("the storage failed: {reason}")
-                    }
-                    Err(_) => std::future::pending().await,
-                },
-                reason = odgm.removed() => reason,
+                error = odgm.failed() => store_failure("the host stops", error),
+                reason = odgm.removed() => Failure::Stopped(reason),
             }
         }
     }
@@ -149,6 +151,15 @@ impl Node {
         self.host.shutdown().await;
         self.odgm.shutdown().await;
     }
+}
+
+/// The failure for an error of the object store.
+fn store_failure(operation: &str, error: OdgmError) -> Failure {
+    if let OdgmError::Restart { reason } = error {
+        tracing::warn!(reason, "the host starts again");
+        return Failure::Restart(reason);
+    }
+    Failure::operation(operation, error)
 }
 
 /// The error of a process that has started with a copy of the data directory of a running host.

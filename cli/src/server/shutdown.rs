@@ -14,7 +14,7 @@ pub(super) async fn serve(
     signals: &mut Signals,
     stop: CancellationToken,
     serving: impl Future<Output = ()>,
-    failed: impl Future<Output = String>,
+    failed: impl Future<Output = Failure>,
     close: impl Future<Output = ()>,
 ) -> Result<(), Failure> {
     tokio::pin!(serving);
@@ -22,7 +22,7 @@ pub(super) async fn serve(
         biased; // `serving` ends by itself after `stop`, which is no failure
         () = stop.cancelled() => Ok(()),
         () = &mut serving => Err(Failure::Stopped("the server stopped unexpectedly".into())),
-        reason = failed => Err(Failure::Stopped(reason)),
+        failure = failed => Err(failure),
         signal = signals.next() => {
             tracing::info!(signal, "draining");
             Ok(())
@@ -30,7 +30,7 @@ pub(super) async fn serve(
     };
     stop.cancel();
     let drain = async {
-        if result.is_ok() {
+        if matches!(result, Ok(()) | Err(Failure::Restart(_))) {
             serving.await;
         }
         close.await;

@@ -69,8 +69,8 @@ pub(crate) async fn run_until(
     } else {
         RaftThreads::start()?
     };
-    let node = Node::start(store, &compiler, secret_keys, mesh, None, threads).await?;
-    let Some(node) = node.join(&mut signals).await? else {
+    let node = Node::start(store, &compiler, secret_keys, mesh, None, threads);
+    let Some(node) = Node::join(node, &mut signals).await? else {
         return Ok(());
     };
     let started = async {

@@ -76,7 +76,8 @@ impl Group {
 
     /// The first entries of a range; none if the entry `first` is purged.
     fn entries_from(&self, first: u64, last: u64) -> Result<Vec<RaftEntry>, OdgmError> {
-        let mut entries = self.log().read(first, last + 1, READ_BYTES_MAX)?;
+        let entries = self.log().read(first, last + 1, READ_BYTES_MAX);
+        let mut entries = entries.map_err(|error| self.poison().record_damage(error))?;
         if entries.first().map(|entry| entry.log_id.index) != Some(first) {
             entries.clear();
         }

@@ -47,6 +47,10 @@ pub(crate) async fn run(
             () = tokio::time::sleep(REPEAT_PAUSE) => if !has_work_left { continue },
             () = stop.cancelled() => return,
         }
+        if !state.can_flush(0) {
+            has_work_left = true;
+            continue;
+        }
         match take(&state, groups(), KEPT_LOG_BYTES_MAX).await {
             Ok(left) => has_work_left = left,
             // a failed flush has also poisoned the node
@@ -197,6 +201,9 @@ impl Group {
     pub(super) async fn compact_purged(&self, bytes_min: u64) {
         let Some(purged) = self.purged() else { return };
         let db = self.log().db.clone();
+        if !self.state().db().can_flush(db.buffered_bytes()) {
+            return;
+        }
         let group = self.id();
         let compaction = oprc_system::spawn_blocking(move || {
             if db.approximate_bytes(group, 0, purged + 1) >= bytes_min {

@@ -17,9 +17,11 @@ use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::config::lease;
 use super::entry_applier::EntryApplier;
+use super::group_log::GroupLog;
 use super::host_heartbeats::HostHeartbeats;
 use super::types::TypeConfig;
 
@@ -67,12 +69,27 @@ impl Elections {
         }
     }
 
-    /// Enables elections after `delay` and up to half a lease more, which depends on `seed`. So replicas that restart together do not
-    /// all start an election at once.
-    pub(super) async fn enable_after(self: Arc<Self>, delay: Duration, seed: u64) {
+    /// Enables elections after `delay` and up to half a lease more, which depends on the replica. So replicas that restart together do not
+    /// all start an election at once. Also waits while the log is [behind its tombstone](GroupLog::is_behind_tombstone).
+    pub(super) fn enable_after(
+        self: &Arc<Self>,
+        delay: Duration,
+        log: &Arc<GroupLog>,
+        stop: &CancellationToken,
+    ) {
+        if delay.is_zero() && !log.is_behind_tombstone() {
+            return self.set_enabled(true);
+        }
+        let seed = self.node ^ log.group;
         let spread = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) % (lease() / 2).as_millis() as u64;
-        tokio::time::sleep(delay + Duration::from_millis(spread)).await;
-        self.set_enabled(true);
+        let (elections, log) = (self.clone(), log.clone());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
+            tokio::time::sleep(delay + Duration::from_millis(spread)).await;
+            while log.is_behind_tombstone() {
+                tokio::time::sleep(lease() / 2).await;
+            }
+            elections.set_enabled(true);
+        }));
     }
 
     /// Whether this replica knows no leader, or follows one whose host has been silent for a lease.

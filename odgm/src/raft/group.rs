@@ -150,18 +150,13 @@ impl Group {
             last_destroyed: log.last_destroyed,
         };
         context.rpc.register(id, Arc::new(handler));
-        if is_sole_voter {
+        if is_sole_voter && !log.is_behind_tombstone() {
             raft.trigger()
                 .elect(false)
                 .await
                 .map_err(|error| failed("lead the log")(&error))?;
         }
-        if election_delay.is_zero() {
-            elections.set_enabled(true);
-        } else {
-            let enable = elections.clone().enable_after(election_delay, node ^ id);
-            tokio::spawn(tasks.clone().run_until_cancelled_owned(enable));
-        }
+        elections.enable_after(election_delay, &log, &tasks);
         Ok(Self {
             id,
             node,

@@ -85,6 +85,13 @@ impl GroupLog {
         })
     }
 
+    /// Whether the log ends before that of a destroyed replica. Such a replica must begin no election: the members in its
+    /// log may be those of long ago, of which it alone is a majority.
+    pub(super) fn is_behind_tombstone(&self) -> bool {
+        self.last_destroyed
+            .is_some_and(|last| self.memory.lock().last < Some(log_codec::log_id(last)))
+    }
+
     /// Checks that the log and the state belong together.
     ///
     /// The state is a function of the log. If it contains entries that the log does not reach, or lacks

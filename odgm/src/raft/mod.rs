@@ -46,6 +46,7 @@ mod partition_applier;
 mod peer_states;
 mod proposal;
 mod quorum_contact;
+mod rebuild_permit;
 mod replayed_logs;
 #[cfg(test)]
 mod replication_tests;

@@ -26,6 +26,8 @@ pub(crate) struct RpcClient {
     cluster: AtomicU64,
     /// See [`Self::hold_back`].
     is_held_back: AtomicBool,
+    /// See [`Self::set_offline`].
+    is_offline: AtomicBool,
     next_number: AtomicU64,
     pending: Mutex<HashMap<u64, oneshot::Sender<Body>>>,
     heartbeats: Arc<HostHeartbeats>,
@@ -53,6 +55,7 @@ impl RpcClient {
             peers,
             cluster: AtomicU64::new(0),
             is_held_back: AtomicBool::new(false),
+            is_offline: AtomicBool::new(false),
             next_number: AtomicU64::new(1),
             pending: Mutex::default(),
             heartbeats: Arc::new(HostHeartbeats::new()),
@@ -83,6 +86,12 @@ impl RpcClient {
     /// Keeps this host out of Raft until it is released: it sends no requests, and rejects those of others.
     pub(super) fn hold_back(&self, is_held_back: bool) {
         self.is_held_back.store(is_held_back, Ordering::Release);
+    }
+
+    /// While this host is offline, it sends no messages at all. So it acknowledges nothing, and other hosts replace its
+    /// leaders as after a crash.
+    pub(crate) fn set_offline(&self, is_offline: bool) {
+        self.is_offline.store(is_offline, Ordering::SeqCst);
     }
 
     pub(super) fn is_held_back(&self) -> bool {
@@ -118,6 +127,9 @@ impl RpcClient {
 
     /// Sends a message. `number` is that of the request, or 0 if no reply is expected.
     pub(super) fn send(&self, to: Destination, number: u64, body: Body) -> Result<(), MeshError> {
+        if self.is_offline.load(Ordering::SeqCst) {
+            return Err(MeshError::Closed);
+        }
         let message = GroupMessage {
             group: to.group,
             cluster: self.cluster(),

@@ -3,6 +3,7 @@
 //! | what is lost | way back |
 //! | --- | --- |
 //! | the state of one replica | [`replica_verification`] finds it by checksums, and [`replica_repair`] replaces it |
+//! | a file of a database | [`storage_faults`] rebuilds all replicas of the host |
 //! | a majority of the hosts | [`quorum_loss`] continues with one that is left |
 //! | the cluster | [`restored_cluster`] founds a new one from a [`backup`] |
 //!
@@ -17,6 +18,7 @@ pub(crate) mod replica_verification;
 pub(crate) mod replica_verifier;
 pub(crate) mod restored_cluster;
 pub(crate) mod state_checksum;
+pub(crate) mod storage_faults;
 mod verification_schedule;
 pub(crate) mod verification_state;
 #[cfg(test)]

@@ -84,6 +84,10 @@ impl Compactor {
 
     /// Runs the compactions that are due. Blocks.
     fn check(&mut self, state: &StateDb, stop: &CancellationToken) -> Result<(), OdgmError> {
+        // The latch has reported an error.
+        if state.check_background_work().is_err() || !state.can_flush(0) {
+            return Ok(());
+        }
         self.sweep.step(state, stop)?;
         // Ranges that are reported meanwhile wait for the pause.
         let ranges: Vec<_> = from_fn(|| state.dense_deletions.take()).collect();

@@ -4,6 +4,7 @@
 //! Files: `lock`, `format` (the cluster version), `node-id`, `cluster`, `enlisted` (the founder that this host is pledged to),
 //! `starts` (their number), and the directories `log` and `state`. `restoring` exists while
 //! a backup is restored, and `start-writes` while a start is unconfirmed or refused ([`DataDir::pin_writes`]).
+//! `rebuild` exists until damaged databases are replaced, and `rebuilds` counts how often that has happened.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::hash::{BuildHasher, RandomState};
@@ -14,6 +15,7 @@ use std::sync::Arc;
 
 use oprc_types::catalog::{CLUSTER_VERSION, HostStart};
 use oprc_types::id::NodeId;
+use oprc_types::wire::RebuildPermit;
 
 use crate::error::OdgmError;
 
@@ -27,6 +29,10 @@ const NODE_ID: &str = "node-id";
 const STARTS: &str = "starts";
 const START_WRITES: &str = "start-writes";
 const RESTORING: &str = "restoring";
+const REBUILD: &str = "rebuild";
+const REBUILDS: &str = "rebuilds";
+/// No log database reaches a sequence number with more bits.
+const SEQUENCE_BITS: u32 = 46;
 pub(super) const LOCK: &str = "lock";
 /// The end of the names of files that are being written.
 pub(super) const UNFINISHED: &str = ".new";
@@ -35,6 +41,7 @@ pub(super) const UNFINISHED: &str = ".new";
 pub(super) const DIR_MODE: u32 = 0o700;
 
 /// A data directory that this process has locked.
+#[derive(Clone)]
 pub(crate) struct DataDir {
     path: PathBuf,
     /// `None` until the databases are created, during the first start.
@@ -143,6 +150,70 @@ impl DataDir {
     /// See [`Self::begin_restore`].
     pub(crate) fn end_restore(&self) -> Result<(), OdgmError> {
         remove_durably(&self.path, RESTORING)
+    }
+
+    /// Makes the next start replace both databases with empty ones. The host must take no part in Raft until then, even
+    /// after an error.
+    pub(crate) fn schedule_rebuild(&self, permits: &[RebuildPermit]) -> Result<(), OdgmError> {
+        let line = |it: &RebuildPermit| {
+            format!(
+                "{:x} {:x} {:x} {:x}",
+                it.group, it.leader, it.term, it.index
+            )
+        };
+        let lines: Vec<String> = permits.iter().map(line).collect();
+        write_durably(&self.path, REBUILD, &lines.join("\n"))
+    }
+
+    /// Deletes the databases if a rebuild is scheduled, and returns its permits. Each start repeats this until
+    /// [`Self::end_rebuild`].
+    pub(super) fn begin_rebuild(&self) -> Result<Option<Vec<RebuildPermit>>, OdgmError> {
+        let permit = |line: &str| {
+            let mut numbers = line.split(' ').map(hexadecimal);
+            Some(RebuildPermit {
+                group: numbers.next()??,
+                leader: numbers.next()??,
+                term: numbers.next()??,
+                index: numbers.next()??,
+            })
+        };
+        let parse = |text: &str| {
+            text.lines()
+                .map(permit)
+                .collect::<Option<Vec<_>>>()
+                .filter(|all| !all.is_empty())
+        };
+        let Some(permits) = read(&self.path, REBUILD, "a list of permits", parse)? else {
+            return Ok(None);
+        };
+        for path in DATABASES.map(|name| self.path.join(name)) {
+            recreate(&path)?;
+        }
+        write_durably(&self.path, REBUILDS, &format!("{:x}", self.rebuilds()? + 1))?;
+        self.unpin_writes()?;
+        // A founder with an empty catalog would found the cluster again.
+        self.store_pledge(None)?;
+        Ok(Some(permits))
+    }
+
+    /// Declares that the new log database has stored the permits.
+    pub(super) fn end_rebuild(&self) -> Result<(), OdgmError> {
+        remove_durably(&self.path, REBUILD)
+    }
+
+    /// The write count that the log database begins with. It exceeds all counts of replaced databases, so that other hosts
+    /// do not take a rebuilt directory for an old copy.
+    pub(super) fn first_write_count(&self) -> Result<u64, OdgmError> {
+        Ok(self.rebuilds()? << SEQUENCE_BITS)
+    }
+
+    fn rebuilds(&self) -> Result<u64, OdgmError> {
+        Ok(read(&self.path, REBUILDS, "a number", hexadecimal)?.unwrap_or(0))
+    }
+
+    /// The id of the host; `None` in a new directory.
+    pub(crate) fn node(&self) -> Option<NodeId> {
+        self.node
     }
 
     /// Counts a start durably, and returns it. By this number, other hosts recognize an old copy of the
@@ -271,7 +342,9 @@ pub(super) fn check_contents(dir: &Path) -> Result<Option<NodeId>, OdgmError> {
     // Each RocksDB database has a file `CURRENT` from its creation on.
     let is_missing = |name: &&str| !dir.join(name).join("CURRENT").is_file();
     match DATABASES.into_iter().find(is_missing) {
-        Some(missing) if node.is_some() => Err(OdgmError::Incomplete { path, missing }),
+        Some(missing) if node.is_some() && !dir.join(REBUILD).exists() => {
+            Err(OdgmError::Incomplete { path, missing })
+        }
         _ => Ok(node),
     }
 }
@@ -325,6 +398,16 @@ fn read<T>(
 
 fn hexadecimal(text: &str) -> Option<u64> {
     u64::from_str_radix(text, 16).ok()
+}
+
+/// Makes an empty directory.
+pub(super) fn recreate(dir: &Path) -> Result<(), OdgmError> {
+    match fs::remove_dir_all(dir) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(OdgmError::io("remove", dir)(error))
+        }
+        _ => fs::create_dir_all(dir).map_err(OdgmError::io("create", dir)),
+    }
 }
 
 /// Removes a file, if it exists.

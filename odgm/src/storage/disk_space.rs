@@ -1,4 +1,4 @@
-//! Keeps a reserve of disk space. A write to a full disk would stop the host, and it could not start again.
+//! Keeps a reserve of disk space. After a write to a full disk, the host serves nothing until there is space, not even deletions.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

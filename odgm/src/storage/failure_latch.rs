@@ -3,6 +3,7 @@
 //! After a failed write or fsync the content of the disk is unknown. A later success proves nothing, because
 //! the kernel may have dropped the dirty pages. So every operation after the first failure fails with the
 //! same reason. Only a restart, which reads what is really on the disk, clears the latch.
+//! A damaged file that a read finds is only recorded: all other data is still valid.
 //!
 //! An entry that this build cannot decode or apply says nothing about the disk. So only its group halts, and
 //! all others go on. The entry is not skipped, because other replicas may apply it: after a restart with a
@@ -15,7 +16,7 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::sync::watch;
 
-use crate::error::OdgmError;
+use crate::error::{OdgmError, StorageFault};
 
 /// The latch of one host, or of one of its groups. Clones share it.
 #[derive(Clone)]
@@ -29,6 +30,8 @@ struct HostLatch {
     // avoids the lock of `reason` while the host is healthy
     set: AtomicBool,
     reason: watch::Sender<Option<String>>,
+    /// The first error that has shown a damaged file.
+    damage: OnceLock<String>,
     halted: watch::Sender<BTreeMap<u64, String>>,
 }
 
@@ -42,6 +45,7 @@ impl Poison {
         let host = HostLatch {
             set: AtomicBool::new(false),
             reason: watch::Sender::new(None),
+            damage: OnceLock::new(),
             halted: watch::Sender::new(BTreeMap::new()),
         };
         Self {
@@ -101,7 +105,22 @@ impl Poison {
         if is_first {
             tracing::error!(%reason, "storage failed: this node serves no requests until it is restarted");
         }
-        OdgmError::Poisoned { reason }
+        self.record_damage(OdgmError::Poisoned { reason })
+    }
+
+    /// Records the error if it shows a damaged file, and returns it.
+    pub(crate) fn record_damage(&self, error: OdgmError) -> OdgmError {
+        if error.fault() == Some(StorageFault::Damage)
+            && self.host.damage.set(error.to_string()).is_ok()
+        {
+            tracing::error!(%error, "a file of this host is damaged");
+        }
+        error
+    }
+
+    /// The first error that has shown a damaged file.
+    pub(crate) fn damage(&self) -> Option<&str> {
+        self.host.damage.get().map(String::as_str)
     }
 
     /// Halts the group, because it cannot decode or apply the entry at `index`. A group without a latch of its

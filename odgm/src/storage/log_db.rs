@@ -23,6 +23,8 @@ pub(crate) struct LogDb {
     lock: DirLock,
     options: Options,
     write_count: Arc<WriteCount>,
+    /// The write count when the database was created.
+    first_count: u64,
 }
 
 /// Counts the changes of the log database since it was created, by its sequence number. No crash lowers a count that
@@ -76,6 +78,7 @@ impl LogDb {
         path: &Path,
         shared: &SharedOptions,
         lock: DirLock,
+        first_count: u64,
     ) -> Result<Self, OdgmError> {
         let options = shared.log()?;
         let db = DB::open(&options, path).map_err(|error| match error.kind() {
@@ -87,7 +90,8 @@ impl LogDb {
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
         Ok(Self {
-            write_count: Arc::new(WriteCount::new(db.latest_sequence_number())),
+            write_count: Arc::new(WriteCount::new(first_count + db.latest_sequence_number())),
+            first_count,
             db,
             synced,
             buffered: WriteOptions::default(),
@@ -102,7 +106,7 @@ impl LogDb {
     }
 
     /// Bytes that are not in table files yet.
-    pub(super) fn buffered_bytes(&self) -> u64 {
+    pub(crate) fn buffered_bytes(&self) -> u64 {
         rocksdb_options::buffered_bytes(&self.db)
     }
 
@@ -120,7 +124,7 @@ impl LogDb {
         if sync {
             // There is only one writer, so no unsynced write has followed.
             self.write_count
-                .set_durable(self.db.latest_sequence_number());
+                .set_durable(self.first_count + self.db.latest_sequence_number());
         }
         Ok(())
     }

@@ -48,7 +48,7 @@ impl LogOp {
         !matches!(self, Self::Purge(..))
     }
 
-    fn add_to(&self, group: u64, batch: &mut WriteBatch) {
+    pub(super) fn add_to(&self, group: u64, batch: &mut WriteBatch) {
         match self {
             Self::Append(entries) => {
                 for entry in entries {

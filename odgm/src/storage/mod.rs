@@ -44,7 +44,7 @@ mod store;
 mod usage_index;
 
 pub use self::call_pages::{PageRange, RecordPage};
-pub(crate) use self::data_dir::random_id;
+pub(crate) use self::data_dir::{DataDir, random_id};
 pub use self::data_dir_report::{DataDirReport, HostIdentity};
 pub(crate) use self::database_snapshot::DatabaseSnapshot;
 pub use self::disk_space::FreeSpace;

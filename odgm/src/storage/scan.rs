@@ -71,7 +71,7 @@ impl<'db> ScanSource<'db> {
             Some(snapshot) => snapshot.get_pinned_cf(self.db.family_of(key), key),
             None => self.db.db.get_pinned_cf(self.db.family_of(key), key),
         };
-        value.map_err(OdgmError::database("read the state"))
+        value.map_err(|error| self.db.read_failed(error))
     }
 
     /// The records whose keys begin with `prefix`.
@@ -175,7 +175,7 @@ impl<'db> Records<'db> {
         match cursor.status() {
             Ok(()) => Ok(None),
             Err(error) if error.kind() == ErrorKind::Incomplete => Err(read_meter::stop()),
-            Err(error) => Err(OdgmError::database("read the state")(error)),
+            Err(error) => Err(self.source.db.read_failed(error)),
         }
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use rocksdb::properties::CUR_SIZE_ALL_MEM_TABLES;
+use rocksdb::properties::{BACKGROUND_ERRORS, CUR_SIZE_ALL_MEM_TABLES};
 use rocksdb::statistics::Ticker;
 use rocksdb::{
     ColumnFamily, DB, DBPinnableSlice, DEFAULT_COLUMN_FAMILY_NAME, ErrorKind, FlushOptions,
@@ -20,6 +20,7 @@ use tokio::task::block_in_place;
 
 use super::class_throttles::ClassThrottles;
 use super::counters::StateCounters;
+use super::data_dir::recreate;
 use super::dense_deletions::DenseDeletions;
 use super::disk_space::DiskSpace;
 use super::failure_latch::Poison;
@@ -207,6 +208,26 @@ impl StateDb {
         }
     }
 
+    /// Converts the error of a read, and records a damaged file.
+    pub(super) fn read_failed(&self, error: rocksdb::Error) -> OdgmError {
+        self.poison
+            .record_damage(OdgmError::database("read the state")(error))
+    }
+
+    /// Poisons the node if a compaction or flush has stopped the database. Only a write reveals such an error. Blocks.
+    pub(super) fn check_background_work(&self) -> Result<(), OdgmError> {
+        match self.db.property_int_value(BACKGROUND_ERRORS) {
+            Ok(Some(1..)) => self.write(WriteBatch::default()),
+            _ => self.poison.check(),
+        }
+    }
+
+    /// Whether the disk has space for the write buffers and `more_bytes`. Work that flushes waits for this, because a failed
+    /// flush would stop reads too.
+    pub(crate) fn can_flush(&self, more_bytes: u64) -> bool {
+        self.disk.free_bytes() > self.buffered_bytes() + more_bytes
+    }
+
     /// The value of a key.
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, OdgmError> {
         self.newest().get_bytes(key)
@@ -290,15 +311,5 @@ impl StateDb {
     /// All groups that the database has records of, in order.
     pub(crate) fn groups(&self) -> Result<Vec<u64>, OdgmError> {
         self.newest().numbers_after(&[])
-    }
-}
-
-/// Makes an empty directory.
-fn recreate(dir: &Path) -> Result<(), OdgmError> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(OdgmError::io("remove", dir)(error))
-        }
-        _ => fs::create_dir_all(dir).map_err(OdgmError::io("create", dir)),
     }
 }

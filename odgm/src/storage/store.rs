@@ -3,12 +3,16 @@
 use std::sync::Arc;
 
 use oprc_types::id::NodeId;
+use oprc_types::wire::RebuildPermit;
+use rocksdb::WriteBatch;
 
 use super::data_dir::{DATABASES, DataDir};
 use super::disk_space::DiskSpace;
 use super::failure_latch::Poison;
 use super::log_db::LogDb;
+use super::log_writer::LogOp;
 use super::partition_states::PartitionStates;
+use super::records::{LogIdRecord, TombstoneRecord, VoteRecord};
 use super::rocksdb_options::SharedOptions;
 use super::state_db::StateDb;
 use crate::config::OdgmConfig;
@@ -20,6 +24,8 @@ pub(crate) struct Store {
     pub(crate) state: Arc<StateDb>,
     /// The partitions whose logs can be shared.
     pub(crate) partitions: Arc<PartitionStates>,
+    /// This start has replaced damaged databases with empty ones.
+    pub(crate) is_rebuilt: bool,
     shared: SharedOptions,
     node: NodeId,
     // Fields are dropped in order: the databases must be closed before the lock on the directory is released.
@@ -43,17 +49,30 @@ pub(crate) struct Usage {
 }
 
 impl Store {
-    /// Opens the data directory, and creates it if it does not exist.
+    #[cfg(test)]
+    pub(crate) fn open(config: &OdgmConfig, poison: &Poison) -> Result<Self, OdgmError> {
+        Self::open_in(DataDir::open(&config.data_dir)?, config, poison)
+    }
+
+    /// Opens the databases. Creates them in a new directory, and if a rebuild is scheduled.
     ///
     /// # Errors
-    /// As [`DataDir::open`] and [`DataDir::ensure_node_id`]; or a database cannot be opened.
-    pub(crate) fn open(config: &OdgmConfig, poison: &Poison) -> Result<Self, OdgmError> {
-        let mut dir = DataDir::open(&config.data_dir)?;
-        let shared = SharedOptions::new(config, dir.is_new());
+    /// As [`DataDir::ensure_node_id`]; or a database cannot be opened.
+    pub(crate) fn open_in(
+        mut dir: DataDir,
+        config: &OdgmConfig,
+        poison: &Poison,
+    ) -> Result<Self, OdgmError> {
+        let permits = dir.begin_rebuild()?;
+        let shared = SharedOptions::new(config, dir.is_new() || permits.is_some());
         let [log, state] = DATABASES.map(|name| dir.path().join(name));
-        let log = LogDb::open(&log, &shared, dir.lock().clone())?;
+        let log = LogDb::open(&log, &shared, dir.lock().clone(), dir.first_write_count()?)?;
         let disk = DiskSpace::new(config.data_dir.clone(), config.disk_reserve_bytes);
         let state = StateDb::open(&state, &shared, poison.clone(), disk)?;
+        if let Some(permits) = &permits {
+            log.write(votes_and_tombstones(permits), true)?;
+            dir.end_rebuild()?;
+        }
         let empty = dir.is_new() && log.groups()?.is_empty() && state.groups()?.is_empty();
         let node = dir.ensure_node_id(empty)?;
         let state = Arc::new(state);
@@ -62,6 +81,7 @@ impl Store {
             log: Arc::new(log),
             state,
             partitions,
+            is_rebuilt: permits.is_some(),
             shared,
             node,
             dir,
@@ -91,4 +111,24 @@ impl Store {
     pub(crate) fn dir(&self) -> &DataDir {
         &self.dir
     }
+}
+
+/// The records of destroyed replicas that had followed the leaders of these permits up to their entries.
+fn votes_and_tombstones(permits: &[RebuildPermit]) -> WriteBatch {
+    let mut batch = WriteBatch::default();
+    for permit in permits {
+        let RebuildPermit { term, index, .. } = *permit;
+        let vote = VoteRecord {
+            term,
+            node: permit.leader,
+            committed: true,
+        };
+        let tombstone = TombstoneRecord {
+            last: Some(LogIdRecord { term, index }),
+            state_deleted: true,
+        };
+        LogOp::Vote(vote).add_to(permit.group, &mut batch);
+        LogOp::DestroyReplica(tombstone).add_to(permit.group, &mut batch);
+    }
+    batch
 }

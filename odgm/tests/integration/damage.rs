@@ -1,9 +1,17 @@
-//! A damaged log is an error. If the damaged part were skipped, acknowledged commits would be lost.
+//! A host with a damaged file is rebuilt from the others. Without them it keeps its data, and a damaged log is an error.
+//! If the damaged part were skipped, acknowledged commits would be lost.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
-use crate::common::{copy, fields, increment, open};
-use oprc_odgm::{Odgm, OdgmConfig};
+use crate::common::hosts::{TIMEOUT, set, start, stop, try_start};
+use crate::common::{copy, fields, id, increment, open};
+use futures::future::{join_all, try_join_all};
+use oprc_mesh::testing::LocalNetwork;
+use oprc_odgm::{FieldRange, JoinConfig, Odgm, OdgmConfig, OdgmError};
+use oprc_types::wire::{ConditionKind, Empty, PeerOperation, PeerRequest, PeerResult};
+use tokio::time::{Instant, sleep, timeout};
 
 const COMMITS: u64 = 40;
 
@@ -66,4 +74,121 @@ async fn incomplete_last_record_is_dropped() {
         [("value".to_owned(), value)]
     );
     odgm.shutdown().await;
+}
+
+/// Changes a byte in the middle of each file whose name contains `part`.
+fn damage(dir: &Path, part: &str) {
+    for file in std::fs::read_dir(dir).unwrap().map(Result::unwrap) {
+        if file.file_name().to_string_lossy().contains(part) {
+            let mut bytes = std::fs::read(file.path()).unwrap();
+            let middle = bytes.len() / 2;
+            bytes[middle] ^= 1;
+            std::fs::write(file.path(), bytes).unwrap();
+        }
+    }
+}
+
+/// Waits until the host's replica has object `a`, and reads its fields.
+async fn read(host: &Odgm, group: u64) -> Result<(), OdgmError> {
+    let end = Instant::now() + TIMEOUT;
+    loop {
+        if let Some(reader) = host.partition(group).map(|partition| partition.reader())
+            && let Some(head) = reader.head(1, &id("a"))?
+        {
+            return reader
+                .fields(1, &id("a"), &head, FieldRange::first(1, 1 << 20))
+                .map(drop);
+        }
+        assert!(Instant::now() < end, "the object is missing");
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Three hosts, and the partition that has a value in a blob file.
+async fn cluster(network: &LocalNetwork, dir: &Path) -> (Vec<Arc<Odgm>>, u64) {
+    let hosts = join_all((0..3).map(|number| start(network, config(dir, number)))).await;
+    try_join_all(hosts.iter().map(|host| host.ready()))
+        .await
+        .unwrap();
+    let mut views = hosts[0].catalog().watch();
+    let view = views
+        .wait_for(|view| view.partitions().next().is_some())
+        .await
+        .unwrap()
+        .clone();
+    let group = view.partitions().next().unwrap().group;
+    set(&hosts, group, &"v".repeat(100_000)).await;
+    try_join_all(hosts.iter().map(|host| read(host, group)))
+        .await
+        .unwrap();
+    while hosts.iter().any(|host| host.catalog_voters().len() < 3) {
+        sleep(Duration::from_millis(20)).await;
+    }
+    (hosts, group)
+}
+
+fn config(dir: &Path, number: usize) -> OdgmConfig {
+    OdgmConfig {
+        joining: JoinConfig::Expect(3),
+        ..OdgmConfig::new(dir.join(number.to_string()))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_host_in_turn_is_rebuilt_after_damage() {
+    let (network, dir) = (LocalNetwork::new(44), tempfile::tempdir().unwrap());
+    let (mut hosts, group) = cluster(&network, dir.path()).await;
+    let files = [("state", ".blob"), ("state", "MANIFEST"), ("log", ".log")];
+    for (number, (database, file)) in files.into_iter().enumerate() {
+        let (config, node) = (config(dir.path(), number), hosts[0].node_id());
+        stop(&network, hosts.remove(0)).await;
+        damage(&config.data_dir.join(database), file);
+        let run = async {
+            let host = try_start(&network, config.clone()).await?;
+            if host.ready().await.is_ok() {
+                read(&host, group).await.unwrap_err();
+            }
+            assert!(host.health().has(ConditionKind::FileDamaged));
+            let error = host.failed().await;
+            host.shutdown().await;
+            Err::<(), _>(error)
+        };
+        let ended = timeout(TIMEOUT, run).await.unwrap();
+        assert!(
+            matches!(ended, Err(OdgmError::Restart { .. })),
+            "{file}: {ended:?}"
+        );
+        network.leave(node);
+        let host = start(&network, config).await;
+        timeout(TIMEOUT, host.ready()).await.unwrap().unwrap();
+        read(&host, group).await.unwrap();
+        assert_eq!(host.node_id(), node);
+        hosts.push(host);
+        wait_for_rebuild(&hosts[2]).await;
+    }
+    // With one host missing, the two others are needed.
+    stop(&network, hosts.remove(0)).await;
+    set(&hosts, group, "after").await;
+    for (from, to) in [(0, 1), (1, 0)] {
+        let request = PeerRequest {
+            from: hosts[from].node_id().0,
+            operation: Some(PeerOperation::Rebuild(Empty {})),
+            ..PeerRequest::default()
+        };
+        let reply = hosts[to]
+            .handle_peer_request(request, Instant::now() + TIMEOUT)
+            .await;
+        assert!(
+            matches!(reply.unwrap().result, Some(PeerResult::Permits(reply)) if reply.permits.is_empty())
+        );
+    }
+    join_all(hosts.into_iter().map(|host| stop(&network, host))).await;
+}
+
+async fn wait_for_rebuild(host: &Odgm) {
+    let end = Instant::now() + TIMEOUT;
+    while host.health().has(ConditionKind::StateDamaged) {
+        assert!(Instant::now() < end, "the rebuild does not end");
+        sleep(Duration::from_millis(20)).await;
+    }
 }

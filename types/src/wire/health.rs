@@ -27,6 +27,8 @@ pub enum ConditionKind {
     GroupHalted = 8,
     /// A replica is quarantined until it is rebuilt from the others.
     StateDamaged = 9,
+    /// A file of a database has a checksum error. Other data can still be read and written.
+    FileDamaged = 10,
 }
 
 /// How much a condition impairs a leader, in ascending order. The least impaired replica of a group should lead it.
@@ -64,13 +66,16 @@ impl ConditionKind {
             Self::Stopping => "stopping",
             Self::GroupHalted => "group-halted",
             Self::StateDamaged => "state-damaged",
+            Self::FileDamaged => "file-damaged",
         }
     }
 
     /// How much it impairs the replicas that it concerns.
     pub fn severity(self) -> Severity {
         match self {
-            Self::DiskLimitsClass | Self::DiskSlow | Self::WrongClock => Severity::Degraded,
+            Self::DiskLimitsClass | Self::DiskSlow | Self::WrongClock | Self::FileDamaged => {
+                Severity::Degraded
+            }
             Self::DiskFull => Severity::ReadOnly,
             Self::StorageFailed
             | Self::DiskStuck
@@ -84,7 +89,7 @@ impl ConditionKind {
     /// What an operator should do on the host.
     pub fn remedy(self) -> &'static str {
         match self {
-            Self::StorageFailed => "check its disk and its log, and start it again",
+            Self::StorageFailed => "check its disk and its log; if the disk is full, free space",
             Self::DiskStuck | Self::DiskSlow => "check its disk, and other programs that use it",
             Self::DiskFull | Self::DiskLimitsClass => "free space on its disk, or enlarge the disk",
             Self::Isolated => {
@@ -93,6 +98,9 @@ impl ConditionKind {
             Self::WrongClock => "correct its clock",
             Self::Stopping => "start it again",
             Self::GroupHalted => "restart it with the version that the other hosts run",
+            Self::FileDamaged => {
+                "check its disk; it is rebuilt if the other replicas are a majority, otherwise restore a backup"
+            }
             Self::StateDamaged => "wait until the replica is rebuilt, and check its disk",
         }
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{ChecksumRead, Deployed, ReadChecksum, SendState};
+use super::{ChecksumRead, Deployed, Empty, ReadChecksum, SendState};
 use crate::catalog::HostStart;
 
 /// A request of one host to another.
@@ -22,7 +22,7 @@ pub struct PeerRequest {
     #[prost(uint64, optional, tag = "4")]
     pub writes_at_start: Option<u64>,
     /// The operation.
-    #[prost(oneof = "PeerOperation", tags = "10, 11, 12, 13, 14, 15, 16")]
+    #[prost(oneof = "PeerOperation", tags = "10, 11, 12, 13, 14, 15, 16, 17")]
     pub operation: Option<PeerOperation>,
 }
 
@@ -54,13 +54,17 @@ pub enum PeerOperation {
     /// answered by [`SendState`] when the transfer has begun.
     #[prost(message, tag = "16")]
     SendState(SendState),
+    /// Ask which groups can do without the replicas of the requesting host, whose files are damaged. Sent to all hosts,
+    /// answered by [`RebuildPermits`].
+    #[prost(message, tag = "17")]
+    Rebuild(Empty),
 }
 
 /// The response to a [`PeerRequest`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PeerResponse {
     /// The result.
-    #[prost(oneof = "PeerResult", tags = "10, 12, 13, 14, 15, 16")]
+    #[prost(oneof = "PeerResult", tags = "10, 12, 13, 14, 15, 16, 17")]
     pub result: Option<PeerResult>,
 }
 
@@ -85,6 +89,9 @@ pub enum PeerResult {
     /// Of [`PeerOperation::SendState`].
     #[prost(message, tag = "16")]
     Sending(SendState),
+    /// Of [`PeerOperation::Rebuild`].
+    #[prost(message, tag = "17")]
+    Permits(RebuildPermits),
 }
 
 /// The state of a host while a cluster is founded or joined.
@@ -191,4 +198,32 @@ pub struct LeaveGroup {
     /// The Raft group.
     #[prost(uint64, tag = "1")]
     pub group: u64,
+}
+
+/// The reply of one host to a host that wants to delete its damaged databases.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct RebuildPermits {
+    /// Permits for groups that the replying host leads.
+    #[prost(message, repeated, tag = "1")]
+    pub permits: Vec<RebuildPermit>,
+    /// The logs that the requesting host may have replicas of. Only together with the permit for the catalog.
+    #[prost(uint64, repeated, tag = "2")]
+    pub assigned_logs: Vec<u64>,
+}
+
+/// An entry that was proposed after the request, and that a majority has stored without the requesting host.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct RebuildPermit {
+    /// The Raft group.
+    #[prost(uint64, tag = "1")]
+    pub group: u64,
+    /// The leader of the term.
+    #[prost(uint64, tag = "2")]
+    pub leader: u64,
+    /// The term of the entry.
+    #[prost(uint64, tag = "3")]
+    pub term: u64,
+    /// The index of the entry.
+    #[prost(uint64, tag = "4")]
+    pub index: u64,
 }

@@ -67,7 +67,7 @@ pub use guest_logs::{LogLine, LogPage, LogStream, ReadLogs};
 pub use health::{ConditionKind, Health, HealthCondition, Severity};
 pub use host_to_host::{
     BootstrapVote, Deliver, Delivered, Greeting, LeaveGroup, PeerOperation, PeerRequest,
-    PeerResponse, PeerResult, Propose, Proposed,
+    PeerResponse, PeerResult, Propose, Proposed, RebuildPermit, RebuildPermits,
 };
 pub use http::{
     HandleHttp, HttpHeader, HttpResponse, ReadResponse, ResponsePiece, ResponseRest, UploadState,

@@ -57,6 +57,9 @@ impl HealthMonitor {
                     Some(group.id()),
                     reason.to_string(),
                 );
+            } else if self.context.store.is_rebuilt && group.is_behind_tombstone() {
+                let detail = "the replica is being rebuilt, because a file was damaged";
+                health.add(ConditionKind::StateDamaged, Some(group.id()), detail);
             }
         }
         health
@@ -69,6 +72,13 @@ impl HealthMonitor {
         let mut health = self.detected.lock().clone();
         if let Some(reason) = &*poison.watch().borrow() {
             health.add(ConditionKind::StorageFailed, None, reason);
+        }
+        if let Some(error) = poison.damage() {
+            health.add(
+                ConditionKind::FileDamaged,
+                None,
+                format!("a file is damaged: {error}"),
+            );
         }
         if let Some(shortage) = store.state.disk.shortage() {
             health.add(ConditionKind::DiskFull, None, shortage);

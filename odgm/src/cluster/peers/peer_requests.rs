@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use futures::future::join_all;
 use oprc_types::catalog::{Node, NodeState};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{
-    LeaveGroup, PeerOperation, PeerRequest, PeerResponse, PeerResult, SendState,
+    LeaveGroup, PeerOperation, PeerRequest, PeerResponse, PeerResult, RebuildPermits, SendState,
 };
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::catalog::client::Catalog;
 use crate::catalog::{CATALOG_GROUP, check_start, old_copy};
@@ -19,6 +21,9 @@ use crate::partition::local_partitions::LocalPartitions;
 use crate::partition::problems::{not_leader, proposal_failed};
 use crate::raft::{Command, Group, RaftRpc};
 use crate::storage::cluster_identity::ClusterIdentity;
+
+/// Time for a group to commit the entry of a permit.
+const PERMIT_MAX: Duration = Duration::from_secs(2);
 
 /// The parts of the host that handle requests.
 pub(crate) struct PeerRequests {
@@ -65,6 +70,9 @@ impl PeerRequests {
             }
             PeerOperation::ReadChecksum(read) => {
                 PeerResult::Checksum(self.group(read.group)?.checksum_after(read.index))
+            }
+            PeerOperation::Rebuild(_) => {
+                PeerResult::Permits(self.permit_rebuild(NodeId(request.from)).await)
             }
             PeerOperation::SendState(send) => {
                 PeerResult::Sending(self.send_state(NodeId(request.from), send).await?)
@@ -146,6 +154,30 @@ impl PeerRequests {
             group.start_sending_state(node);
         }
         Ok(send)
+    }
+
+    /// The permits of the groups that this host leads. That includes those without `node`, which will lose the tombstones of
+    /// its former replicas too.
+    async fn permit_rebuild(&self, node: NodeId) -> RebuildPermits {
+        let groups = self.partitions.running_groups();
+        let permits = groups
+            .iter()
+            .map(|group| timeout(PERMIT_MAX, group.permit_rebuild(node.0)));
+        let permits: Vec<_> = join_all(permits)
+            .await
+            .into_iter()
+            .flatten()
+            .flatten()
+            .collect();
+        // After the entry of its permit, this copy of the catalog is at least as new as that of `node`.
+        let is_current = permits.iter().any(|permit| permit.group == CATALOG_GROUP);
+        let view = self.catalog.view();
+        let mut logs = view.logs();
+        logs.retain(|_, info| is_current && info.may_have_replica(node));
+        RebuildPermits {
+            permits,
+            assigned_logs: logs.into_keys().collect(),
+        }
     }
 
     /// Permits `node` to delete its replica of a group, if this host leads the group, the members are

@@ -36,6 +36,13 @@ impl OperationHandler for Grid {
 
 /// Starts a host. It may not belong to a cluster yet.
 pub(crate) async fn start(network: &LocalNetwork, config: OdgmConfig) -> Arc<Odgm> {
+    try_start(network, config).await.unwrap()
+}
+
+pub(crate) async fn try_start(
+    network: &LocalNetwork,
+    config: OdgmConfig,
+) -> Result<Arc<Odgm>, OdgmError> {
     let end = Instant::now() + TIMEOUT;
     let prepared = loop {
         match Odgm::prepare(config.clone()).await {
@@ -47,10 +54,10 @@ pub(crate) async fn start(network: &LocalNetwork, config: OdgmConfig) -> Arc<Odg
         }
     };
     let peers = network.join(prepared.node_id());
-    let odgm = prepared.start(peers.clone()).await.unwrap();
+    let odgm = prepared.start(peers.clone()).await?;
     peers.receive_datagrams(odgm.receiver());
     peers.serve(Arc::new(Grid(odgm.clone())));
-    odgm
+    Ok(odgm)
 }
 
 pub(crate) async fn stop(network: &LocalNetwork, odgm: Arc<Odgm>) {

@@ -27,9 +27,9 @@ const PIECE_BYTES: usize = 512 * 1024;
 const PIECES_IN_FLIGHT_MAX: usize = 8;
 /// A large record is a piece of its own. Several of them would overflow the send queue of the mesh.
 const BYTES_IN_FLIGHT_MAX: usize = PIECES_IN_FLIGHT_MAX * PIECE_BYTES;
-/// The timeout of a piece grows by a second for this much data in flight. That is the part of each transfer on a link of 2 Mbit/s.
+/// The timeout of a piece grows by a second for this much of its data. That is the part of each transfer on a link of 2 Mbit/s.
 const BYTES_PER_SECOND_MIN: usize = 128 * 1024;
-/// How long the replica may take to store a piece. After the last one it also installs the snapshot.
+/// How long the replica may take to store a piece, from its reply to the one before. After the last one it also installs the snapshot.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Limits the load on network and disks, so that calls remain fast during a transfer.
 const BYTES_PER_SECOND_MAX: usize = 96 * 1024 * 1024;
@@ -155,17 +155,17 @@ pub(super) async fn send(
             records,
             end: is_last.then(|| view.applied()).transpose()?,
         };
-        let transfer_time = Duration::from_secs((bytes_in_flight / BYTES_PER_SECOND_MIN) as u64);
         in_flight.push_back(PieceInFlight {
             request: rpc.request(to, Body::Chunk(chunk)),
             bytes,
-            deadline: Instant::now() + PIECE_TIMEOUT + transfer_time,
         });
         while (is_last || !has_room(in_flight.len(), bytes_in_flight))
             && let Some(mut oldest) = in_flight.pop_front()
         {
             bytes_in_flight -= oldest.bytes;
-            match oldest.request.reply(oldest.deadline).await? {
+            let transfer_time = Duration::from_secs((oldest.bytes / BYTES_PER_SECOND_MIN) as u64);
+            let deadline = Instant::now() + PIECE_TIMEOUT + transfer_time;
+            match oldest.request.reply(deadline).await? {
                 Body::Stored(stored) => replica_vote = stored.vote,
                 other => return Err(format!("unexpected reply to a snapshot: {other:?}")),
             }
@@ -198,7 +198,6 @@ fn check_state(view: &StateView) -> Result<(), String> {
 struct PieceInFlight {
     request: PendingRequest,
     bytes: usize,
-    deadline: Instant,
 }
 
 #[cfg(test)]

@@ -59,10 +59,13 @@ impl Node {
             mesh.close().await;
             return Err(id_in_use(prepared.node_id(), &data_dir));
         }
-        let odgm = threads
-            .enter(prepared.start(Arc::new(mesh.clone())))
-            .await
-            .map_err(failed)?;
+        let odgm = match threads.enter(prepared.start(Arc::new(mesh.clone()))).await {
+            Ok(odgm) => odgm,
+            Err(error) => {
+                mesh.close().await;
+                return Err(failed(error));
+            }
+        };
         let compiler = compiler_args.config(compiler_program::program());
         let config = HostConfig {
             data_dir: data_dir.clone(),

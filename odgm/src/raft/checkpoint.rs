@@ -18,6 +18,8 @@ use crate::storage::{DatabaseSnapshot, StateDb, StateView};
 /// Size of the entries that the logs of a host keep after a checkpoint, for replicas that are slightly behind. Beyond it, the
 /// largest logs are purged further.
 const KEPT_LOG_BYTES_MAX: u64 = 256 * 1024 * 1024;
+/// They also keep at most this part of the free disk space, because the compaction that frees purged entries copies the kept ones.
+const KEPT_LOGS_DIVISOR: u64 = 8;
 /// A log can have this size while a replica receives a snapshot or catches up. Beyond it, the replica needs another snapshot.
 const NEEDED_LOG_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 /// All such logs can have this part of the available disk space. A compaction copies them, and purged entries wait for one.
@@ -35,9 +37,12 @@ pub(crate) async fn run(
     groups: impl Fn() -> Vec<Arc<Group>>,
     stop: CancellationToken,
 ) {
+    let kept_bytes = || KEPT_LOG_BYTES_MAX.min(state.disk.free_bytes() / KEPT_LOGS_DIVISOR);
     let mut has_work_left = false;
     loop {
         if state.disk.is_low() {
+            has_work_left |=
+                groups().iter().map(|group| group.log_bytes()).sum::<u64>() > kept_bytes();
             for group in groups() {
                 group.compact_purged(COMPACTED_BYTES_MIN).await;
             }
@@ -51,7 +56,7 @@ pub(crate) async fn run(
             has_work_left = true;
             continue;
         }
-        match take(&state, groups(), KEPT_LOG_BYTES_MAX).await {
+        match take(&state, groups(), kept_bytes()).await {
             Ok(left) => has_work_left = left,
             // a failed flush has also poisoned the node
             Err(error) => tracing::error!(%error, "a checkpoint failed"),

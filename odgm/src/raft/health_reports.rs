@@ -3,6 +3,7 @@
 //! The reports only steer leaderships. Safety never depends on them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use oprc_types::wire::Severity;
 use parking_lot::Mutex;
@@ -29,13 +30,31 @@ pub(crate) struct HealthReport {
     /// The sender gets no heartbeats from the receiver.
     #[prost(bool, tag = "4")]
     pub(crate) misses_receiver: bool,
+    /// The round trip within which the sender reaches half of the other hosts.
+    #[prost(uint64, tag = "5")]
+    pub(crate) round_trip_ms: u64,
+    /// The sender's uptime.
+    #[prost(int64, tag = "6")]
+    pub(crate) sent_ms: i64,
+    /// The [`Received::transit_ms`] of the last report that the sender has got from the receiver.
+    #[prost(sint64, tag = "7")]
+    pub(crate) transit_ms: i64,
+}
+
+#[derive(Clone, Copy)]
+struct Received {
+    report: HealthReport,
+    at: Instant,
+    /// The time that the report has taken, plus the difference between the uptimes of the two hosts. In the sum for both directions
+    /// the differences cancel out, which leaves the round trip (RFC 5905, section 8).
+    transit_ms: i64,
 }
 
 /// The latest reports of this host and of the others.
 #[derive(Default)]
 pub(crate) struct HealthReports {
     own: Mutex<HealthReport>,
-    received: Mutex<BTreeMap<u64, (Instant, HealthReport)>>,
+    received: Mutex<BTreeMap<u64, Received>>,
 }
 
 impl HealthReports {
@@ -58,19 +77,40 @@ impl HealthReports {
     }
 
     pub(super) fn report_for(&self, node: u64) -> HealthReport {
+        let last = self.last_from(node);
         HealthReport {
-            misses_receiver: self.recent(node).is_none(),
+            misses_receiver: last.is_none(),
+            sent_ms: uptime_ms(),
+            transit_ms: last.map_or(0, |last| last.transit_ms),
             ..*self.own.lock()
         }
     }
 
     pub(super) fn record(&self, from: u64, report: HealthReport) {
-        self.received.lock().insert(from, (Instant::now(), report));
+        let received = Received {
+            report,
+            at: Instant::now(),
+            transit_ms: uptime_ms().wrapping_sub(report.sent_ms),
+        };
+        self.received.lock().insert(from, received);
     }
 
     fn recent(&self, node: u64) -> Option<HealthReport> {
-        let (at, report) = *self.received.lock().get(&node)?;
-        (at.elapsed() <= quorum_timeout()).then_some(report)
+        Some(self.last_from(node)?.report)
+    }
+
+    fn last_from(&self, node: u64) -> Option<Received> {
+        let last = *self.received.lock().get(&node)?;
+        (last.at.elapsed() <= quorum_timeout()).then_some(last)
+    }
+
+    /// The last round trip to a host. `None` unless heartbeats are exchanged with it in both directions.
+    pub(crate) fn round_trip(&self, node: u64) -> Option<Duration> {
+        let last = self
+            .last_from(node)
+            .filter(|last| !last.report.misses_receiver)?;
+        let ms = last.transit_ms.wrapping_add(last.report.transit_ms);
+        Some(Duration::from_millis(ms.try_into().unwrap_or(0)))
     }
 
     /// The reports of the other hosts with which heartbeats are exchanged in both directions.
@@ -100,6 +140,10 @@ impl HealthReports {
         let is_healthier = |report: &HealthReport| report.severity() < severity;
         severity > Severity::Healthy && self.reachable().values().any(is_healthier)
     }
+}
+
+fn uptime_ms() -> i64 {
+    oprc_system::uptime().as_millis() as i64
 }
 
 /// The first and the last time at which a replica wanted pre-votes, in the current series of attempts.

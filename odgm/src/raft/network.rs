@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::append_flow_control::HostWindow;
-use super::config::{heartbeat_timeout, quorum_timeout};
+use super::config::{heartbeat_timeout, lease, quorum_timeout};
 use super::health_reports::Candidacy;
 use super::peer_states::PeerStates;
 use super::quorum_contact::QuorumContact;
@@ -169,7 +169,8 @@ impl Peer {
         timeout: Duration,
     ) -> BoxFuture<'_, AppendReply> {
         if self.is_unanswered() {
-            return std::future::ready(Err(self.unreachable("it is silent").into())).boxed();
+            return std::future::ready(Err(self.unreachable("it does not reply in time").into()))
+                .boxed();
         }
         let prev = append.prev.map(log_codec::log_id);
         let interpret = move |reply| {
@@ -188,14 +189,25 @@ impl Peer {
         reply.map(interpret).boxed()
     }
 
-    /// Whether this leader has no majority, and the replica's host has fallen silent. The link may still work in the other
-    /// direction. Then further requests would renew the lease there, and no other leader could be elected.
+    /// Whether this leader has no majority, and the replies of the replica's host are missing or come too late. Requests may still
+    /// arrive there. Then they would renew the lease, and no other leader could be elected.
     fn is_unanswered(&self) -> bool {
-        let heartbeats = self.network.rpc.client().heartbeats();
-        let silence = heartbeats.silence(self.to.node, Instant::now());
-        let since_ack = || self.network.quorum_contact.get()?.since_last_ack();
-        (quorum_timeout()..Duration::MAX).contains(&silence)
-            && since_ack().is_none_or(|elapsed| elapsed > quorum_timeout())
+        let (rpc, node) = (&self.network.rpc, self.to.node);
+        let silence = rpc.client().heartbeats().silence(node, Instant::now());
+        let is_unconfirmed_for = |limit| {
+            let since_ack = self
+                .network
+                .quorum_contact
+                .get()
+                .and_then(QuorumContact::since_last_ack);
+            since_ack.is_none_or(|elapsed| elapsed > limit)
+        };
+        if (quorum_timeout()..Duration::MAX).contains(&silence) {
+            return is_unconfirmed_for(quorum_timeout());
+        }
+        // The margin covers the variation of round trips.
+        rpc.health().round_trip(node) > Some(heartbeat_timeout() * 9 / 10)
+            && is_unconfirmed_for(lease())
     }
 
     fn unreachable(&self, reason: impl Display) -> Unreachable<TypeConfig> {

@@ -1,25 +1,23 @@
 //! Hosts and gateways on simulated machines. A gateway here is only its part that faces the hosts: a mesh node and a cluster client.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use oprc_host::{Host, HostConfig, SecretKeys};
 use oprc_mesh::Mesh;
 use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Target};
 use oprc_odgm::{JoinConfig, Odgm, OdgmConfig};
-use oprc_types::access::ClassPatterns;
 use oprc_types::catalog::CatalogView;
 use oprc_types::id::NodeId;
 use oprc_types::wire::{Answer, Op};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::network::{MachineId, Network, Session};
+use crate::host_process::{HostProcess, ProcessState};
+use crate::network::{MachineId, Session};
 use crate::world::World;
-use crate::{disk, guest};
+use crate::{clock, disk, guest};
 
 /// The time for the founding of a cluster, and for a deployment.
 const START_MAX: Duration = Duration::from_mins(2);
@@ -36,8 +34,7 @@ pub(crate) struct Cluster {
 
 pub(crate) struct HostMachine {
     pub(crate) config: OdgmConfig,
-    /// The grid of the running process, as soon as it has joined the cluster.
-    odgm: Arc<Mutex<Weak<Odgm>>>,
+    state: Arc<Mutex<ProcessState>>,
 }
 
 #[derive(Clone)]
@@ -68,12 +65,10 @@ impl Cluster {
         let deployment = Box::new(guest::deployment(&upload));
         let host = Target::Node(cluster.hosts[&0].odgm().unwrap().node_id());
         let gateway = cluster.gateways[0].clone();
-        let deployed = cluster
-            .world
-            .complete(gateway.machine, START_MAX, async move {
-                gateway.insist(host, Op::PutChunk(upload)).await;
-                gateway.insist(host, Op::Deploy(deployment)).await;
-            });
+        let deployed = cluster.complete(gateway.machine, START_MAX, async move {
+            gateway.insist(host, Op::PutChunk(upload)).await;
+            gateway.insist(host, Op::Deploy(deployment)).await;
+        });
         deployed.expect("the class is deployed");
         cluster
     }
@@ -81,7 +76,7 @@ impl Cluster {
     pub(crate) fn add_host(&mut self, joining: JoinConfig) {
         let machine = self.world.add_machine();
         let data_dir = self.new_dir();
-        fs::create_dir(&data_dir).unwrap();
+        disk::create_dir(&data_dir);
         let config = OdgmConfig {
             data_dir,
             joining,
@@ -91,7 +86,7 @@ impl Cluster {
             machine,
             HostMachine {
                 config,
-                odgm: Arc::default(),
+                state: Arc::default(),
             },
         );
         self.boot(machine);
@@ -99,18 +94,15 @@ impl Cluster {
 
     /// Waits until all hosts have joined the cluster.
     pub(crate) fn wait_for_hosts(&mut self) {
-        let missing = || {
-            self.hosts
-                .iter()
-                .find(|(_, host)| host.odgm().is_none())
-                .map(|(id, _)| id)
-        };
-        let have_joined = self.world.run_until(START_MAX, || missing().is_none());
-        assert!(
-            have_joined,
-            "machine {:?} does not join the cluster",
-            missing()
-        );
+        for machine in self.hosts.keys().copied().collect::<Vec<_>>() {
+            let has_joined = self.run_until(START_MAX, |cluster| {
+                cluster.hosts[&machine].odgm().is_some()
+            });
+            assert!(
+                has_joined,
+                "no progress: machine {machine} does not join the cluster"
+            );
+        }
     }
 
     /// Starts the process of a host, unless it has one.
@@ -118,16 +110,15 @@ impl Cluster {
         if self.world.has_process(machine) {
             return;
         }
-        let HostMachine { config, odgm } = &self.hosts[&machine];
-        let code = self.guest_dir.join(guest::CODE_DIR);
-        let host = run_host(
+        let host = &self.hosts[&machine];
+        let process = HostProcess {
             machine,
-            self.world.network.clone(),
-            config.clone(),
-            code,
-            odgm.clone(),
-        );
-        self.world.spawn(machine, host);
+            network: self.world.network.clone(),
+            config: host.config.clone(),
+            code_dir: self.guest_dir.join(guest::CODE_DIR),
+            state: host.state.clone(),
+        };
+        self.world.spawn(machine, process.run());
     }
 
     /// Kills the process of a host. The next one gets a copy of the files, so the destructors of this one cannot change them.
@@ -136,7 +127,7 @@ impl Cluster {
         let host = self.hosts.get_mut(&machine).unwrap();
         disk::copy_after_crash(&host.config.data_dir, &copy, is_power_cut);
         host.config.data_dir = copy;
-        host.odgm = Arc::default();
+        host.state = Arc::default();
         self.world.kill(machine);
     }
 
@@ -157,16 +148,63 @@ impl Cluster {
             .collect()
     }
 
+    pub(crate) fn run_for(&mut self, time: Duration) {
+        let end = clock::now() + time;
+        while clock::now() < end {
+            self.step();
+        }
+    }
+
+    /// Runs until `is_done`. Returns false if that takes longer than `limit`.
+    #[must_use]
+    pub(crate) fn run_until(
+        &mut self,
+        limit: Duration,
+        mut is_done: impl FnMut(&Self) -> bool,
+    ) -> bool {
+        let end = clock::now() + limit;
+        while !is_done(self) {
+            if clock::now() >= end {
+                return false;
+            }
+            self.step();
+        }
+        true
+    }
+
+    /// Runs until a new task of a machine has its result. Returns `None` if that takes longer than `limit`.
+    pub(crate) fn complete<T: Send + 'static>(
+        &mut self,
+        machine: MachineId,
+        limit: Duration,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        let (sender, receiver) = mpsc::channel();
+        self.world
+            .spawn(machine, async move { drop(sender.send(task.await)) });
+        let mut result = None;
+        let _ = self.run_until(limit, |_| {
+            result = receiver.try_recv().ok();
+            result.is_some()
+        });
+        result
+    }
+
+    fn step(&mut self) {
+        self.world.step();
+        let has_ended = |host: &HostMachine| matches!(*host.state.lock(), ProcessState::Restarting);
+        if let Some((&machine, _)) = self.hosts.iter().find(|(_, host)| has_ended(host)) {
+            self.crash(machine, false);
+            self.boot(machine);
+        }
+    }
+
     fn add_gateway(&mut self) {
         let machine = self.world.add_machine();
         let network = self.world.network.clone();
         let open =
             async move { Mesh::simulated(None, Session::open(&network, machine, NodeId(0))).await };
-        let mesh = self
-            .world
-            .complete(machine, START_MAX, open)
-            .unwrap()
-            .unwrap();
+        let mesh = self.complete(machine, START_MAX, open).unwrap().unwrap();
         let client = Arc::new(ClusterClient::new(mesh.clone()));
         self.gateways.push(Gateway {
             machine,
@@ -182,8 +220,12 @@ impl Cluster {
 }
 
 impl HostMachine {
+    /// The grid of the running process, as soon as it has joined the cluster.
     pub(crate) fn odgm(&self) -> Option<Arc<Odgm>> {
-        self.odgm.lock().upgrade()
+        match &*self.state.lock() {
+            ProcessState::Joined(odgm) => odgm.upgrade(),
+            _ => None,
+        }
     }
 }
 
@@ -206,51 +248,4 @@ impl Gateway {
             sleep(Duration::from_millis(500)).await;
         }
     }
-}
-
-/// The process of a host, as `oprc host` starts it. No simulated fault is a reason for it to end.
-async fn run_host(
-    machine: MachineId,
-    network: Arc<Mutex<Network>>,
-    config: OdgmConfig,
-    code: PathBuf,
-    joined: Arc<Mutex<Weak<Odgm>>>,
-) {
-    let host_config = HostConfig {
-        data_dir: config.data_dir.clone(),
-        compiler: guest::compiler(),
-        memory_mib: Some(4_096),
-        health: None,
-        secret_keys: SecretKeys::default(),
-        allow_team_async: false,
-        paused_classes: ClassPatterns::default(),
-    };
-    let prepared = Odgm::prepare(config)
-        .await
-        .expect("the data directory opens");
-    let code_link = host_config.data_dir.join(guest::CODE_DIR);
-    if !code_link.exists() {
-        std::os::unix::fs::symlink(code, code_link).unwrap();
-    }
-    let node = prepared.node_id();
-    tracing::info!(%node, "starting");
-    let mesh = Mesh::simulated(Some(node), Session::open(&network, machine, node))
-        .await
-        .unwrap();
-    let odgm = prepared
-        .start(Arc::new(mesh.clone()))
-        .await
-        .expect("the grid starts");
-    mesh.receive_datagrams(odgm.receiver()).await.unwrap();
-    let _host = Host::start(host_config, mesh, odgm.clone())
-        .await
-        .expect("the host starts");
-    odgm.ready().await.expect("the host joins its cluster");
-    *joined.lock() = Arc::downgrade(&odgm);
-    let mut poisoned = odgm.poisoned();
-    let reason = tokio::select! {
-        Ok(reason) = poisoned.wait_for(Option::is_some) => reason.clone().unwrap(),
-        reason = odgm.removed() => reason,
-    };
-    panic!("the process of machine {machine} has ended: {reason}");
 }

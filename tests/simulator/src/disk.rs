@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::{MetadataExt as _, symlink};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::time::Duration;
@@ -94,6 +94,10 @@ pub(crate) fn record_sync(inode: u64, length: u64) {
     SYNCED.lock().insert(inode, length);
 }
 
+pub(crate) fn create_dir(path: &Path) {
+    fs::DirBuilder::new().mode(0o700).create(path).unwrap();
+}
+
 /// Copies a data directory as the next process finds it. Without a power cut, unsynced data is kept, and remains unsynced.
 pub(crate) fn copy_after_crash(from: &Path, to: &Path, is_power_cut: bool) {
     // One number for all files, because the sizes of RocksDB's own text logs differ between runs.
@@ -110,7 +114,7 @@ fn copy(from: &Path, to: &Path, kept_percent: u64) {
     if status.is_symlink() {
         symlink(from.read_link().unwrap(), to).unwrap();
     } else if status.is_dir() {
-        fs::create_dir(to).unwrap();
+        create_dir(to);
         for entry in entries(from) {
             copy(&entry, &to.join(entry.file_name().unwrap()), kept_percent);
         }

@@ -147,7 +147,18 @@ pub(crate) fn partition_network(cluster: &Cluster) {
 pub(crate) fn replace_host(cluster: &mut Cluster, old: MachineId) {
     tracing::info!(old, "replacing a host");
     cluster.add_host(JoinConfig::Join);
-    if let Some(odgm) = cluster.hosts[&old].odgm() {
+    // Before the new host has joined, a drain would leave groups with two replicas, which cannot lose one.
+    let has_spare = |cluster: &Cluster| {
+        let catalog = cluster.catalog();
+        catalog.nodes.len() == cluster.hosts.len()
+            && catalog
+                .nodes
+                .iter()
+                .all(|node| node.state() != NodeState::Down)
+    };
+    if cluster.run_until(Duration::from_secs(2), has_spare)
+        && let Some(odgm) = cluster.hosts[&old].odgm()
+    {
         let drain = SetHost {
             node: odgm.node_id().0,
             state: NodeState::Draining as i32,

@@ -12,6 +12,7 @@ mod cluster;
 mod disk;
 mod faults;
 mod guest;
+mod host_process;
 mod libc_overrides;
 mod network;
 mod scenario;

@@ -86,18 +86,13 @@ impl Scenario {
         let latency_ms = self.cluster.world.network.lock().latency.as_millis() as u32;
         for _ in 0..random_range(3..8) {
             self.workload.begin(&mut self.cluster, Kind::random());
-            self.cluster
-                .world
-                .run_for(random_time(1, 30 + 4 * latency_ms));
+            self.cluster.run_for(random_time(1, 30 + 4 * latency_ms));
         }
     }
 
     fn finish_calls(&mut self, situation: &str) {
         let pending = &self.workload.pending;
-        let have_ended = self
-            .cluster
-            .world
-            .run_until(RECOVERY_MAX, || pending.is_empty());
+        let have_ended = self.cluster.run_until(RECOVERY_MAX, |_| pending.is_empty());
         assert!(
             have_ended,
             "no progress: {} calls do not end {situation}",
@@ -107,14 +102,13 @@ impl Scenario {
 
     /// Waits until no replica moves and no group splits.
     fn wait_for_placement(&mut self) {
-        let mesh = self.cluster.gateways[0].mesh.clone();
-        let is_placed = || {
-            mesh.directory().catalog().partitions().all(|info| {
+        let is_placed = |cluster: &Cluster| {
+            cluster.catalog().partitions().all(|info| {
                 let is_desired = |node| info.desired_nodes.contains(node);
                 info.founded && info.next_log == 0 && info.current_nodes.iter().all(is_desired)
             })
         };
-        let has_ended = self.cluster.world.run_until(5 * RECOVERY_MAX, is_placed);
+        let has_ended = self.cluster.run_until(5 * RECOVERY_MAX, is_placed);
         assert!(
             has_ended,
             "no progress: replicas still move: {:?}",
@@ -123,10 +117,10 @@ impl Scenario {
     }
 
     fn count_idle_messages(&mut self, seconds: u64) -> u64 {
-        let world = &mut self.cluster.world;
-        world.network.lock().sent.clear();
-        world.run_for(Duration::from_secs(seconds));
-        world.network.lock().sent.values().max().unwrap() / seconds
+        let network = self.cluster.world.network.clone();
+        network.lock().sent.clear();
+        self.cluster.run_for(Duration::from_secs(seconds));
+        network.lock().sent.values().max().unwrap() / seconds
     }
 
     /// Returns the longest time that a write has taken.
@@ -134,7 +128,7 @@ impl Scenario {
         if random_bool(0.9) {
             self.burst();
         } else {
-            self.cluster.world.run_for(Duration::from_secs(12)); // the groups hibernate
+            self.cluster.run_for(Duration::from_secs(12)); // the groups hibernate
         }
         let fault = Fault::random(&self.cluster);
         fault.inject(&mut self.cluster, self.unlucky);
@@ -142,9 +136,7 @@ impl Scenario {
         for gateway in [0, 1, 0, 1].map(|index| self.cluster.gateways[index].clone()) {
             let begun = clock::now();
             let write = self.workload.clone().call(gateway.clone(), Kind::Write);
-            self.cluster
-                .world
-                .complete(gateway.machine, RECOVERY_MAX, write);
+            self.cluster.complete(gateway.machine, RECOVERY_MAX, write);
             longest = longest.max(clock::now().saturating_sub(begun));
             // An election and a write take some round trips, too.
             let limit = FAILOVER_MAX + 20 * self.cluster.world.network.lock().latency;
@@ -153,7 +145,7 @@ impl Scenario {
                 "no progress: a write waits for {longest:?} after {fault:?}"
             );
             self.workload.begin(&mut self.cluster, Kind::Read);
-            self.cluster.world.run_for(random_time(10, 1_000));
+            self.cluster.run_for(random_time(10, 1_000));
         }
         longest
     }
@@ -174,14 +166,14 @@ impl Scenario {
                 fault => fault.inject(cluster, victim),
             },
         }
-        cluster.world.run_for(random_time(50, 4_000));
+        cluster.run_for(random_time(50, 4_000));
         for host in faults::hosts(cluster)
             .into_iter()
             .filter(|_| random_bool(0.5))
         {
             faults::heal(cluster, host, None);
         }
-        cluster.world.run_for(random_time(1, 2_000));
+        cluster.run_for(random_time(1, 2_000));
     }
 
     fn heal_majority(&mut self) {
@@ -201,7 +193,6 @@ impl Scenario {
         let check = self.workload.clone().check(gateway.clone());
         let checked = self
             .cluster
-            .world
             .complete(gateway.machine, 3 * RECOVERY_MAX, check);
         checked.expect("no progress: the results cannot be read");
         self.cluster.wait_for_hosts();
@@ -237,7 +228,7 @@ impl Scenario {
                 );
             }
             for _ in 0..50 {
-                world.run_for(Duration::from_millis(200));
+                self.cluster.run_for(Duration::from_millis(200));
                 for result in grids.iter().flat_map(|(_, odgm)| odgm.verifications()) {
                     let checksums: BTreeSet<_> = result
                         .replicas

@@ -3,7 +3,7 @@
 //! Each process has a Tokio runtime with a paused clock. In a step, all runtimes run through the same few milliseconds, one after another.
 //! Messages arrive only between steps, so no process sees the future of another. Dropping a runtime kills its process.
 
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -81,44 +81,8 @@ impl World {
         self.machines[machine].is_paused = is_paused;
     }
 
-    pub(crate) fn run_for(&mut self, time: Duration) {
-        let end = clock::now() + time;
-        while clock::now() < end {
-            self.step();
-        }
-    }
-
-    /// Runs until `is_done`. Returns false if that takes longer than `limit`.
-    #[must_use]
-    pub(crate) fn run_until(&mut self, limit: Duration, mut is_done: impl FnMut() -> bool) -> bool {
-        let end = clock::now() + limit;
-        while !is_done() {
-            if clock::now() >= end {
-                return false;
-            }
-            self.step();
-        }
-        true
-    }
-
-    /// Runs until a new task of a machine has its result. Returns `None` if that takes longer than `limit`.
-    pub(crate) fn complete<T: Send + 'static>(
-        &mut self,
-        machine: MachineId,
-        limit: Duration,
-        task: impl Future<Output = T> + Send + 'static,
-    ) -> Option<T> {
-        let (sender, receiver) = mpsc::channel();
-        self.spawn(machine, async move { drop(sender.send(task.await)) });
-        let mut result = None;
-        let _ = self.run_until(limit, || {
-            result = receiver.try_recv().ok();
-            result.is_some()
-        });
-        result
-    }
-
-    fn step(&mut self) {
+    /// Lets a few milliseconds pass.
+    pub(crate) fn step(&mut self) {
         let now = clock::now();
         let mut network = self.network.lock();
         let next_arrival = network.advance(now).unwrap_or(Duration::MAX);

@@ -29,6 +29,8 @@ pub enum ConditionKind {
     StateDamaged = 9,
     /// A file of a database has a checksum error. Other data can still be read and written.
     FileDamaged = 10,
+    /// Round trips to most other hosts take longer than a cluster supports.
+    LinksSlow = 11,
 }
 
 /// How much a condition impairs a leader, in ascending order. The least impaired replica of a group should lead it.
@@ -61,6 +63,7 @@ impl ConditionKind {
             Self::DiskFull => "disk-full",
             Self::DiskLimitsClass => "disk-limits-class",
             Self::DiskSlow => "disk-slow",
+            Self::LinksSlow => "links-slow",
             Self::Isolated => "isolated",
             Self::WrongClock => "wrong-clock",
             Self::Stopping => "stopping",
@@ -73,9 +76,11 @@ impl ConditionKind {
     /// How much it impairs the replicas that it concerns.
     pub fn severity(self) -> Severity {
         match self {
-            Self::DiskLimitsClass | Self::DiskSlow | Self::WrongClock | Self::FileDamaged => {
-                Severity::Degraded
-            }
+            Self::DiskLimitsClass
+            | Self::DiskSlow
+            | Self::LinksSlow
+            | Self::WrongClock
+            | Self::FileDamaged => Severity::Degraded,
             Self::DiskFull => Severity::ReadOnly,
             Self::StorageFailed
             | Self::DiskStuck
@@ -95,6 +100,7 @@ impl ConditionKind {
             Self::Isolated => {
                 "start the other hosts, or check its links to them in both directions"
             }
+            Self::LinksSlow => "check its network, and other programs that use it",
             Self::WrongClock => "correct its clock",
             Self::Stopping => "start it again",
             Self::GroupHalted => "restart it with the version that the other hosts run",

@@ -1,6 +1,6 @@
 //! Derives conditions from regular samples of the disk and the links.
 //!
-//! A disk is compared with those of the other hosts. If all are slow, the cluster is busy, and another leader would not help.
+//! A disk or a link is compared with those of the other hosts. If all are slow, the cluster is busy, and another leader would not help.
 //! Rounds are counted instead of time, so that a pause of the process is not taken for a fault.
 
 use std::collections::VecDeque;
@@ -26,7 +26,11 @@ const SLOWER_FACTOR: u32 = 4;
 const STUCK_ANYWAY: Duration = Duration::from_secs(20);
 /// Other hosts have clearly more space if they have twice as much, and this in addition.
 const MORE_SPACE_BYTES: u64 = 64 * MIB_U64;
-/// Rounds for which a disk stays degraded after the last symptom, so that leaderships do not move back and forth.
+/// The links of a host are slow if their round trip exceeds this, while that of most other hosts does not,
+const SLOW_ROUND_TRIP: Duration = Duration::from_millis(300);
+/// in this many rounds in a row.
+const SLOW_LINK_ROUNDS: u32 = 3;
+/// Rounds for which a host stays degraded after the last symptom, so that leaderships do not move back and forth.
 const RECOVERY_ROUNDS: u32 = 40;
 /// Rounds without a majority after which the host is isolated. A host that starts or resumes needs some to exchange heartbeats.
 const ISOLATED_ROUNDS: u32 = 8;
@@ -40,6 +44,8 @@ pub(super) struct Sample {
     pub(super) available_bytes: u64,
     pub(super) largest_class_bytes: u64,
     pub(super) is_isolated: bool,
+    /// See [`HealthReport::round_trip_ms`].
+    pub(super) round_trip: Duration,
     /// The reports of the reachable hosts.
     pub(super) peers: Vec<HealthReport>,
 }
@@ -51,6 +57,11 @@ impl Sample {
 
     fn is_unusual(&self, age: Duration) -> bool {
         self.most_peers(|peer| Duration::from_millis(peer.write_age_ms) < age / SLOWER_FACTOR)
+    }
+
+    fn has_slow_links(&self) -> bool {
+        self.round_trip > SLOW_ROUND_TRIP
+            && self.most_peers(|peer| Duration::from_millis(peer.round_trip_ms) <= SLOW_ROUND_TRIP)
     }
 
     /// Whether this host as leader would soon refuse writes of a class that other leaders would accept.
@@ -71,6 +82,8 @@ pub(super) struct Detector {
     slow_rounds_left: u32,
     limiting_rounds_left: u32,
     isolated_rounds: u32,
+    slow_link_rounds: u32,
+    slow_link_rounds_left: u32,
 }
 
 impl Detector {
@@ -101,12 +114,13 @@ impl Detector {
             let detail = "its disk has too little space for its largest class to grow";
             health.add(ConditionKind::DiskLimitsClass, None, detail);
         }
-        self.isolated_rounds = if sample.is_isolated {
-            self.isolated_rounds.saturating_add(1)
-        } else {
-            0
-        };
-        if self.isolated_rounds >= ISOLATED_ROUNDS {
+        let are_slow =
+            count(&mut self.slow_link_rounds, sample.has_slow_links()) >= SLOW_LINK_ROUNDS;
+        if prolong(&mut self.slow_link_rounds_left, are_slow) {
+            let detail = "its messages to most other hosts have been unusually slow";
+            health.add(ConditionKind::LinksSlow, None, detail);
+        }
+        if count(&mut self.isolated_rounds, sample.is_isolated) >= ISOLATED_ROUNDS {
             let detail = "it cannot exchange messages with a majority of the hosts";
             health.add(ConditionKind::Isolated, None, detail);
         }
@@ -125,6 +139,16 @@ impl Detector {
         sample.available_bytes > 0
             && (self.slow_rounds_left > 0 || sample.peers.iter().any(is_slow))
     }
+}
+
+/// Counts the rounds in a row that have had a symptom.
+fn count(rounds: &mut u32, has_symptom: bool) -> u32 {
+    *rounds = if has_symptom {
+        rounds.saturating_add(1)
+    } else {
+        0
+    };
+    *rounds
 }
 
 /// Whether there was a symptom in this round or in the last [`RECOVERY_ROUNDS`].
@@ -174,6 +198,28 @@ mod tests {
         assert_eq!(kinds(5_000, 5), [DiskStuck]);
         assert_eq!(kinds(5_000, 2_000), []);
         assert_eq!(kinds(30_000, 30_000), [DiskStuck]);
+    }
+
+    #[test]
+    fn links_are_slow_if_they_stay_slower_than_those_of_other_hosts() {
+        let kinds = |rounds, own_ms, round_trip_ms| {
+            let sample = Sample {
+                round_trip: Duration::from_millis(own_ms),
+                peers: vec![
+                    HealthReport {
+                        round_trip_ms,
+                        ..HealthReport::default()
+                    };
+                    2
+                ],
+                ..Sample::default()
+            };
+            after(&mut Detector::default(), rounds, &sample)
+        };
+        assert_eq!(kinds(SLOW_LINK_ROUNDS, 400, 1), [ConditionKind::LinksSlow]);
+        assert_eq!(kinds(SLOW_LINK_ROUNDS - 1, 400, 1), []);
+        assert_eq!(kinds(100, 200, 1), []);
+        assert_eq!(kinds(100, 400, 400), []);
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use oprc_types::wire::{ConditionKind, Health, Severity};
 use parking_lot::Mutex;
@@ -116,6 +117,7 @@ impl HealthMonitor {
                 available_bytes: store.state.disk.available_bytes(),
                 largest_class_bytes: store.state.usage.largest_bytes(),
                 is_isolated: self.is_isolated(&peers),
+                round_trip: self.median_round_trip(&peers),
                 peers: peers.into_values().collect(),
             };
             *self.detected.lock() = detector.next(&sample);
@@ -127,12 +129,24 @@ impl HealthMonitor {
                 severity: health.severity(None) as i32,
                 write_age_ms: detector.highest_age().as_millis() as u64,
                 available_bytes: sample.available_bytes,
-                misses_receiver: false,
+                round_trip_ms: sample.round_trip.as_millis() as u64,
+                ..HealthReport::default()
             });
             log_changes(&before, &health);
             before = health;
             sleep(ROUND).await;
         }
+    }
+
+    /// With an even number of peers it is the shorter one in the middle, because this host completes the majority.
+    fn median_round_trip(&self, peers: &BTreeMap<u64, HealthReport>) -> Duration {
+        let round_trip = |node: &u64| self.context.rpc.health().round_trip(*node);
+        let mut times: Vec<_> = peers.keys().filter_map(round_trip).collect();
+        times.sort_unstable();
+        times
+            .get(times.len().saturating_sub(1) / 2)
+            .copied()
+            .unwrap_or_default()
     }
 
     /// Whether this host is in groups, and reaches a majority of the voters in none of them.

@@ -1,0 +1,33 @@
+//! Runs the simulator. The seeds are fixed, so a failure repeats; `make simulate` tries many more.
+#![allow(clippy::unwrap_used)]
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+/// Returns the report of each run, which includes the hash of its trace. Fails if a run does.
+fn simulate(arguments: &[&str]) -> BTreeSet<String> {
+    let done = Command::new(env!("CARGO_BIN_EXE_simulate"))
+        .args(arguments)
+        .output()
+        .unwrap();
+    let output = String::from_utf8([done.stdout, done.stderr].concat()).unwrap();
+    let (passed, others): (Vec<_>, Vec<_>) =
+        output.lines().partition(|line| line.contains(", trace "));
+    assert!(done.status.success(), "{}", others.join("\n"));
+    passed.into_iter().map(str::to_owned).collect()
+}
+
+#[test]
+fn clusters_keep_their_promises_and_a_seed_repeats_its_trace() {
+    let first = simulate(&["--runs=300"]);
+    let again = simulate(&["--runs=20"]);
+    assert_eq!((first.len(), again.len()), (300, 20));
+    assert_eq!(&again - &first, BTreeSet::new());
+}
+
+mod long_suite {
+    #[test]
+    fn cluster_of_30_hosts_keeps_its_promises() {
+        assert_eq!(super::simulate(&["--hosts=30"]).len(), 1);
+    }
+}

@@ -1,6 +1,6 @@
 //! Applies a group's committed entries to its state.
 //!
-//! An entry is first durable in the log, then applied here, and then its reply is sent. Each entry is one
+//! An entry is first durable in the logs of a majority, then applied here, and then its reply is sent. Each entry is one
 //! batch: the writes, the last applied index and the membership.
 
 use std::any::Any;

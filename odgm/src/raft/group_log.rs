@@ -104,13 +104,21 @@ impl GroupLog {
         let memory = self.memory.lock();
         let last = memory.last;
         let purged = memory.purged;
+        let term = memory.vote.map(|vote| vote.leader_id.term);
         drop(memory);
         let applied = state.last_applied.map(log_codec::log_id);
+        // A replica applies an entry as soon as a majority has stored it, even if its own write has not ended. After a flush of the
+        // state and a power cut, its log lacks that entry. Its vote was durable before.
+        let has_others = state
+            .membership
+            .as_ref()
+            .is_some_and(|members| members.nodes.len() > 1);
+        let may_be_ahead = has_others && term >= state.last_applied.map(|id| id.term);
         let name = |id: Option<LogId>| id.map_or("no entry".to_owned(), |id| format!("entry {id}"));
         let but = |what, id| format!("{} is applied, but {what} {}", name(applied), name(id));
         let next = applied.max(purged).map_or(0, |id| id.index + 1);
         // After a crash between the installation of a snapshot and the purge, the log may end before the snapshot.
-        let (part, detail) = if last < applied && !state.from_snapshot {
+        let (part, detail) = if last < applied && !state.from_snapshot && !may_be_ahead {
             ("log", but("the log ends with", last))
         } else if applied < purged {
             ("state", but("the log is purged up to", purged))

@@ -7,6 +7,7 @@ use oprc_types::catalog::CLUSTER_VERSION;
 use super::*;
 use crate::storage::StoredEntry;
 use crate::storage::log_writer::LogOp;
+use crate::storage::records::VoteRecord;
 use crate::testing::TestDataDir;
 
 /// A log of entries `first..end`, purged up to `purged`.
@@ -58,6 +59,28 @@ async fn matching_log_and_state_are_accepted() {
         assert!(
             checked.is_ok(),
             "{entries:?} {purged:?} {applied:?} {from_snapshot}: {checked:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn state_may_be_ahead_of_the_log_if_other_replicas_have_committed_the_entries() {
+    for (nodes, term, is_accepted) in [
+        (vec![1, 2, 3], 1, true),
+        (vec![1, 2, 3], 0, false),
+        (vec![1], 1, false),
+    ] {
+        let dir = TestDataDir::new();
+        let vote = VoteRecord {
+            term,
+            ..VoteRecord::default()
+        };
+        dir.writer.write(1, LogOp::Vote(vote)).await.unwrap();
+        let mut state = state(Some(5), false);
+        state.membership.get_or_insert_default().nodes = nodes;
+        assert_eq!(
+            log(&dir, 0..5, None).await.check(&state).is_ok(),
+            is_accepted
         );
     }
 }

@@ -192,13 +192,13 @@ impl Directory {
         self.stalled.write().insert(group, hosts);
     }
 
-    /// What the partitions can lose, by the live hosts and the replicas that their leaders have announced as stalled.
+    /// What the partitions can lose, by the reachable hosts and the replicas that their leaders have announced as stalled.
     pub(crate) fn redundancy(&self) -> Redundancy {
         self.redundancy_at(Instant::now())
     }
 
     fn redundancy_at(&self, now: Instant) -> Redundancy {
-        let alive = self.live_nodes();
+        let alive = self.reachable_nodes();
         let catalog = self.catalog();
         let mut stalled = self.stalled.write();
         stalled.retain(|_, hosts| now <= hosts.announced_at + STALLED_AGE_MAX);
@@ -267,6 +267,11 @@ impl Directory {
     pub(crate) fn detour(&self, node: NodeId) -> Option<NodeId> {
         let via = *self.detours.borrow().get(&node)?;
         (!self.is_alive(node) && self.is_alive(via)).then_some(via)
+    }
+
+    /// Whether a host is among the [`Self::reachable_nodes`].
+    pub fn is_reachable(&self, node: NodeId) -> bool {
+        self.is_alive(node) || self.detour(node).is_some()
     }
 
     /// The live hosts, and the members to which they forward calls.

@@ -325,7 +325,7 @@ impl PeerNetwork for Mesh {
         op: Op,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Answer, Problem>> {
-        self.node.call(to, None, op, deadline)
+        Mesh::call(self, to, op, deadline)
     }
 
     fn watch_live_nodes(&self) -> watch::Receiver<BTreeSet<NodeId>> {

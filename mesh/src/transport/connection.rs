@@ -7,14 +7,12 @@ use oprc_types::id::NodeId;
 
 use super::frame::FrameSender;
 use super::key_expressions::Route;
-use super::session::MeshSession;
+use super::session::{MeshSession, OnToken};
 use super::traffic_class::TrafficClass;
 use crate::error::MeshError;
 
 /// Receives a message, and the host that has sent it. The id is 0 if the sender is not a host.
 pub type OnMessage = Arc<dyn Fn(NodeId, Bytes) + Send + Sync>;
-/// Receives the key of a liveliness token, and whether it has appeared or disappeared.
-pub type OnToken = Arc<dyn Fn(&str, bool) + Send + Sync>;
 
 /// Replaces the Zenoh session of one process. In a pattern, `*` matches one segment of a key.
 pub trait SimulatedSession: Send + Sync {

@@ -18,7 +18,6 @@ use zenoh::{Session, Wait as _};
 
 use crate::config::MeshConfig;
 use crate::error::MeshError;
-use crate::transport::connection::OnToken;
 use crate::transport::frame;
 use crate::transport::frame::FrameSender;
 use crate::transport::key_expressions::{Route, session_key};
@@ -69,6 +68,8 @@ struct Declarations {
     token: Option<LivelinessToken>,
 }
 
+/// Receives the key of a liveliness token, and whether it has appeared or disappeared.
+pub type OnToken = Arc<dyn Fn(&str, bool) + Send + Sync>;
 /// A declaration on a session, undeclared when dropped.
 pub(crate) type Declaration = Box<dyn Any + Send>;
 /// Declares something on a session.

@@ -305,6 +305,7 @@ async fn publications(stranger: &ForeignClient, node: &str, rng: &mut StdRng, co
             op: Some(Op::ReadStatus(Empty {})),
             cancelled: false,
             trace: None,
+            forward_to: 0,
         };
         let message = if rng.random() {
             noise(rng, 300)

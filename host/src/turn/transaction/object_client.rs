@@ -151,9 +151,9 @@ impl ObjectClient {
             .await
     }
 
-    /// Whether another host is alive.
+    /// Whether another host answers, directly or by a detour.
     pub(in crate::turn) fn is_alive(&self, node: NodeId) -> bool {
-        self.mesh.directory().is_alive(node)
+        self.mesh.directory().is_reachable(node)
     }
 
     /// Whether no host of the cluster is missing.

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use oprc_mesh::{Mesh, MeshError};
 use oprc_odgm::Odgm;
@@ -29,6 +30,9 @@ use crate::requests::response_streams::ResponseStreams;
 use crate::turn::TurnExecutor;
 use crate::turn::atomic::recovery::watch_branches;
 use crate::turn::durable::recovery;
+
+/// How long [`Host::shutdown`] waits for tasks.
+const SHUTDOWN_MAX: Duration = Duration::from_secs(5);
 
 /// The configuration of a host.
 #[derive(Debug, Clone)]
@@ -218,7 +222,16 @@ impl Host {
     pub async fn shutdown(self) {
         self.stop.cancel();
         self.tasks.close();
-        self.tasks.wait().await;
+        // Without contact to the other hosts, a task may never learn the outcome of its commit. It ends when the grid stops.
+        if tokio::time::timeout(SHUTDOWN_MAX, self.tasks.wait())
+            .await
+            .is_err()
+        {
+            tracing::warn!(
+                tasks = self.tasks.len(),
+                "stopping although tasks of the host still wait"
+            );
+        }
     }
 }
 

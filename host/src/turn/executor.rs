@@ -149,7 +149,9 @@ impl TurnExecutor {
         class: Option<LoadedClass>,
     ) -> Result<TurnOutcome, Problem> {
         let _component = class.as_ref().map(|class| class.component.clone()); // stays loaded while the call waits
-        self.run(request, self.admit(request, class)?).await
+        let turn = self.admit(request, class)?;
+        check_not_cancelled(request, &turn.location)?;
+        self.run(request, turn).await
     }
 
     /// Waits in the object's mailbox until this turn may begin. `class` is as for [`Self::execute`].
@@ -703,6 +705,28 @@ pub(crate) async fn run_read_only(
         stale_ms: permission.stale_ms,
         ..reply(class, result?)
     })
+}
+
+/// Fails with `call-timeout` if a replay repeats a call that an earlier run has cancelled.
+///
+/// Such a call must not wait for the object. Two turns that wait for each other end only by a cancellation, whose reply can come too
+/// late for the run that has sent it.
+fn check_not_cancelled(
+    request: &TurnRequest<'_>,
+    location: &ObjectLocation,
+) -> Result<(), Problem> {
+    let TurnBody::Method(call) = request.body else {
+        return Ok(());
+    };
+    if !call.invoke.chain.iter().any(|caller| caller.is_replay) {
+        return Ok(());
+    }
+    let reader = location.partition.reader();
+    let stored = reader.stored_outcome(location.class, request.object, &call.invoke.invocation)?;
+    match stored.map(TurnOutcome::replay) {
+        Some(Err(problem)) if problem.kind() == Code::CallTimeout => Err(problem),
+        _ => Ok(()),
+    }
 }
 
 #[cfg(test)]

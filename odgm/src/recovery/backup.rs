@@ -68,6 +68,8 @@ struct Expiring<T> {
 
 struct Held<T> {
     until: Instant,
+    /// The states of a failed attempt are never read, so they make room first.
+    was_read: bool,
     value: T,
 }
 
@@ -81,12 +83,21 @@ impl<T> Expiring<T> {
 
     fn fill(&self, backup: u64, time: Duration, value: T) {
         let mut held = self.held.lock();
-        let oldest = held.iter().min_by_key(|(_, held)| held.until);
+        let oldest = held
+            .iter()
+            .min_by_key(|(_, held)| (held.was_read, held.until));
         if let Some((&oldest, _)) = oldest.filter(|_| held.len() >= BACKUPS_MAX) {
             held.remove(&oldest);
         }
         let until = Instant::now() + time;
-        held.insert(backup, Held { until, value });
+        held.insert(
+            backup,
+            Held {
+                until,
+                was_read: false,
+                value,
+            },
+        );
         self.filled.notify_one();
     }
 
@@ -242,6 +253,7 @@ impl HostBackup {
         let mut held = self.kept.held.lock();
         let held = held.get_mut(&number)?;
         held.until = Instant::now() + IDLE_MAX;
+        held.was_read = true;
         held.value.get(&log).cloned()
     }
 }

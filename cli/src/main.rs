@@ -120,7 +120,12 @@ async fn run(cli: Cli) -> Result<(), Failure> {
             traces::export_during(args.traces.clone(), "host", Box::pin(server::host(args))).await
         }
         Command::Gateway(args) => {
-            traces::export_during(args.traces.clone(), "gateway", server::gateway(args)).await
+            traces::export_during(
+                args.traces.clone(),
+                "gateway",
+                Box::pin(server::gateway(args)),
+            )
+            .await
         }
         Command::Router(args) => server::router(args).await,
         Command::Recover(args) => commands::recover::run(args).await,

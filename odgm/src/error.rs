@@ -97,6 +97,8 @@ pub enum OdgmError {
     Poisoned {
         /// The first failure.
         reason: String,
+        /// Another host can take over. Then even a full disk is `unavailable`, so that callers retry with the next leader.
+        can_others_write: bool,
     },
     /// The caller must stop this host and start it again, which ends a storage fault.
     #[error("the host must start again: {reason}")]
@@ -209,6 +211,10 @@ impl From<OdgmError> for Problem {
     fn from(error: OdgmError) -> Self {
         match error {
             OdgmError::Catalog(problem) => problem,
+            OdgmError::Poisoned {
+                can_others_write: true,
+                ..
+            } => Problem::new(Code::Unavailable, error.to_string()),
             full if full.fault() == Some(StorageFault::DiskFull) => {
                 Problem::new(Code::DiskFull, full.to_string())
             }

@@ -296,7 +296,12 @@ fn spawn_cluster_tasks(odgm: &Odgm) {
         moves_max: config.moves_max,
     };
     let reconciler = Reconciler::new(context.node, odgm.catalog.clone(), plan);
-    let reconcile = reconciler.run(groups(), live_hosts.clone(), odgm.leadership.changed());
+    let reconcile = reconciler.run(
+        groups(),
+        live_hosts.clone(),
+        odgm.leadership.changed(),
+        context.rpc.clone(),
+    );
     tasks.spawn(stop().run_until_cancelled_owned(reconcile));
     tasks.spawn(local().follow_catalog(peers.clone(), stop()));
     let manage = manage_logs(local(), odgm.catalog.shared.clone());

@@ -72,9 +72,12 @@ async fn transfer(
     }
     let _no_new_tasks = group.running_tasks.pause();
     tokio::select! {
+        biased;
         () = group.running_tasks.finish() => {}
         // No task can commit its reply then, for example because the whole cluster stops.
         () = wait_until_commits_fail(group) => {}
+        // A short alarm is no reason to interrupt tasks.
+        () = wait_until_healthy(group) => return false,
     }
     let deadline = Instant::now() + DRAIN_MAX;
     let _slot = slots.acquire().await;
@@ -118,6 +121,12 @@ async fn transfer(
 /// Whether a transfer is incomplete. A host that stops also waits until its vote is stored, because the successor may need it.
 fn leads(group: &Group) -> bool {
     group.is_leader() && (!group.is_deposed() || group.severity() == Severity::Stopping)
+}
+
+async fn wait_until_healthy(group: &Group) {
+    while group.severity() != Severity::Healthy {
+        sleep(QUORUM_INTERVAL).await;
+    }
 }
 
 async fn wait_until_commits_fail(group: &Group) {

@@ -129,10 +129,33 @@ impl HealthReports {
         self.recent(node).unwrap_or_default().severity()
     }
 
-    /// Whether another host sends heartbeats, but cannot commit entries together with this one.
+    /// Whether another host cannot commit entries together with this one, even if some of its messages arrive.
     pub(super) fn is_unavailable(&self, node: u64) -> bool {
         let report = self.recent(node).unwrap_or_default();
-        report.misses_receiver || report.severity() == Severity::Unavailable
+        report.misses_receiver
+            || report.severity() == Severity::Unavailable
+            || self.silence(node) > lease()
+    }
+
+    /// Whether the heartbeats of a host have ended. After a storage failure, its process can still be on the mesh.
+    pub(crate) fn has_fallen_silent(&self, node: u64) -> bool {
+        self.silence(node) > 2 * quorum_timeout()
+    }
+
+    /// The time since the last report of a host; zero if there was none.
+    fn silence(&self, node: u64) -> Duration {
+        self.received
+            .lock()
+            .get(&node)
+            .map_or(Duration::ZERO, |last| last.at.elapsed())
+    }
+
+    /// Whether another host reports that it can write, even if it hears nothing from this one.
+    pub(crate) fn can_any_write(&self) -> bool {
+        let can_write = |last: &Received| {
+            last.at.elapsed() <= quorum_timeout() && last.report.severity() < Severity::ReadOnly
+        };
+        self.received.lock().values().any(can_write)
     }
 
     /// Whether a reachable host reports less than `severity`.

@@ -21,6 +21,7 @@ use openraft::raft::{
 use oprc_mesh::Priority;
 use oprc_types::id::NodeId;
 use oprc_types::limits::MIB;
+use oprc_types::wire::Severity;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -171,6 +172,17 @@ impl Peer {
         if self.is_unanswered() {
             return std::future::ready(Err(self.unreachable("it does not reply in time").into()))
                 .boxed();
+        }
+        // Without its own disk, a leader may be unable both to commit and to transfer the group. Its lease must then run out.
+        let health = self.network.rpc.health();
+        if self.to.priority == Priority::Urgent
+            && health.severity() == Severity::Unavailable
+            && health.severity_of(self.to.node) < Severity::Unavailable
+        {
+            return std::future::ready(Err(self
+                .unreachable("a healthier host should lead")
+                .into()))
+            .boxed();
         }
         let prev = append.prev.map(log_codec::log_id);
         let interpret = move |reply| {

@@ -59,7 +59,10 @@ impl Outcome {
     pub(crate) fn into_error(self) -> OdgmError {
         match self {
             Self::Restart(reason) => OdgmError::Restart { reason },
-            Self::Stop(reason) => OdgmError::Poisoned { reason },
+            Self::Stop(reason) => OdgmError::Poisoned {
+                reason,
+                can_others_write: false,
+            },
         }
     }
 }
@@ -96,7 +99,9 @@ impl FaultRecovery {
             Some(StorageFault::DiskFull) => loop {
                 sleep(SPACE_RETRY).await;
                 let store = self.running.as_ref().map(|running| &running.store);
+                let dir = self.dir.clone();
                 if store.is_none_or(|it| it.state.can_flush(it.log.buffered_bytes() + START_BYTES))
+                    && matches!(blocking(move || dir.is_writable()).await, Ok(true))
                 {
                     return Outcome::Restart("its disk was full");
                 }

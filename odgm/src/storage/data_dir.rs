@@ -165,6 +165,14 @@ impl DataDir {
         write_durably(&self.path, REBUILD, &lines.join("\n"))
     }
 
+    /// Whether a new file can be written. Free bytes do not prove that, because inodes or a quota may be exhausted. Blocks.
+    pub(crate) fn is_writable(&self) -> bool {
+        let path = self.path.join(format!("probe{UNFINISHED}"));
+        let written = fs::write(&path, [0; 4096]);
+        let _ = fs::remove_file(path);
+        written.is_ok()
+    }
+
     /// Deletes the databases if a rebuild is scheduled, and returns its permits. Each start repeats this until
     /// [`Self::end_rebuild`].
     pub(super) fn begin_rebuild(&self) -> Result<Option<Vec<RebuildPermit>>, OdgmError> {

@@ -29,6 +29,8 @@ pub(crate) struct Poison {
 struct HostLatch {
     // avoids the lock of `reason` while the host is healthy
     set: AtomicBool,
+    /// See [`OdgmError::Poisoned`].
+    can_others_write: AtomicBool,
     reason: watch::Sender<Option<String>>,
     /// The first error that has shown a damaged file.
     damage: OnceLock<String>,
@@ -44,6 +46,7 @@ impl Poison {
     pub(crate) fn new() -> Self {
         let host = HostLatch {
             set: AtomicBool::new(false),
+            can_others_write: AtomicBool::new(false),
             reason: watch::Sender::new(None),
             damage: OnceLock::new(),
             halted: watch::Sender::new(BTreeMap::new()),
@@ -72,7 +75,7 @@ impl Poison {
     pub(crate) fn check(&self) -> Result<(), OdgmError> {
         if self.host.set.load(Ordering::Acquire) {
             let reason = self.host.reason.borrow().clone().unwrap_or_default();
-            return Err(OdgmError::Poisoned { reason });
+            return Err(self.error(reason));
         }
         match &self.group {
             Some(latch) => latch
@@ -81,6 +84,19 @@ impl Poison {
                 .map_or(Ok(()), |reason| Err(latch.error(reason))),
             None => Ok(()),
         }
+    }
+
+    fn error(&self, reason: String) -> OdgmError {
+        OdgmError::Poisoned {
+            reason,
+            can_others_write: self.host.can_others_write.load(Ordering::Relaxed),
+        }
+    }
+
+    pub(crate) fn set_others_can_write(&self, can_write: bool) {
+        self.host
+            .can_others_write
+            .store(can_write, Ordering::Relaxed);
     }
 
     /// Whether the group has halted.
@@ -105,7 +121,7 @@ impl Poison {
         if is_first {
             tracing::error!(%reason, "storage failed: this node serves no requests until it is restarted");
         }
-        self.record_damage(OdgmError::Poisoned { reason })
+        self.record_damage(self.error(reason))
     }
 
     /// Records the error if it shows a damaged file, and returns it.

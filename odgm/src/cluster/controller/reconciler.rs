@@ -24,7 +24,7 @@ use crate::catalog::client::Catalog;
 use crate::catalog::records::{CatalogCommand, MembersReport};
 use crate::cluster::leadership_drain::wait_until_not_leading;
 use crate::cluster::placement::catalog_members;
-use crate::raft::Group;
+use crate::raft::{Group, RaftRpc};
 
 /// Interval of the rounds while nothing happens.
 const IDLE_ROUND: Duration = Duration::from_secs(1);
@@ -93,20 +93,23 @@ impl Reconciler {
 
     /// Runs until it is dropped. Steps in progress are aborted then, like by a crash, which groups tolerate.
     ///
-    /// `groups` lists the running groups of this host, including the catalog's. `nodes` are the hosts that are alive.
+    /// `groups` lists the running groups of this host, including the catalog's. `nodes` are the hosts on the mesh.
     /// `leadership` is notified when this host begins or ceases to lead a group.
     pub(crate) async fn run(
         mut self,
         groups: impl Fn() -> Vec<Arc<Group>>,
         mut nodes: watch::Receiver<BTreeSet<NodeId>>,
         leadership: Arc<Notify>,
+        rpc: Arc<RaftRpc>,
     ) {
         let mut views = self.catalog.watch();
         loop {
             // Before the catalog is read, so that the view shows what the finished steps have changed.
             while self.steps.try_join_next().is_some() {}
             self.busy.retain(|_, step| !step.is_finished());
-            let alive = nodes.borrow_and_update().iter().map(|id| id.0).collect();
+            let mut alive: BTreeSet<u64> =
+                nodes.borrow_and_update().iter().map(|id| id.0).collect();
+            alive.retain(|node| !rpc.health().has_fallen_silent(*node));
             self.liveness.update(&alive, Instant::now());
             let view = views.borrow_and_update().clone();
             let interval = if self.examine_groups(groups(), &view) {

@@ -46,7 +46,7 @@ pub(super) struct Sample {
     pub(super) is_isolated: bool,
     /// See [`HealthReport::round_trip_ms`].
     pub(super) round_trip: Duration,
-    /// The reports of the reachable hosts.
+    /// The reports of the hosts to compare with.
     pub(super) peers: Vec<HealthReport>,
 }
 

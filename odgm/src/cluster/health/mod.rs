@@ -118,12 +118,15 @@ impl HealthMonitor {
                 largest_class_bytes: store.state.usage.largest_bytes(),
                 is_isolated: self.is_isolated(&peers),
                 round_trip: self.median_round_trip(&peers),
-                peers: peers.into_values().collect(),
+                peers: self.with_same_load(peers),
             };
             *self.detected.lock() = detector.next(&sample);
             if log_age.is_none() && detector.needs_probe(&sample) {
                 writer.submit(CATALOG_GROUP, LogOp::Append(Vec::new()), Box::new(drop));
             }
+            self.context
+                .poison
+                .set_others_can_write(rpc.health().can_any_write());
             let health = self.of_host();
             rpc.health().publish(HealthReport {
                 severity: health.severity(None) as i32,
@@ -136,6 +139,18 @@ impl HealthMonitor {
             before = health;
             sleep(ROUND).await;
         }
+    }
+
+    /// The reports of the hosts that have replicas of the same active partitions, or all if there are none. Other hosts may be idle, and
+    /// would make a busy disk look sick.
+    fn with_same_load(&self, mut peers: BTreeMap<u64, HealthReport>) -> Vec<HealthReport> {
+        let groups = self.local.running_groups().into_iter();
+        let groups = groups.filter(|group| group.id() != CATALOG_GROUP && !group.is_hibernating());
+        let partners: BTreeSet<u64> = groups.flat_map(|group| group.members().voters).collect();
+        if peers.keys().any(|node| partners.contains(node)) {
+            peers.retain(|node, _| partners.contains(node));
+        }
+        peers.into_values().collect()
     }
 
     /// With an even number of peers it is the shorter one in the middle, because this host completes the majority.
@@ -175,7 +190,7 @@ fn log_changes(before: &Health, now: &Health) {
         let condition = kind.name();
         match (before.has(kind), now.of_kind(kind).next()) {
             (false, Some(new)) => {
-                tracing::warn!(condition, "this host is unhealthy: {}", new.detail)
+                tracing::warn!(condition, "this host is unhealthy: {}", new.detail);
             }
             (true, None) => tracing::info!(condition, "a condition of this host has ended"),
             _ => {}

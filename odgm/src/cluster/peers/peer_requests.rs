@@ -173,7 +173,8 @@ impl PeerRequests {
         let is_current = permits.iter().any(|permit| permit.group == CATALOG_GROUP);
         let view = self.catalog.view();
         let mut logs = view.logs();
-        logs.retain(|_, info| is_current && info.may_have_replica(node));
+        // The host may have had a replica of any log, and the rebuild deletes its tombstones.
+        logs.retain(|_, info| is_current && (info.founded || info.may_have_replica(node)));
         RebuildPermits {
             permits,
             assigned_logs: logs.into_keys().collect(),

@@ -1,7 +1,7 @@
 # Start with `make demo` and `make test`. `make build` puts the binary at target/oprc.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build guests demo demo-stop cluster cluster-stop test test-all fuzz soak lint fmt dist bench bench-compare docs deny openapi-check proto-check ci
+.PHONY: help setup build guests demo demo-stop cluster cluster-stop test test-all fuzz simulate soak lint fmt dist bench bench-compare docs deny openapi-check proto-check ci
 
 help:
 	@echo 'make demo           install missing tools, build, start a server, deploy and call a counter'
@@ -11,6 +11,7 @@ help:
 	@echo 'make test           build, and run the quick suite: unit, crate, end-to-end and essential cluster tests'
 	@echo 'make test-all       also run the long suite: browsers, guest languages, S3, the guide, more clusters, fuzzing'
 	@echo 'make fuzz           give random input to every parser of outside bytes, for a minute each'
+	@echo 'make simulate       run 10,000 simulated clusters with random faults'
 	@echo 'make soak           test clusters for 5 minutes with random faults, and for 5 with a mixed load (OPRC_SOAK_SECONDS=3600)'
 	@echo 'make build          build target/oprc'
 	@echo 'make dist           build a release in target/dist: optimised binary, SBOM, content of the container image'
@@ -54,6 +55,9 @@ test-all:
 
 fuzz: setup
 	@scripts/fuzz
+
+simulate: setup
+	@scripts/simulate --runs 10000
 
 soak:
 	@scripts/soak

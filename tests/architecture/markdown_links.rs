@@ -50,8 +50,9 @@ fn paths_in_pages_for_contributors_exist() {
 
 /// The first words of code spans that begin with a top-level folder. Patterns such as `sdk/*/README.md` are left out.
 fn repository_paths(text: &str) -> Vec<String> {
-    const FOLDERS: [&str; 16] = [
+    const FOLDERS: [&str; 17] = [
         "cli",
+        "crates",
         "docs",
         "examples",
         "gateway",

@@ -137,6 +137,12 @@ fn code_config() -> Config {
 }
 
 fn pool(slots: u32, memory: TotalMemory) -> PoolingAllocationConfig {
+    // A slot reserves 8 GiB of addresses, and the hosts of a simulation share one address space.
+    let slots = if oprc_system::is_simulated() {
+        24
+    } else {
+        slots
+    };
     let mut pool = PoolingAllocationConfig::new();
     pool.total_component_instances(slots)
         .total_stacks(slots)

@@ -131,18 +131,23 @@ fn copy(from: &Path, to: &Path, kept_percent: u64) {
     }
 }
 
-/// Inverts a byte in the first block of a table file of the state, if there is one.
-pub(crate) fn damage_state(data_dir: &Path) {
-    let mut tables = entries(&data_dir.join("state"));
-    tables.retain(|path| path.extension().is_some_and(|kind| kind == "sst"));
-    let Some(table) = tables.choose(&mut rand::rng()) else {
+/// Inverts a byte in the first record of a file: a table of the state, or the write-ahead log of the Raft entries.
+pub(crate) fn damage_file(data_dir: &Path) {
+    let of_kind = |folder, kind: &'static str| {
+        let files = entries(&data_dir.join(folder)).into_iter();
+        files.filter(move |path| path.extension() == Some(kind.as_ref()))
+    };
+    let files: Vec<_> = of_kind("state", "sst")
+        .chain(of_kind("log", "log"))
+        .collect();
+    let Some(file) = files.choose(&mut rand::rng()) else {
         return;
     };
-    let mut bytes = fs::read(table).unwrap();
-    if let Some(byte) = bytes.get_mut(random_range(0..32)) {
+    let mut bytes = fs::read(file).unwrap();
+    if let Some(byte) = bytes.get_mut(random_range(8..20)) {
         *byte = !*byte;
     }
-    fs::write(table, bytes).unwrap();
+    fs::write(file, bytes).unwrap();
 }
 
 /// The entries of a directory by name; none if it does not exist.

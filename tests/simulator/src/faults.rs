@@ -20,7 +20,7 @@ pub(crate) enum Fault {
     PowerCut,
     Pause,
     Disk(Disk),
-    /// A byte of its state changes. The host must repair that itself.
+    /// A byte of its state or its log changes. The host must repair that itself.
     Damage,
     ClockStep {
         ahead_ms: i64,
@@ -78,7 +78,7 @@ impl Fault {
             Self::Kill | Self::PowerCut => cluster.crash(host, self == Self::PowerCut),
             Self::Pause => cluster.world.set_paused(host, true),
             Self::Disk(disk) => cluster.world.machines[host].disk = disk,
-            Self::Damage => disk::damage_state(&cluster.hosts[&host].config.data_dir),
+            Self::Damage => disk::damage_file(&cluster.hosts[&host].config.data_dir),
             Self::ClockStep { ahead_ms } => cluster.world.machines[host].clock_ahead_ms = ahead_ms,
             Self::Links(fault, direction, peers) => {
                 let is_affected = |other: &MachineId| match peers {

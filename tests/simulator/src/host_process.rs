@@ -57,14 +57,13 @@ impl HostProcess {
         };
         mesh.receive_datagrams(odgm.receiver()).await.unwrap();
         let host = self.start_host(&mesh, &odgm).await;
-        let error = match odgm.ready().await {
-            Err(error) => error,
-            Ok(()) => {
-                *self.state.lock() = ProcessState::Joined(Arc::downgrade(&odgm));
-                tokio::select! {
-                    error = odgm.failed() => error,
-                    reason = odgm.removed() => panic!("machine {} is rejected: {reason}", self.machine),
-                }
+        let error = if let Err(error) = odgm.ready().await {
+            error
+        } else {
+            *self.state.lock() = ProcessState::Joined(Arc::downgrade(&odgm));
+            tokio::select! {
+                error = odgm.failed() => error,
+                reason = odgm.removed() => panic!("machine {} is rejected: {reason}", self.machine),
             }
         };
         host.drain().await;

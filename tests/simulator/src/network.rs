@@ -266,7 +266,7 @@ impl Session {
         network: &Arc<Mutex<Network>>,
         machine: MachineId,
         node: NodeId,
-    ) -> Box<Self> {
+    ) -> Box<dyn SimulatedSession> {
         let mut state = network.lock();
         state.close(machine);
         state.sessions.push(SessionState {

@@ -2,11 +2,12 @@
 //!
 //! 1. One host of a healthy cluster gets one fault. Writes must go on within [`FAILOVER_MAX`].
 //! 2. Any hosts get any faults, also all at once, while hosts are replaced and groups are split. Only safety is required.
-//! 3. All hosts but one are healed. All calls must end within [`RECOVERY_MAX`].
-//! 4. The last host is healed. The results of the calls must be right, and all replicas equal.
+//! 3. All hosts but one are healed. All calls must end within [`RECOVERY_MAX`], and have the right effects.
+//! 4. The last host is healed. All replicas must become equal, and no call may take effect again.
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use oprc_odgm::OdgmConfig;
@@ -67,11 +68,12 @@ pub(crate) fn run(hosts: Option<u32>, dir: &Path, guest_dir: &Path) -> Summary {
     let idle_messages = scenario.count_idle_messages(if is_large { 10 } else { 1 });
     scenario.unlucky = faults::victim(&scenario.cluster);
     let failover = scenario.one_sick_host();
+    scenario.workload.may_refuse.store(true, Ordering::Relaxed);
     for _ in 0..random_range(2..8) {
         scenario.random_event();
     }
     scenario.heal_majority();
-    scenario.check_results();
+    scenario.heal_all();
     let trace = scenario.cluster.world.network.lock().trace();
     Summary {
         trace,
@@ -133,7 +135,9 @@ impl Scenario {
         let fault = Fault::random(&self.cluster);
         fault.inject(&mut self.cluster, self.unlucky);
         let mut longest = Duration::ZERO;
-        for gateway in [0, 1, 0, 1].map(|index| self.cluster.gateways[index].clone()) {
+        // Some runs go on for long enough to meet late effects, such as a transfer of the leadership.
+        for round in 0..pick(&[2, 4, 4, 14]) {
+            let gateway = self.cluster.gateways[round % 2].clone();
             let begun = clock::now();
             let write = self.workload.clone().call(gateway.clone(), Kind::Write);
             self.cluster.complete(gateway.machine, RECOVERY_MAX, write);
@@ -145,7 +149,7 @@ impl Scenario {
                 "no progress: a write waits for {longest:?} after {fault:?}"
             );
             self.workload.begin(&mut self.cluster, Kind::Read);
-            self.cluster.run_for(random_time(10, 1_000));
+            self.cluster.run_for(random_time(20, 2_000));
         }
         longest
     }
@@ -161,7 +165,7 @@ impl Scenario {
             3 => faults::split_group(cluster),
             _ => match Fault::random(cluster) {
                 fault @ (Fault::Damage | Fault::ClockStep { .. }) => {
-                    fault.inject(cluster, self.unlucky)
+                    fault.inject(cluster, self.unlucky);
                 }
                 fault => fault.inject(cluster, victim),
             },
@@ -185,19 +189,24 @@ impl Scenario {
         }
         self.burst();
         self.finish_calls("although only one host is sick");
+        self.check_results();
+    }
+
+    fn heal_all(&mut self) {
+        faults::heal(&mut self.cluster, self.unlucky, None);
+        self.cluster.wait_for_hosts();
+        self.wait_for_placement();
+        self.compare_replicas();
+        self.check_results();
     }
 
     fn check_results(&mut self) {
-        faults::heal(&mut self.cluster, self.unlucky, None);
         let gateway = self.cluster.gateways[0].clone();
         let check = self.workload.clone().check(gateway.clone());
         let checked = self
             .cluster
             .complete(gateway.machine, 3 * RECOVERY_MAX, check);
         checked.expect("no progress: the results cannot be read");
-        self.cluster.wait_for_hosts();
-        self.wait_for_placement();
-        self.compare_replicas();
     }
 
     /// Has the hosts compare their checksums, as `oprc verify` does, until all replicas of each group have reported one.

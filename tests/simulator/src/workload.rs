@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use oprc_mesh::cluster_client::{ClusterRequest, Idempotency, Target};
@@ -55,6 +56,8 @@ impl Kind {
 pub(crate) struct Workload {
     /// The calls that have no result yet.
     pub(crate) pending: TaskTracker,
+    /// Set as soon as the disks of a majority may be full. Before, no call may be refused.
+    pub(crate) may_refuse: Arc<AtomicBool>,
     registers: History,
     /// The balances after all calls that have a result.
     balances: Arc<Mutex<BTreeMap<String, i64>>>,
@@ -97,7 +100,7 @@ impl Workload {
                     .map(|number| format!("vault{number}"))
                     .collect();
                 let audit = Call::new("auditor", "total", format!(r#"{{"objects":{vaults:?}}}"#));
-                let total = audit.send(&gateway).await.value;
+                let total = audit.send(&gateway, &self.may_refuse).await.value;
                 return assert_eq!(
                     total,
                     Some(0),
@@ -118,8 +121,12 @@ impl Workload {
             method,
             format!(r#"{{"to":"{to}","amount":{amount}{more}}}"#),
         );
-        let result = call.send(&gateway).await;
+        let result = call.send(&gateway, &self.may_refuse).await;
         let moved = result.value.unwrap();
+        assert!(
+            moved == amount || self.may_refuse.load(Ordering::Relaxed),
+            "a nested call was refused: {call:?}"
+        );
         self.expect_change(from, -moved);
         self.expect_change(to, moved);
         self.answered.lock().push((call, result));
@@ -131,10 +138,12 @@ impl Workload {
             .registers
             .invoke(gateway.machine as u32, &object, action);
         let Action::Add(amount) = action else {
-            return pending.end(Outcome::Done(Call::read(&object).send(gateway).await));
+            return pending.end(Outcome::Done(
+                Call::read(&object).send(gateway, &self.may_refuse).await,
+            ));
         };
         let call = Call::new(&object, "add", format!(r#"{{"amount":{amount}}}"#));
-        let result = call.send(gateway).await;
+        let result = call.send(gateway, &self.may_refuse).await;
         pending.end(Outcome::Done(result));
         self.expect_change(object, amount);
         self.answered.lock().push((call, result));
@@ -153,7 +162,7 @@ impl Workload {
         let answered = self.answered.lock().clone();
         for (call, first) in answered.into_iter().filter(|_| random_bool(0.1)) {
             assert_eq!(
-                call.send(&gateway).await,
+                call.send(&gateway, &self.may_refuse).await,
                 first,
                 "a retry has another result: {call:?}"
             );
@@ -166,7 +175,11 @@ impl Workload {
             for object in expected.keys() {
                 found.insert(
                     object.clone(),
-                    Call::read(object).send(&gateway).await.value.unwrap(),
+                    Call::read(object)
+                        .send(&gateway, &self.may_refuse)
+                        .await
+                        .value
+                        .unwrap(),
                 );
             }
             if found == expected || Instant::now() > deadline {
@@ -192,7 +205,7 @@ impl Call {
     }
 
     /// Sends the call until it has a result. An error that does not ask for a retry fails the run.
-    async fn send(&self, gateway: &Gateway) -> Seen {
+    async fn send(&self, gateway: &Gateway, may_refuse: &AtomicBool) -> Seen {
         let (class, object) = (guest::class(), ObjectId::parse(&self.object).unwrap());
         let is_read = self.method == "get";
         let request = |catalog: &CatalogView| ClusterRequest {
@@ -234,7 +247,11 @@ impl Call {
                         version: invoked.version,
                     };
                 }
-                Err(problem) if asks_for_retry(problem.kind()) => {
+                Err(problem)
+                    if asks_for_retry(problem.kind())
+                        || (problem.kind() == Code::DiskFull
+                            && may_refuse.load(Ordering::Relaxed)) =>
+                {
                     tracing::info!(code = ?problem.kind(), %problem, "retrying {self:?}");
                 }
                 other => panic!("{self:?} has failed: {other:?}"),
@@ -245,9 +262,9 @@ impl Call {
 }
 
 fn asks_for_retry(code: Code) -> bool {
-    use Code::{CallTimeout, Deadline, DiskFull, NoQuorum, NotLeader, Overloaded, Unavailable};
+    use Code::{CallTimeout, Deadline, NoQuorum, NotLeader, Overloaded, Unavailable};
     matches!(
         code,
-        Unavailable | NotLeader | NoQuorum | Deadline | CallTimeout | DiskFull | Overloaded
+        Unavailable | NotLeader | NoQuorum | Deadline | CallTimeout | Overloaded
     )
 }

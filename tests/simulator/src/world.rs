@@ -115,7 +115,7 @@ impl World {
                 sleep_until(clock::instant(end)).await;
             };
             machine.disk.mount(|| {
-                clock::follow_runtime(machine.clock_ahead_ms, || process.block_on(slice))
+                clock::follow_runtime(machine.clock_ahead_ms, || process.block_on(slice));
             });
         }
         clock::set(end);

@@ -19,9 +19,9 @@ fn simulate(arguments: &[&str]) -> BTreeSet<String> {
 
 #[test]
 fn clusters_keep_their_promises_and_a_seed_repeats_its_trace() {
-    let first = simulate(&["--runs=300"]);
+    let first = simulate(&["--runs=200"]);
     let again = simulate(&["--runs=20"]);
-    assert_eq!((first.len(), again.len()), (300, 20));
+    assert_eq!((first.len(), again.len()), (200, 20));
     assert_eq!(&again - &first, BTreeSet::new());
 }
 

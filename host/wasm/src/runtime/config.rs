@@ -40,12 +40,7 @@ impl RuntimeConfig {
             memory,
             data_dir: data_dir.into(),
             compiler,
-            // A slot reserves 8 GiB of addresses, and the hosts of a simulation share one address space.
-            turns_max: if oprc_system::is_simulated() {
-                48
-            } else {
-                2_048
-            },
+            turns_max: 2_048,
             components_max: 512,
             code_bytes_max: memory.code_bytes(),
             allow_team_async: false,

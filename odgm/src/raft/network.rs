@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::append_flow_control::HostWindow;
-use super::config::{heartbeat_timeout, lease, quorum_timeout};
+use super::config::{heartbeat_timeout, lease};
 use super::health_reports::Candidacy;
 use super::peer_states::PeerStates;
 use super::quorum_contact::QuorumContact;
@@ -206,20 +206,11 @@ impl Peer {
     fn is_unanswered(&self) -> bool {
         let (rpc, node) = (&self.network.rpc, self.to.node);
         let silence = rpc.client().heartbeats().silence(node, Instant::now());
-        let is_unconfirmed_for = |limit| {
-            let since_ack = self
-                .network
-                .quorum_contact
-                .get()
-                .and_then(QuorumContact::since_last_ack);
-            since_ack.is_none_or(|elapsed| elapsed > limit)
-        };
-        if (quorum_timeout()..Duration::MAX).contains(&silence) {
-            return is_unconfirmed_for(quorum_timeout());
-        }
         // The margin covers the variation of round trips.
-        rpc.health().round_trip(node) > Some(heartbeat_timeout() * 9 / 10)
-            && is_unconfirmed_for(lease())
+        let is_late = || rpc.health().round_trip(node) > Some(heartbeat_timeout() * 9 / 10);
+        let since_ack = || self.network.quorum_contact.get()?.since_last_ack();
+        ((lease()..Duration::MAX).contains(&silence) || is_late())
+            && since_ack().is_none_or(|elapsed| elapsed > lease())
     }
 
     fn unreachable(&self, reason: impl Display) -> Unreachable<TypeConfig> {

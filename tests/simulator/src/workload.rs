@@ -262,9 +262,9 @@ impl Call {
 }
 
 fn asks_for_retry(code: Code) -> bool {
-    use Code::{CallTimeout, Deadline, NoQuorum, NotLeader, Overloaded, Unavailable};
+    use Code::{CallTimeout, Deadline, NoQuorum, NotLeader, Overloaded, StaleClass, Unavailable};
     matches!(
         code,
-        Unavailable | NotLeader | NoQuorum | Deadline | CallTimeout | Overloaded
+        Unavailable | NotLeader | NoQuorum | Deadline | CallTimeout | Overloaded | StaleClass
     )
 }

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 use std::io;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use oprc_types::error::{Code, Execution};
@@ -22,13 +23,19 @@ use crate::testing::{copy_dir, fields, id, pairs};
 
 /// Opens a host with a log for each partition.
 async fn open(dir: &std::path::Path, checkpoint_entries: u64) -> Arc<Odgm> {
-    Odgm::open(OdgmConfig {
+    let config = OdgmConfig {
         checkpoint_entries,
         logs: 16,
         ..OdgmConfig::new(dir)
-    })
-    .await
-    .unwrap()
+    };
+    // The aborted tasks of an earlier host keep the directory locked until the runtime has dropped them.
+    for _ in 0..1_000 {
+        match Odgm::open(config.clone()).await {
+            Err(OdgmError::Locked { .. }) => tokio::time::sleep(Duration::from_millis(10)).await,
+            opened => return opened.unwrap(),
+        }
+    }
+    panic!("the data directory stays locked");
 }
 
 fn set(partition: &Partition, object: &str, base: Tag, value: u64) -> Commit {

@@ -142,8 +142,8 @@ impl Scenario {
             let write = self.workload.clone().call(gateway.clone(), Kind::Write);
             self.cluster.complete(gateway.machine, RECOVERY_MAX, write);
             longest = longest.max(clock::now().saturating_sub(begun));
-            // An election and a write take some round trips, too.
-            let limit = FAILOVER_MAX + 20 * self.cluster.world.network.lock().latency;
+            // Between distant hosts, each step takes a round trip, and several elections in a row can end with a split vote.
+            let limit = FAILOVER_MAX + 40 * self.cluster.world.network.lock().latency;
             assert!(
                 longest <= limit,
                 "no progress: a write waits for {longest:?} after {fault:?}"

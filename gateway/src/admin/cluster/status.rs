@@ -284,6 +284,10 @@ fn partition_documents(
 fn exceeded_quotas(reported: &Reports) -> Vec<String> {
     let mut warnings = Vec::new();
     for (node, status) in reported {
+        // On a full disk every quota is 0. The warning of the host names the cause, which need not be any class.
+        if status.health.has(ConditionKind::DiskFull) {
+            continue;
+        }
         for reached in &status.reached_limits {
             warnings.push(format!("on host {node}, {reached}"));
         }

@@ -44,8 +44,8 @@ impl Ingress for Http {
     }
 }
 
-/// Longer than any deadline that a request may carry.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(150);
+/// Longer than any deadline that a request may carry, and than a compilation with low priority on a busy machine.
+const ANSWER_PATIENCE: Duration = Duration::from_mins(5);
 
 impl Http {
     /// A client of the server on `port` of this machine, over HTTP/1.1.

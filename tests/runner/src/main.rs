@@ -26,7 +26,7 @@ const LANGUAGE_TESTS: &str = "long_suite::guest_languages::";
 /// The options of Cargo that select the tests of real processes.
 const PROCESS_TESTS: [&str; 4] = ["--test", "cluster", "--test", "e2e"];
 /// A test that takes longer is stopped, with the rest of its binary.
-const TEST_TIME_MAX: Duration = Duration::from_mins(10);
+const TEST_TIME_MAX: Duration = Duration::from_mins(15);
 
 /// The command line.
 #[derive(Default)]

@@ -66,7 +66,7 @@ pub fn disk_usage(dir: &Path) -> Option<DiskUsage> {
     })
 }
 
-/// The time since the machine booted, including suspends. Nobody can set this clock.
+/// The time since the machine booted, including suspends. This clock is monotonic.
 pub fn uptime() -> Duration {
     match SIMULATION.get() {
         Some(simulation) => simulation.uptime(),

@@ -25,7 +25,7 @@ use crate::index::records::ClassIndexes;
 const CACHE_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Approximate memory of a cached object, besides its id and its record.
 const OBJECT_OVERHEAD_BYTES: usize = 256;
-/// Capacity of each map in [`CachedRecords`]. A full map is cleared. Few partitions have so many classes.
+/// Capacity of each map in [`CachedRecords`]. A full map is cleared. Most partitions have fewer classes than this.
 const CACHED_RECORDS_MAX: usize = 512;
 
 /// The next [`CachedState::number`].

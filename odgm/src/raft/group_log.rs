@@ -86,7 +86,7 @@ impl GroupLog {
     }
 
     /// Whether the log ends before that of a destroyed replica. Such a replica must begin no election: the members in its
-    /// log may be those of long ago, of which it alone is a majority.
+    /// log may be outdated, and name it as the only voter.
     pub(super) fn is_behind_tombstone(&self) -> bool {
         self.last_destroyed
             .is_some_and(|last| self.memory.lock().last < Some(log_codec::log_id(last)))

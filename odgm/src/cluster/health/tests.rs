@@ -1,4 +1,4 @@
-//! Three hosts, of which the leader becomes unhealthy.
+//! The leader of three hosts becomes unhealthy.
 
 #![allow(clippy::unwrap_used)]
 

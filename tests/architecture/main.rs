@@ -22,9 +22,9 @@ fn assert_none(found: &[String]) {
 #[test]
 fn files_import_in_one_direction() {
     let crates = [
-        "types",
-        "telemetry",
-        "mesh",
+        "crates/types",
+        "crates/telemetry",
+        "crates/mesh",
         "odgm",
         "host",
         "gateway",

@@ -50,23 +50,18 @@ fn paths_in_pages_for_contributors_exist() {
 
 /// The first words of code spans that begin with a top-level folder. Patterns such as `sdk/*/README.md` are left out.
 fn repository_paths(text: &str) -> Vec<String> {
-    const FOLDERS: [&str; 17] = [
+    const FOLDERS: [&str; 12] = [
         "cli",
         "crates",
         "docs",
-        "examples",
         "gateway",
         "guest-examples",
         "host",
-        "mesh",
         "odgm",
         "packaging",
         "scripts",
         "sdk",
-        "telemetry",
         "tests",
-        "tls",
-        "types",
         "wit",
     ];
     let is_path = |word: &&str| {

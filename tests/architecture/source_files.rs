@@ -91,8 +91,8 @@ fn number_of_fuzz_targets_is_documented() {
 
 /// Whether a file belongs to a crate of the workspace. Guests are projects of their own.
 pub(crate) fn is_in_workspace(path: &Path) -> bool {
-    let elsewhere = ["examples", "guest-examples", "cli/templates", "fuzz", "sdk"]
-        .map(|folder| root().join(folder));
+    let elsewhere =
+        ["guest-examples", "cli/templates", "fuzz", "sdk"].map(|folder| root().join(folder));
     !elsewhere.iter().any(|folder| path.starts_with(folder))
         && !path.to_string_lossy().contains("/tests/guests/")
 }

@@ -266,7 +266,7 @@ fn locked_target() -> (PathBuf, File) {
 pub fn copy_target(to: &Path) {
     account();
     // it has the dependencies of the SDK
-    built("examples/shop/stock");
+    built("guest-examples/shop/stock");
     let (target, _lock) = locked_target();
     fs::create_dir_all(to).expect("the copy's folder can be created");
     let parts = [".rustc_info.json", "release", "wasm32-wasip2"].map(|part| target.join(part));

@@ -1,4 +1,4 @@
-//! The commands in README.md, in the guide and in `examples` work as printed.
+//! The commands in README.md, in the guide and in `guest-examples` work as printed.
 //!
 //! Each page is one session of bash in a copy of the repository; [`oprc_tests::page_steps`] says which commands it has.
 //!
@@ -14,14 +14,7 @@ use oprc_tests::page_steps::{Step, steps};
 use oprc_tests::{copy, free_port, guests, oprc, root, skip_without};
 
 /// What the commands need of the repository.
-const COPIED: [&str; 6] = [
-    "Makefile",
-    "examples",
-    "guest-examples",
-    "scripts",
-    "sdk",
-    "wit",
-];
+const COPIED: [&str; 5] = ["Makefile", "guest-examples", "scripts", "sdk", "wit"];
 /// A session ends after this time, whatever it is doing. The test runner would stop all tests a minute later.
 const SESSION_SECONDS_MAX: &str = "540";
 
@@ -42,7 +35,7 @@ fn secure_cluster_works_as_printed() {
 
 #[test]
 fn shop_works_as_printed() {
-    check_page("examples/shop/README.md", Network::Isolated);
+    check_page("guest-examples/shop/README.md", Network::Isolated);
 }
 
 /// The network of a session.
@@ -120,7 +113,7 @@ impl Session {
         for project in [
             "guest-examples/counter",
             "guest-examples/account",
-            "examples/shop",
+            "guest-examples/shop",
         ] {
             std::os::unix::fs::symlink(&target, repository.join(project).join("target")).unwrap();
         }

@@ -22,12 +22,12 @@ fn typescript_page_works_as_printed() {
 
 #[test]
 fn assistant_page_works_as_printed() {
-    check_typescript_page("examples/assistant/README.md");
+    check_typescript_page("guest-examples/assistant/README.md");
 }
 
 #[test]
 fn chat_page_works_as_printed() {
-    check_typescript_page("examples/chat/README.md");
+    check_typescript_page("guest-examples/chat/README.md");
 }
 
 #[test]
@@ -37,12 +37,12 @@ fn python_page_works_as_printed() {
 
 #[test]
 fn sensors_page_works_as_printed() {
-    check_python_page("examples/sensors/README.md");
+    check_python_page("guest-examples/sensors/README.md");
 }
 
 #[test]
 fn order_page_works_as_printed() {
-    check_python_page("examples/order/README.md");
+    check_python_page("guest-examples/checkout/README.md");
 }
 
 #[test]

@@ -57,10 +57,10 @@ pub(crate) enum Failure {
     /// A host has stopped, and recovers from a storage fault by its next start.
     #[error("the host must start again: {0}")]
     Restart(&'static str),
-    /// `oprc verify` has found replicas that differ, or could not compare all of them.
+    /// `oprc cluster verify` has found replicas that differ, or could not compare all of them.
     #[error("{0}")]
     Verification(String),
-    /// `oprc doctor` or `oprc upgrade check` has found errors.
+    /// `oprc cluster doctor` or `oprc cluster check-upgrade` has found errors.
     #[error("{0}")]
     Unhealthy(String),
     /// A file of a backup is missing, or its content has changed.

@@ -15,7 +15,7 @@ pub(crate) const VARIABLE: &str = "ZENOH_RUNTIME";
 const THREADS_MIN: usize = 4;
 /// Receiving takes less than a quarter of the processor time of a busy process.
 const PROCESSORS_PER_THREAD: usize = 4;
-/// Closing a congested link blocks one thread of `tx` for each congested priority, for up to 5 s: see `docs/design/upstream.md`.
+/// Closing a congested link blocks one thread of `tx` for each congested priority, for up to 5 s: see `docs/internals/upstream.md`.
 /// Log entries and calls can both be congested, so two such links leave one thread for all others.
 const SEND_THREADS: usize = 5;
 

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus (`rule_files`). docs/guide/observability.md explains the metrics. Adjust the thresholds to your
+# Alert rules for Prometheus (`rule_files`). docs/operate/observability.md explains the metrics. Adjust the thresholds to your
 # disks and load.
 groups:
   - name: oprc
@@ -24,7 +24,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} partitions accept no writes, because most of their hosts are unreachable or unhealthy"
-          description: "`oprc status` shows the lost hosts. Start them again, or see docs/guide/emergencies.md."
+          description: "`oprc status` shows the lost hosts. Start them again, or see docs/operate/emergencies.md."
 
       # A host that restarts within this time causes no alert.
       - alert: OprcNoSpareHost
@@ -50,7 +50,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is unhealthy: {{ $labels.condition }}"
-          description: "It leads only where no healthier host can. `oprc doctor` names the remedy."
+          description: "It leads only where no healthier host can. `oprc cluster doctor` names the remedy."
 
       - alert: OprcUnavailable
         expr: sum(rate(oprc_gateway_calls_total{outcome=~"unavailable|no-quorum"}[5m])) / sum(rate(oprc_gateway_calls_total[5m])) > 0.01
@@ -165,7 +165,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Messages on {{ $labels.instance }} became dead letters"
-          description: "`oprc dead-letters ls CLASS` lists them with their last errors."
+          description: "`oprc call dead-letters ls CLASS` lists them with their last errors."
 
       - alert: OprcTurnNotFinished
         expr: max by (instance) (oprc_odgm_object_locks_oldest_seconds) > 120
@@ -173,7 +173,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A turn on {{ $labels.instance }} has held its object for more than two minutes"
-          description: "Later calls of the object wait or fail. `oprc locks ls CLASS` shows why the turn is not finished."
+          description: "Later calls of the object wait or fail. `oprc call locks ls CLASS` shows why the turn is not finished."
 
 
       - alert: OprcTlsNotReloaded

@@ -27,7 +27,7 @@ fn relative_links_and_anchors_resolve() {
 #[test]
 fn paths_in_pages_for_contributors_exist() {
     let root = oprc_tests::root();
-    let places = ["docs/ARCHITECTURE.md", "docs/design", "CONTRIBUTING.md"];
+    let places = ["docs/ARCHITECTURE.md", "docs/internals", "CONTRIBUTING.md"];
     let mut pages = with_extension("md");
     pages.retain(|page| {
         places

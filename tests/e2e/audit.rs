@@ -143,7 +143,7 @@ async fn operations_are_recorded_with_their_initiators(kind: Kind) {
     check_log_after_crash(&server, &root, &log).await;
 }
 
-/// `oprc audit` exports and filters the records.
+/// `oprc cluster audit` exports and filters the records.
 async fn check_command(server: &Server, administrator: &Http, operator: &str, log: &[Value]) {
     let env = [("OPRC_KEY", token(administrator))];
     let exported = server

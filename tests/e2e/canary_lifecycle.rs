@@ -141,8 +141,8 @@ async fn cli_commands(server: Server) {
     for part in [
         "conflict",
         "version 2 serves 10%",
-        "oprc promote",
-        "oprc rollback",
+        "oprc class promote",
+        "oprc class rollback",
     ] {
         assert!(complaint.contains(part), "{part} in {complaint}");
     }

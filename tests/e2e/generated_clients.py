@@ -1,4 +1,4 @@
-"""Calls a server through the clients that `oprc client` generated for the guests `types` and `counter`.
+"""Calls a server through the clients that `oprc class client` generated for the guests `types` and `counter`.
 
 The arguments are the server's URL and the names of the two client classes.
 """

@@ -1,4 +1,4 @@
-//! `oprc client`: the generated client of a deployed class calls its methods, with values of every type.
+//! `oprc class client`: the generated client of a deployed class calls its methods, with values of every type.
 
 use oprc_tests::{Class, Kind, Server, guests, run};
 

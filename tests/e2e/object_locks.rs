@@ -55,7 +55,7 @@ fn call_and_linger(
         .header("x-request-timeout-ms", 100_000)
 }
 
-/// The durable turns of a class, as `oprc locks ls` lists them.
+/// The durable turns of a class, as `oprc call locks ls` lists them.
 pub(crate) async fn held(server: &Server, class: &Class) -> Vec<Value> {
     let page = server
         .cli(&["locks", "ls", &class.name, "--output", "json"])
@@ -250,7 +250,10 @@ async fn stuck_turn_is_held_until_newer_code_finishes_it(server: Server) {
     let reply = a.invoke("add", json!({ "by": 1 })).await;
     let rejected = reply.problem(Code::Unavailable);
     assert!(
-        rejected["detail"].as_str().unwrap().contains("oprc locks"),
+        rejected["detail"]
+            .as_str()
+            .unwrap()
+            .contains("oprc call locks"),
         "{rejected}"
     );
     assert_eq!(

@@ -1,4 +1,4 @@
-//! `oprc upgrade check` says whether a server can be upgraded.
+//! `oprc cluster check-upgrade` says whether a server can be upgraded.
 
 use oprc_tests::{Kind, Server, both, eventually};
 

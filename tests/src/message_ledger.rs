@@ -155,7 +155,7 @@ impl Ledger {
         .await;
     }
 
-    /// Accepts that the cluster has a new id since `oprc recover`.
+    /// Accepts that the cluster has a new id since `oprc cluster recover`.
     pub async fn accept_recovered_cluster(&mut self) {
         self.cluster = cluster(&self.class).await;
     }

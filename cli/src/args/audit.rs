@@ -1,4 +1,4 @@
-//! `oprc audit`.
+//! `oprc cluster audit`.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use oprc_types::id::ClassName;
 use super::client::ClientArgs;
 use crate::duration;
 
-/// `oprc audit`.
+/// `oprc cluster audit`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  oprc audit --since 7d --class Order\n  oprc audit --after 1200 --output json >> audit.jsonl"
+    after_help = "Examples:\n  oprc cluster audit --since 7d --class Order\n  oprc cluster audit --after 1200 --output json >> audit.jsonl"
 )]
 pub(crate) struct AuditArgs {
     /// Only operations that concern this class

@@ -133,7 +133,7 @@ pub(crate) struct RestoreObjectsArgs {
     pub(crate) client: ClientArgs,
 }
 
-/// `oprc rewind`.
+/// `oprc backup rewind`.
 #[derive(Debug, Args)]
 pub(crate) struct RewindArgs {
     /// An object, or a class for all its objects

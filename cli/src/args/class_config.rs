@@ -1,14 +1,14 @@
-//! Flags of `oprc config` and `oprc secret`.
+//! Flags of `oprc class config` and `oprc class secret`.
 
 use clap::{Args, ValueEnum};
 use oprc_types::id::ClassName;
 
 use super::client::{ClientArgs, Secret};
 
-/// `oprc config`.
+/// `oprc class config`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  oprc config set Shop CURRENCY=EUR TERMS=@terms.txt\n  oprc config ls Shop\n  oprc config rm Shop TERMS"
+    after_help = "Examples:\n  oprc class config set Shop CURRENCY=EUR TERMS=@terms.txt\n  oprc class config ls Shop\n  oprc class config rm Shop TERMS"
 )]
 pub(crate) struct ConfigArgs {
     /// What to do
@@ -24,11 +24,11 @@ pub(crate) struct ConfigArgs {
     pub(crate) client: ClientArgs,
 }
 
-/// `oprc secret`.
+/// `oprc class secret`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  oprc secret set Shop API_KEY             # asks for the value\n  \
-    oprc secret set Shop API_KEY < api-key\n  oprc secret ls Shop"
+    after_help = "Examples:\n  oprc class secret set Shop API_KEY             # asks for the value\n  \
+    oprc class secret set Shop API_KEY < api-key\n  oprc class secret ls Shop"
 )]
 pub(crate) struct SecretArgs {
     /// What to do
@@ -45,7 +45,7 @@ pub(crate) struct SecretArgs {
     pub(crate) client: ClientArgs,
 }
 
-/// Actions of `oprc config` and `oprc secret`.
+/// Actions of `oprc class config` and `oprc class secret`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ConfigAction {
     /// Add or replace

@@ -1,4 +1,4 @@
-//! Flags of `oprc client`.
+//! Flags of `oprc class client`.
 
 use std::path::PathBuf;
 
@@ -7,9 +7,11 @@ use oprc_types::id::ClassName;
 
 use super::client::ClientArgs;
 
-/// `oprc client`.
+/// `oprc class client`.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  oprc client Counter --lang python --out counter_client.py")]
+#[command(
+    after_help = "Example:\n  oprc class client Counter --lang python --out counter_client.py"
+)]
 pub(crate) struct ClientCodeArgs {
     /// The class
     #[arg(value_name = "CLASS")]

@@ -1,4 +1,4 @@
-//! Flags about clusters: how a host joins one, `oprc verify` and `oprc node`.
+//! Flags about clusters: how a host joins one, `oprc cluster verify` and `oprc node`.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ pub(crate) struct ClusterArgs {
     pub(crate) verify_interval: Duration,
 }
 
-/// `oprc verify`.
+/// `oprc cluster verify`.
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
     /// Wait up to this time for the results; large partitions take longer

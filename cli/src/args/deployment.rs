@@ -26,7 +26,7 @@ pub(crate) struct ClassArgs {
     oprc deploy counter.wasm --class Counter\n  oprc deploy oci://ghcr.io/acme/counter:1.2\n  \
     oprc deploy --manifest counter/oprc.toml\n  \
     oprc deploy --dry-run                      # shows what would change\n  \
-    oprc deploy --canary 10                    # for 10% of the objects, until oprc promote or oprc rollback"
+    oprc deploy --canary 10                    # for 10% of the objects, until oprc class promote or oprc class rollback"
 )]
 pub(crate) struct DeployArgs {
     /// The component: a file, `https://HOST/PATH.wasm` or `oci://HOST/REPOSITORY:TAG` [default: the one that the
@@ -75,9 +75,9 @@ impl DeployArgs {
     }
 }
 
-/// `oprc promote`.
+/// `oprc class promote`.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  oprc promote Counter")]
+#[command(after_help = "Example:\n  oprc class promote Counter")]
 pub(crate) struct PromoteArgs {
     /// The class
     #[arg(value_name = "CLASS")]
@@ -86,14 +86,16 @@ pub(crate) struct PromoteArgs {
     pub(crate) client: ClientArgs,
 }
 
-/// `oprc rollback`.
+/// `oprc class rollback`.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  oprc rollback Counter\n  oprc rollback Counter --to 3")]
+#[command(
+    after_help = "Examples:\n  oprc class rollback Counter\n  oprc class rollback Counter --to 3"
+)]
 pub(crate) struct RollbackArgs {
     /// The class
     #[arg(value_name = "CLASS")]
     pub(crate) class: ClassName,
-    /// Version to restore, as `oprc versions` lists it
+    /// Version to restore, as `oprc class versions` lists it
     ///
     /// The default is the version before the current one. While the class has a canary, the default is the
     /// current version, which ends the canary.

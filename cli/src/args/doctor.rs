@@ -7,10 +7,10 @@ use clap::Args;
 
 use super::client::ClientArgs;
 
-/// `oprc doctor`.
+/// `oprc cluster doctor`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  oprc doctor --data-dir /var/lib/oprc\n  oprc doctor --config /etc/oprc/oprc.toml -- host"
+    after_help = "Examples:\n  oprc cluster doctor --data-dir /var/lib/oprc\n  oprc cluster doctor --config /etc/oprc/oprc.toml -- host"
 )]
 pub(crate) struct DoctorArgs {
     /// Data directory to check [default: that of the server command or of `oprc up`, if it exists]

@@ -70,6 +70,6 @@ fn commands_of_the_guide_are_valid() {
 
 #[test]
 fn unknown_flag_is_found() {
-    assert!(parse("oprc node drain HOST  # comment").is_ok());
-    assert!(parse("oprc node drain HOST --fast").is_err());
+    assert!(parse("oprc cluster drain HOST  # comment").is_ok());
+    assert!(parse("oprc cluster drain HOST --fast").is_err());
 }

@@ -35,7 +35,7 @@ pub(crate) struct InvokeArgs {
     /// Deadline of the call, such as 5s or 500ms
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub(crate) timeout: Option<Duration>,
-    /// Return at once and print the id of the call, for `oprc invocation`. The call of a workflow always does
+    /// Return at once and print the id of the call, for `oprc call show`. The call of a workflow always does
     #[arg(long = "async", conflicts_with = "consistency")]
     pub(crate) asynchronous: bool,
     /// Consistency of a read-only method's reads [default: that of the gateway]
@@ -45,7 +45,7 @@ pub(crate) struct InvokeArgs {
     pub(crate) client: ClientArgs,
 }
 
-/// `oprc invocation`.
+/// `oprc call show`.
 #[derive(Debug, Args)]
 #[command(allow_missing_positional = true)]
 pub(crate) struct InvocationArgs {
@@ -62,7 +62,7 @@ pub(crate) struct InvocationArgs {
     pub(crate) client: ClientArgs,
 }
 
-/// Actions of `oprc invocation`.
+/// Actions of `oprc call show`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum InvocationAction {
     /// Let the call fail, unless it has finished, so that those behind it can run. A workflow compensates, and decides its outcome itself

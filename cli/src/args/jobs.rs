@@ -1,11 +1,11 @@
-//! `oprc tasks` and `oprc workflows`.
+//! `oprc call tasks` and `oprc call workflows`.
 
 use clap::{Args, ValueEnum};
 
 use super::client::ClientArgs;
 use crate::object_address::Address;
 
-/// `oprc tasks`.
+/// `oprc call tasks`.
 #[derive(Debug, Args)]
 pub(crate) struct TasksArgs {
     /// What to do
@@ -21,7 +21,7 @@ pub(crate) struct TasksArgs {
     pub(crate) client: ClientArgs,
 }
 
-/// Actions of `oprc tasks`.
+/// Actions of `oprc call tasks`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum TaskAction {
     /// List the unfinished tasks
@@ -30,7 +30,7 @@ pub(crate) enum TaskAction {
     Cancel,
 }
 
-/// `oprc workflows`.
+/// `oprc call workflows`.
 #[derive(Debug, Args)]
 pub(crate) struct WorkflowsArgs {
     /// What to do
@@ -49,7 +49,7 @@ pub(crate) struct WorkflowsArgs {
     pub(crate) client: ClientArgs,
 }
 
-/// Actions of `oprc workflows`.
+/// Actions of `oprc call workflows`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum WorkflowAction {
     /// List the unfinished workflows

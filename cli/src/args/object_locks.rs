@@ -1,14 +1,14 @@
-//! `oprc locks`.
+//! `oprc call locks`.
 
 use clap::{Args, ValueEnum};
 
 use super::client::ClientArgs;
 use crate::object_address::Address;
 
-/// `oprc locks`.
+/// `oprc call locks`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  oprc locks ls Account\n  oprc locks show Account/alice\n  oprc locks retry Account/alice --latest"
+    after_help = "Examples:\n  oprc call locks ls Account\n  oprc call locks show Account/alice\n  oprc call locks retry Account/alice --latest"
 )]
 pub(crate) struct LocksArgs {
     /// What to do
@@ -27,7 +27,7 @@ pub(crate) struct LocksArgs {
     pub(crate) client: ClientArgs,
 }
 
-/// Actions of `oprc locks`.
+/// Actions of `oprc call locks`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LockAction {
     /// List the locked objects of a class

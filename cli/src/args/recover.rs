@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-/// `oprc recover`.
+/// `oprc cluster recover`.
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
     /// Data directory of the host that continues; the host must not run

@@ -130,7 +130,7 @@ pub(crate) struct StoreArgs {
     /// Logs that the partitions of the shared grid use at first; takes effect when the cluster is created
     ///
     /// One log commits the calls of all its partitions together. Hosts add logs unless --split-logs is false, and so
-    /// does `oprc partition split`.
+    /// does `oprc cluster split`.
     #[arg(
         long,
         env = "OPRC_LOGS",

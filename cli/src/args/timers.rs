@@ -1,11 +1,11 @@
-//! `oprc timers`.
+//! `oprc call timers`.
 
 use clap::{Args, ValueEnum};
 
 use super::client::ClientArgs;
 use crate::object_address::ObjectAddress;
 
-/// `oprc timers`.
+/// `oprc call timers`.
 #[derive(Debug, Args)]
 pub(crate) struct TimersArgs {
     /// What to do
@@ -21,7 +21,7 @@ pub(crate) struct TimersArgs {
     pub(crate) client: ClientArgs,
 }
 
-/// Actions of `oprc timers`.
+/// Actions of `oprc call timers`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum TimerAction {
     /// List the timers of an object

@@ -10,7 +10,7 @@ use crate::duration;
 
 /// `oprc upgrade`.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  oprc upgrade check --backups /var/backups/oprc")]
+#[command(after_help = "Example:\n  oprc cluster check-upgrade --backups /var/backups/oprc")]
 pub(crate) struct UpgradeArgs {
     /// What to do
     #[arg(value_name = "ACTION")]

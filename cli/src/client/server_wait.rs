@@ -1,4 +1,4 @@
-//! Waits for a server that was started just before the command, as in `oprc up & oprc classes`.
+//! Waits for a server that was started just before the command, as in `oprc up & oprc class ls`.
 
 use std::io;
 use std::time::{Duration, Instant};

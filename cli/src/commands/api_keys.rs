@@ -211,7 +211,7 @@ async fn revoke(args: RevokeKeyArgs) -> Result<(), Failure> {
     if args.remove_classes && deployable.is_none() {
         return Err(Failure::Usage(format!(
             "{name} is NOT revoked: it can deploy all classes, so --remove-classes would stop all of them; \
-             repeat without the flag, and see `oprc audit --by key:{name}`"
+             repeat without the flag, and see `oprc cluster audit --by key:{name}`"
         )));
     }
     // first, so that the key cannot deploy the classes again
@@ -252,7 +252,7 @@ async fn revoke(args: RevokeKeyArgs) -> Result<(), Failure> {
         }
         Some(patterns) if patterns.patterns.is_empty() => {}
         _ => message::print(&format!(
-            "code that this key has deployed still runs: `oprc audit --by key:{name}` shows it; `oprc class read-only CLASS on` and `oprc rm CLASS` stop it"
+            "code that this key has deployed still runs: `oprc cluster audit --by key:{name}` shows it; `oprc class read-only CLASS on` and `oprc rm CLASS` stop it"
         )),
     }
     match args.client.output {

@@ -1,4 +1,4 @@
-//! `oprc invocation`: shows the state and the result of an asynchronous call, or cancels it.
+//! `oprc call show`: shows the state and the result of an asynchronous call, or cancels it.
 
 use std::time::{Duration, Instant};
 
@@ -58,7 +58,7 @@ pub(crate) async fn run(args: InvocationArgs) -> Result<(), Failure> {
         if invocation.workflow.is_some() {
             message::print("note: the workflow is cancelled; it runs on while it compensates");
         } else if invocation.state == "failed" && invocation.attempts.is_some() {
-            message::print("note: it remains a dead letter; see `oprc dead-letters`");
+            message::print("note: it remains a dead letter; see `oprc call dead-letters`");
         }
         return output::line(invocation.state);
     }
@@ -87,7 +87,9 @@ fn show(format: Format, response: &Response, invocation: &Invocation<'_>) -> Res
         Format::Table => {
             output::line(invocation.state)?;
             if let Some(id) = &invocation.workflow {
-                message::print(&format!("its steps: oprc workflows show CLASS/ID {id}"));
+                message::print(&format!(
+                    "its steps: oprc call workflows show CLASS/ID {id}"
+                ));
             }
             if let Some(result) = invocation.result {
                 output::json_text(result.get().as_bytes())?;

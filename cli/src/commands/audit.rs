@@ -1,4 +1,4 @@
-//! `oprc audit`: prints the audit log, one record per line, the oldest first.
+//! `oprc cluster audit`: prints the audit log, one record per line, the oldest first.
 
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -1,4 +1,4 @@
-//! `oprc config` and `oprc secret`: change and list what the code of a class reads as its configuration.
+//! `oprc class config` and `oprc class secret`: change and list what the code of a class reads as its configuration.
 
 use std::io::{self, IsTerminal as _, Read as _};
 
@@ -35,7 +35,7 @@ struct SecretInfo {
     key_id: String,
 }
 
-/// `oprc config`.
+/// `oprc class config`.
 pub(crate) async fn config(args: ConfigArgs) -> Result<(), Failure> {
     let path = ["classes", args.class.as_str(), "config"];
     match args.action {
@@ -72,7 +72,7 @@ pub(crate) async fn config(args: ConfigArgs) -> Result<(), Failure> {
     }
 }
 
-/// `oprc secret`.
+/// `oprc class secret`.
 pub(crate) async fn secret(args: SecretArgs) -> Result<(), Failure> {
     let path = ["classes", args.class.as_str(), "secrets"];
     let name = args
@@ -185,7 +185,7 @@ fn read_secret(name: &ConfigName) -> Result<String, Failure> {
     let secret = without_entered_break(&secret);
     if secret.is_empty() {
         return Err(Failure::Usage(
-            "standard input is empty; `oprc secret rm` removes a secret".into(),
+            "standard input is empty; `oprc class secret rm` removes a secret".into(),
         ));
     }
     Ok(secret.to_owned())

@@ -1,4 +1,4 @@
-//! `oprc classes`, `oprc describe` and `oprc versions`.
+//! `oprc class ls`, `oprc class describe` and `oprc class versions`.
 
 use oprc_types::limits::{LIMIT_SETTINGS, MIB_U64};
 use serde::Deserialize;

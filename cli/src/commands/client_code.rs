@@ -1,4 +1,4 @@
-//! `oprc client`: generates a typed client for the callers of a class.
+//! `oprc class client`: generates a typed client for the callers of a class.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! `oprc dead-letters`: lists, retries or deletes messages that could not be delivered.
+//! `oprc call dead-letters`: lists, retries or deletes messages that could not be delivered.
 
 use std::collections::HashSet;
 

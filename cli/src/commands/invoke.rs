@@ -66,7 +66,7 @@ pub(crate) async fn run(args: InvokeArgs) -> Result<(), Failure> {
     let response = response.map_err(|failure| failure.of_object(args.address.object.as_ref()))?;
     if response.status == StatusCode::ACCEPTED {
         if !args.asynchronous && args.client.output == Format::Table {
-            message::print("started a workflow; for its result: oprc invocation --wait 1m ID");
+            message::print("started a workflow; for its result: oprc call show --wait 1m ID");
         }
         return async_invocation::show_id(&client, args.client.output, &response);
     }

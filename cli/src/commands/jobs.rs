@@ -1,4 +1,4 @@
-//! `oprc tasks` and `oprc workflows`: lists and cancels those that are unfinished, and shows the steps of a workflow.
+//! `oprc call tasks` and `oprc call workflows`: lists and cancels those that are unfinished, and shows the steps of a workflow.
 
 use oprc_gateway::{JobDocument, StepDocument, TimelineDocument};
 use reqwest::Method;
@@ -139,7 +139,8 @@ fn timeline(document: TimelineDocument) -> String {
         let rows = signals.map(|signal| [at(signal.sent_at_ms), signal.name, signal.payload]);
         parts.push(output::table(["sent", "kept signal", "payload"], rows));
     }
-    let retry = |id| format!("it is the dead letter {id}; `oprc dead-letters retry` continues it");
+    let retry =
+        |id| format!("it is the dead letter {id}; `oprc call dead-letters retry` continues it");
     parts.extend(job.dead_letter.map(retry));
     parts.join("\n\n")
 }

@@ -1,4 +1,4 @@
-//! `oprc locks`: shows, retries or releases turns that hold their objects because they called others.
+//! `oprc call locks`: shows, retries or releases turns that hold their objects because they called others.
 
 use oprc_types::id::ObjectId;
 use reqwest::Method;
@@ -116,7 +116,7 @@ pub(crate) async fn run(args: LocksArgs) -> Result<(), Failure> {
     match (args.action, &args.address.object) {
         (LockAction::Ls, None) => list(&client, &args).await,
         (LockAction::Ls, Some(_)) => Err(Failure::Usage(
-            "ls needs a class: use `oprc locks ls CLASS`".into(),
+            "ls needs a class: use `oprc call locks ls CLASS`".into(),
         )),
         (_, None) => Err(Failure::Usage(format!(
             "{} names a class; an object is CLASS/ID",

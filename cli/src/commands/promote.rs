@@ -1,4 +1,4 @@
-//! `oprc promote`: makes the canary the current version of a class.
+//! `oprc class promote`: makes the canary the current version of a class.
 
 use reqwest::Method;
 use serde::Deserialize;

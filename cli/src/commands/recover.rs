@@ -1,4 +1,4 @@
-//! `oprc recover`: continues a cluster with one host after a majority of the hosts was lost for good. It needs no server.
+//! `oprc cluster recover`: continues a cluster with one host after a majority of the hosts was lost for good. It needs no server.
 
 use oprc_odgm::{OdgmConfig, SurvivingHost};
 

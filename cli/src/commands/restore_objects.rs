@@ -1,4 +1,4 @@
-//! `oprc backup restore-objects` and `oprc rewind`: write objects of a backup into a running cluster, as a client would.
+//! `oprc backup restore-objects` and `oprc backup rewind`: write objects of a backup into a running cluster, as a client would.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oprc_odgm::ObjectPart;

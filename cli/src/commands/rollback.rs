@@ -1,4 +1,4 @@
-//! `oprc rollback`: deploys an earlier version of a class again, as a new version.
+//! `oprc class rollback`: deploys an earlier version of a class again, as a new version.
 
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;

@@ -287,7 +287,7 @@ fn problems_of_group(name: &str, partition: &str, group: &RaftGroup) -> Vec<Stri
         problems.push(format!(
             "{name} has different states on nodes {}, and no majority agrees, so nothing is rebuilt.\n\
              Choose the node whose state you trust. \
-             `oprc verify --partition {partition} --trust NODE` replaces the others by it",
+             `oprc cluster verify --partition {partition} --trust NODE` replaces the others by it",
             last.differing.join(", ")
         ));
     }

@@ -55,7 +55,7 @@ fn differing_replicas_are_named_with_what_to_do() {
         "{shared}"
     );
     assert!(
-        shared.contains("`oprc verify --partition default/0 --trust NODE`"),
+        shared.contains("`oprc cluster verify --partition default/0 --trust NODE`"),
         "{shared}"
     );
     let text = text(&serde_json::from_value(cluster(&[3])).unwrap());
@@ -66,7 +66,7 @@ fn differing_replicas_are_named_with_what_to_do() {
         "{text}"
     );
     assert!(
-        text.contains("`oprc verify --partition default/3 --trust NODE`"),
+        text.contains("`oprc cluster verify --partition default/3 --trust NODE`"),
         "{text}"
     );
 }

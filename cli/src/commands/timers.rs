@@ -1,4 +1,4 @@
-//! `oprc timers`: lists and cancels the timers of an object.
+//! `oprc call timers`: lists and cancels the timers of an object.
 
 use reqwest::Method;
 use serde::Deserialize;

@@ -1,4 +1,4 @@
-//! `oprc verify`: verifies that the replicas of each partition have the same state.
+//! `oprc cluster verify`: verifies that the replicas of each partition have the same state.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

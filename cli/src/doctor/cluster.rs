@@ -118,8 +118,9 @@ pub(super) fn host(node: &Node) -> Option<Finding> {
         }
         "alive" => None,
         "draining" => {
-            let remedy =
-                format!("oprc node remove {id} when it holds nothing, or oprc node undrain {id}");
+            let remedy = format!(
+                "oprc cluster remove {id} when it holds nothing, or oprc cluster undrain {id}"
+            );
             Some(Finding::warning(HOSTS, format!("host {id} is draining")).remedy(remedy))
         }
         "stopping" => {
@@ -131,15 +132,15 @@ pub(super) fn host(node: &Node) -> Option<Finding> {
         }
         "lost" | "down" if reason.contains("old copy") => {
             let remedy = format!(
-                "start it with its latest data directory. If that is lost, start it with an empty one. Then oprc node drain {id}, \
-                 and oprc node remove {id} when it holds nothing"
+                "start it with its latest data directory. If that is lost, start it with an empty one. Then oprc cluster drain {id}, \
+                 and oprc cluster remove {id} when it holds nothing"
             );
             Some(Finding::error(HOSTS, format!("host {id}: {reason}")).remedy(remedy))
         }
         _ => {
             let remedy = format!(
-                "wait if it is restarting, or start it again. If its disk is lost for good: oprc node drain {id}, and \
-                 oprc node remove {id} when it holds nothing"
+                "wait if it is restarting, or start it again. If its disk is lost for good: oprc cluster drain {id}, and \
+                 oprc cluster remove {id} when it holds nothing"
             );
             Some(
                 Finding::error(HOSTS, format!("host {id} does not respond ({state})"))
@@ -151,7 +152,7 @@ pub(super) fn host(node: &Node) -> Option<Finding> {
 
 pub(super) fn leaders(cluster: &Cluster) -> Option<Finding> {
     let leaderless = cluster.leaderless();
-    let remedy = "start the lost hosts again. If most of them are lost for good: oprc recover --data-dir DIR on one that is left";
+    let remedy = "start the lost hosts again. If most of them are lost for good: oprc cluster recover --data-dir DIR on one that is left";
     let detail = format!("without a leader: {}", leaderless.join(", "));
     (!leaderless.is_empty()).then(|| Finding::error(PARTITIONS, detail).remedy(remedy))
 }
@@ -183,7 +184,7 @@ fn dead_letters(classes: &[String]) -> Finding {
                 classes.join(", ")
             );
             let remedy = format!(
-                "oprc dead-letters ls {first} shows why, and oprc dead-letters retry {first} tries again"
+                "oprc call dead-letters ls {first} shows why, and oprc call dead-letters retry {first} tries again"
             );
             Finding::warning(DEAD_LETTERS, detail).remedy(remedy)
         }
@@ -235,11 +236,11 @@ mod tests {
         for part in [
             "host b2 does not respond (lost)",
             "to solve this: wait if it is restarting",
-            "oprc node drain b2, and oprc node remove b2",
+            "oprc cluster drain b2, and oprc cluster remove b2",
             "host c3: its clock is 9 s ahead",
             "correct its clock",
             "without a leader: default/0-1",
-            "oprc recover --data-dir",
+            "oprc cluster recover --data-dir",
             "warning  partitions: 2 of 2 partitions have one copy",
         ] {
             assert!(text.contains(part), "{part}: {text}");
@@ -250,6 +251,6 @@ mod tests {
     fn dead_letters_are_a_warning() {
         assert!(dead_letters(&[]).text().starts_with("ok "));
         let text = dead_letters(&["Order".to_owned()]).text();
-        assert!(text.contains("oprc dead-letters ls Order"), "{text}");
+        assert!(text.contains("oprc call dead-letters ls Order"), "{text}");
     }
 }

@@ -1,4 +1,4 @@
-//! `oprc doctor`: checks a data directory, the settings of a server, this machine and a cluster. It changes nothing.
+//! `oprc cluster doctor`: checks a data directory, the settings of a server, this machine and a cluster. It changes nothing.
 //! [`upgrade`] is `oprc upgrade`, which checks whether a cluster can be upgraded.
 //!
 //! Each check returns [`finding::Finding`]s. [`run`] prints them.

@@ -27,7 +27,7 @@ pub(super) fn for_problem(problem: &Problem) -> String {
         "overloaded" if server_hint.contains("raise `") => server_hint, // names a limit of the manifest
         "overloaded" => "try again in a moment, with fewer concurrent calls",
         "deadline" => "allow more time with --timeout; read the state before you try again",
-        "unavailable" | "no-quorum" if !server_hint.contains("`oprc recover`") => {
+        "unavailable" | "no-quorum" if !server_hint.contains("`oprc cluster recover`") => {
             "`oprc status` shows the state of the hosts"
         }
         _ => server_hint,
@@ -55,11 +55,11 @@ fn trap(problem: &Problem) -> String {
 
 fn not_found(problem: &Problem) -> String {
     if let Some(class) = &problem.similar_class {
-        return format!("did you mean {class}? `oprc classes` lists the deployed classes");
+        return format!("did you mean {class}? `oprc class ls` lists the deployed classes");
     }
     let subject = problem.subject();
     if subject.object.is_none() || problem.member("detail").ends_with("is not deployed") {
-        return "`oprc classes` lists the deployed classes".to_owned();
+        return "`oprc class ls` lists the deployed classes".to_owned();
     }
     format!("`oprc ls {}` lists the objects of the class", subject.class)
 }
@@ -78,7 +78,7 @@ mod tests {
     #[test]
     fn rest_hints_are_replaced_and_others_stay() {
         let rest = "deploy it with PUT /api/v1/classes/A, or see GET /api/v1/classes";
-        assert!(hint("not-found", "A", rest).contains("`oprc classes`"));
+        assert!(hint("not-found", "A", rest).contains("`oprc class ls`"));
         assert!(hint("not-found", "A/b", "GET the listing above it").contains("`oprc ls A`"));
         assert_eq!(
             hint("not-found", "A/b.c", "its methods: d, e"),
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn hint_about_a_recovery_stays() {
-        let recover = "see `oprc recover`";
+        let recover = "see `oprc cluster recover`";
         assert_eq!(hint("no-quorum", "ab", recover), recover);
         assert!(hint("no-quorum", "ab", "retry").contains("`oprc status`"));
     }
@@ -129,7 +129,7 @@ mod tests {
         let document =
             br#"{"code":"not-found","subject":"A/b","detail":"class A is not deployed"}"#;
         let problem = Problem::parse(document).unwrap();
-        assert!(for_problem(&problem).starts_with("`oprc classes`"));
+        assert!(for_problem(&problem).starts_with("`oprc class ls`"));
     }
 
     #[test]

@@ -33,7 +33,7 @@ const BUFFER_BYTES: usize = 4 * KIB;
 
 /// Open a WebSocket for many subscriptions and calls
 ///
-/// The client sends messages with `id` and one of `subscribe`, `unsubscribe` and `call`; see `docs/guide/websockets.md`. Browsers can
+/// The client sends messages with `id` and one of `subscribe`, `unsubscribe` and `call`; see `docs/call/websockets.md`. Browsers can
 /// send the token as the subprotocol `oprc.bearer.TOKEN`.
 #[utoipa::path(
     get, path = "/api/v1/ws", operation_id = "openWebSocket",
@@ -50,7 +50,7 @@ pub(crate) async fn open(State(hubs): State<Arc<Hubs>>, handshake: Handshake) ->
 
 /// Open a WebSocket that methods of the object serve
 ///
-/// The class declares the methods in its manifest; see `docs/guide/object-websockets.md`. Needs the scopes `call` and `read`. Browsers
+/// The class declares the methods in its manifest; see `docs/build/object-websockets.md`. Needs the scopes `call` and `read`. Browsers
 /// can send the token as the subprotocol `oprc.bearer.TOKEN`.
 #[utoipa::path(
     get, path = "/api/v1/classes/{class}/objects/{id}/socket", operation_id = "openObjectSocket",

@@ -6,7 +6,7 @@
 //! - `GET /classes/{class}/objects/{id}/socket`: a WebSocket that methods of the object serve ([`object_session`]). The gateway
 //!   holds it, so the object uses no resources between two messages.
 //!
-//! See `docs/guide/websockets.md` and `docs/guide/object-websockets.md`.
+//! See `docs/call/websockets.md` and `docs/build/object-websockets.md`.
 
 mod client_message;
 mod client_socket;

@@ -400,7 +400,7 @@ pub(crate) fn replaced() -> Problem {
 /// The problem of a class that is not deployed.
 pub(crate) fn not_found(name: &ClassName) -> Problem {
     Problem::new(Code::NotFound, format!("class {name} is not deployed"))
-        .hint("`oprc classes` lists the deployed classes")
+        .hint("`oprc class ls` lists the deployed classes")
 }
 
 /// Returns the origins that the guests of a class may send HTTP requests to.

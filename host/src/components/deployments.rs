@@ -313,7 +313,7 @@ fn interrupted(code: Code, detail: &str) -> Problem {
 
 fn not_found() -> Problem {
     Problem::new(Code::NotFound, "the class has no such deployment").hint(
-        "a host keeps a result for up to an hour; `oprc versions` lists what has taken effect",
+        "a host keeps a result for up to an hour; `oprc class versions` lists what has taken effect",
     )
 }
 

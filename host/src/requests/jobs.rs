@@ -95,7 +95,7 @@ pub(crate) async fn cancel(
     let (partition, address) = locate(turns, request, deadline).await?;
     if find(&partition, address)?.dead.is_some() && !request.force {
         let detail = "the workflow is a dead letter, so it cannot run its compensation";
-        let hint = "correct the code and run `oprc dead-letters retry` first, or end it without compensation: `oprc workflows cancel --force`";
+        let hint = "correct the code and run `oprc call dead-letters retry` first, or end it without compensation: `oprc call workflows cancel --force`";
         return Err(Problem::not_run(Code::Conflict, detail).hint(hint));
     }
     partition.cancel_jobs(&[address], request.force).await?;

@@ -251,7 +251,10 @@ async fn stuck_turn_is_held_until_an_operator_releases_it() {
     for _ in 0..2 {
         let rejected = held.write().await.unwrap_err();
         assert_eq!(rejected.kind(), Code::Unavailable);
-        assert!(rejected.detail.contains("oprc locks ls C"), "{rejected}");
+        assert!(
+            rejected.detail.contains("oprc call locks ls C"),
+            "{rejected}"
+        );
         let turn = held.list().await.remove(0);
         assert_eq!(turn.state(), ObjectLockState::Stuck);
         assert_eq!(turn.problem.unwrap().kind(), Code::NondeterministicReplay);

@@ -114,7 +114,7 @@ fn check(stable: &Class, record: &CanaryRecord) -> Result<(), Problem> {
             stable.name
         );
         return Err(Problem::new(Code::Invalid, detail).hint(
-            "use `oprc rollback` to end a canary, and `oprc promote` to use it for all objects",
+            "use `oprc class rollback` to end a canary, and `oprc class promote` to use it for all objects",
         ));
     }
     compatibility::check_canary(stable, &record.deploy)?;
@@ -124,7 +124,7 @@ fn check(stable: &Class, record: &CanaryRecord) -> Result<(), Problem> {
             stable.version, stable.name
         );
         return Err(Problem::new(Code::Conflict, detail)
-            .hint("use `oprc rollback` to end the current canary"));
+            .hint("use `oprc class rollback` to end the current canary"));
     }
     Ok(())
 }

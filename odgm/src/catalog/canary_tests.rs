@@ -248,7 +248,10 @@ fn class_with_a_canary_rejects_deployments() {
             "{}",
             rejected.detail
         );
-        assert!(rejected.hint.contains("oprc promote") && rejected.hint.contains("oprc rollback"));
+        assert!(
+            rejected.hint.contains("oprc class promote")
+                && rejected.hint.contains("oprc class rollback")
+        );
     }
     assert_eq!(catalog.state, before);
 }

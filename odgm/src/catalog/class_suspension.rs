@@ -37,7 +37,7 @@ fn check_quarantine(class: &Class, method: &str, quarantined: usize) -> Result<(
     };
     if !class.variants().any(has_method) {
         let detail = format!("class {} has no method {method}", class.name);
-        let hint = format!("`oprc describe {}` lists the methods", class.name);
+        let hint = format!("`oprc class describe {}` lists the methods", class.name);
         return Err(Problem::new(Code::NotFound, detail).hint(hint));
     }
     if quarantined >= QUARANTINED_METHODS_MAX {

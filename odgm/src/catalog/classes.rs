@@ -144,7 +144,7 @@ fn has_canary(Canary { class, percent }: &Canary) -> Problem {
     let detail =
         format!("class {name} has a canary: version {version} serves {percent}% of its objects");
     Problem::new(Code::Conflict, detail).hint(
-        "promote the canary (oprc promote) or end it (oprc rollback) first, or deploy another canary (oprc deploy --canary)",
+        "promote the canary (oprc class promote) or end it (oprc class rollback) first, or deploy another canary (oprc deploy --canary)",
     )
 }
 

@@ -216,7 +216,9 @@ fn no_leader(execution: i32) -> Problem {
     let detail = "the catalog has no leader; most of the hosts that vote on it may be unreachable";
     Problem::new(Code::NoQuorum, detail)
         .with_execution(Execution::try_from(execution).unwrap_or(Execution::Unknown))
-        .hint("start these hosts again; if their disks are lost for good, see `oprc recover`")
+        .hint(
+            "start these hosts again; if their disks are lost for good, see `oprc cluster recover`",
+        )
         .retry_after_ms(SEARCH_MS) // The caller need not search as long again.
 }
 

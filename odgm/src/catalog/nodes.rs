@@ -185,7 +185,7 @@ fn check_removal(state: &CatalogState, node: &Node) -> Result<(), Problem> {
         },
         NodeState::Live | NodeState::Removed => {
             let hint = format!(
-                "let its partitions move to other hosts first: oprc node drain {}",
+                "let its partitions move to other hosts first: oprc cluster drain {}",
                 NodeId(node.id)
             );
             Err(Problem::new(Code::Conflict, "it is in use, and not drained").hint(hint))

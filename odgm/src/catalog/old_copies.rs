@@ -26,8 +26,8 @@ pub(crate) fn old_copy(node: NodeId) -> Problem {
     let detail = format!(
         "host {node} has started from {OLD_COPY}, which lacks writes that the host has \
          acknowledged since; start it with its latest directory. If that is lost, move or delete the directory and start \
-         the host again: it joins as a new host, and gets its data from the others. Then run `oprc node drain {node}` \
-         and `oprc node remove {node}`"
+         the host again: it joins as a new host, and gets its data from the others. Then run `oprc cluster drain {node}` \
+         and `oprc cluster remove {node}`"
     );
     Problem::new(Code::Conflict, detail).with_execution(Execution::NotRun)
 }

@@ -246,7 +246,10 @@ fn host_can_be_removed_only_after_its_partitions_have_moved() {
         .set_state(1, NodeState::Removed, None)
         .unwrap_err()
         .hint;
-    assert!(hint.contains("oprc node drain 0000000000000001"), "{hint}");
+    assert!(
+        hint.contains("oprc cluster drain 0000000000000001"),
+        "{hint}"
+    );
     catalog.set_state(1, NodeState::Draining, None).unwrap();
     let detail = rejected(&mut catalog, Code::Conflict, |catalog| {
         catalog.set_state(1, NodeState::Removed, None)

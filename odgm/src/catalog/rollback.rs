@@ -74,13 +74,16 @@ pub(super) fn target<'s>(
         .is_some_and(|canary| canary.class.version == to)
     {
         let detail = format!("version {to} of class {class} is its canary");
-        return Err(Problem::new(Code::Conflict, detail).hint("use `oprc promote` for a canary"));
+        return Err(
+            Problem::new(Code::Conflict, detail).hint("use `oprc class promote` for a canary")
+        );
     }
     let version = versions.iter().find(|version| version.version == to);
     version.map(Arc::as_ref).ok_or_else(|| {
         let (first, last) = (versions[0].version, current.version);
         let detail =
             format!("class {class} has no version {to}: versions {first} to {last} are stored");
-        Problem::new(Code::NotFound, detail).hint("`oprc versions` lists the versions of a class")
+        Problem::new(Code::NotFound, detail)
+            .hint("`oprc class versions` lists the versions of a class")
     })
 }

@@ -226,7 +226,7 @@ impl LocalPartitions {
             }
         }
         let in_use: BTreeSet<u64> = view.partitions().map(|info| info.log).collect();
-        // A new log is deleted if `oprc recover` has found no replica of it.
+        // A new log is deleted if `oprc cluster recover` has found no replica of it.
         let is_deleted = |log| self.catalog.with(|state| state.is_group_deleted(log));
         self.context
             .store

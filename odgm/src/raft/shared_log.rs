@@ -1,7 +1,7 @@
 //! The partitions that use one log, and the entries of that log.
 //!
 //! An entry has commits to any number of partitions, whose states are separate. So the cost of an entry is shared by all
-//! of them, and a partition can move to another log on the same hosts: see `docs/design/partition-splitting.md`.
+//! of them, and a partition can move to another log on the same hosts: see `docs/internals/partition-splitting.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

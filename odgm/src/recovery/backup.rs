@@ -5,7 +5,7 @@
 //! 1. Each host [pauses](HostBackup::pause).
 //! 2. When all have paused, each one [keeps its states](HostBackup::end_pause), and commits again.
 //!
-//! A mark of the archive takes the same steps, but keeps nothing. `docs/design/backup.md` says why they are
+//! A mark of the archive takes the same steps, but keeps nothing. `docs/internals/backup.md` says why they are
 //! enough.
 
 use std::collections::{BTreeMap, BTreeSet};

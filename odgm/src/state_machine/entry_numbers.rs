@@ -1,4 +1,4 @@
-//! The numbers of a log entry, which stay unique after `oprc recover`.
+//! The numbers of a log entry, which stay unique after `oprc cluster recover`.
 //!
 //! Other partitions and clients remember numbers that a partition has used: of its messages, events and objects. A recovered
 //! partition may lack its last entries, and would use their numbers again. So each recovery skips more numbers than these entries can

@@ -1,4 +1,4 @@
-# docs/guide/kubernetes.md explains the installation.
+# docs/operate/kubernetes.md explains the installation.
 
 image:
   repository: oprc
@@ -53,7 +53,7 @@ gateways:
     type: ClusterIP
     port: 8080
     annotations: {}
-  # Clients can fill these two limits, so change them together with the memory limit: see docs/guide/kubernetes.md.
+  # Clients can fill these two limits, so change them together with the memory limit: see docs/operate/kubernetes.md.
   maxConnections: 1024
   maxStreams: 768
   resources:

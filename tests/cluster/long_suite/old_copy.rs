@@ -45,7 +45,7 @@ async fn check_start_is_refused(cluster: &Cluster) {
     assert!(!cluster.ended(PARTY).await.success());
     let log = cluster.log(PARTY).split_off(before);
     assert!(log.contains(REASON), "{log}");
-    assert!(log.contains("oprc node remove"), "{log}");
+    assert!(log.contains("oprc cluster remove"), "{log}");
 }
 
 async fn check_refusal_is_named(cluster: &Cluster) {

@@ -1,4 +1,4 @@
-//! The hosts of a cluster are restarted one by one under load, with the steps of `docs/guide/upgrades.md`, and no call fails.
+//! The hosts of a cluster are restarted one by one under load, with the steps of `docs/operate/upgrades.md`, and no call fails.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -50,9 +50,11 @@ fn rolling_restart_fails_no_call() {
 }
 
 async fn wait_for_check(cluster: &Cluster, args: &[&str]) {
-    within(PATIENCE, "`oprc upgrade check` succeeds", || async {
-        (cluster.cli(args).await.code == 0).then_some(())
-    })
+    within(
+        PATIENCE,
+        "`oprc cluster check-upgrade` succeeds",
+        || async { (cluster.cli(args).await.code == 0).then_some(()) },
+    )
     .await;
 }
 

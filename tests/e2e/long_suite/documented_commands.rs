@@ -25,12 +25,12 @@ fn readme_works_as_printed() {
 
 #[test]
 fn getting_started_works_as_printed() {
-    check_page("docs/guide/getting-started.md", Network::Isolated);
+    check_page("docs/start/install.md", Network::Isolated);
 }
 
 #[test]
 fn secure_cluster_works_as_printed() {
-    check_page("docs/guide/secure-cluster.md", Network::Isolated);
+    check_page("docs/operate/secure-cluster.md", Network::Isolated);
 }
 
 #[test]

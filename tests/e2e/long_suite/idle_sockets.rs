@@ -160,7 +160,7 @@ fn raise_file_limit() -> usize {
     limit
 }
 
-/// The figures of `docs/benchmarks.md`. `OPRC_BENCH_SOCKETS` is the number of sockets.
+/// The figures of `docs/internals/benchmarks.md`. `OPRC_BENCH_SOCKETS` is the number of sockets.
 #[test]
 #[ignore = "a measurement; run by name with --ignored --nocapture"]
 fn memory_and_time_of_an_event() {

@@ -80,5 +80,5 @@ def test_guide_has_the_results_of_the_popular_packages(call):
         name = "use_" + package.replace("-", "_")
         result = call(name)
         table += f"| {package} | {metadata.version(package)} | {PROBES[name].__doc__} | {'works' if result == 'None' else result} |\n"
-    assert table + "\n" in (ROOT / "docs/guide/python-packages.md").read_text(), f"the guide must have this table:\n{table}"
+    assert table + "\n" in (ROOT / "docs/build/python-packages.md").read_text(), f"the guide must have this table:\n{table}"
     assert table.count("| works |") >= 8

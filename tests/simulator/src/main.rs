@@ -1,4 +1,4 @@
-//! Deterministic simulation of whole clusters: `docs/design/simulator.md` describes it, and `scenario.rs` is one run.
+//! Deterministic simulation of whole clusters: `docs/internals/simulator.md` describes it, and `scenario.rs` is one run.
 //!
 //! This process prepares the guest, and starts itself once for each seed. So no static variable carries anything from one run to the next.
 #![allow(

@@ -209,7 +209,7 @@ impl Scenario {
         checked.expect("no progress: the results cannot be read");
     }
 
-    /// Has the hosts compare their checksums, as `oprc verify` does, until all replicas of each group have reported one.
+    /// Has the hosts compare their checksums, as `oprc cluster verify` does, until all replicas of each group have reported one.
     fn compare_replicas(&mut self) {
         let mut groups: BTreeSet<u64> = self
             .cluster

@@ -40,7 +40,7 @@ impl DeployOptions {
         let detail = format!(
             "canary = {percent} is not allowed; it may be 1 to {CANARY_PERCENT_MAX} percent"
         );
-        let hint = "to end a canary use POST .../rollback (oprc rollback), to promote it POST .../promote (oprc promote)";
+        let hint = "to end a canary use POST .../rollback (oprc class rollback), to promote it POST .../promote (oprc class promote)";
         Err(ApiError::invalid(detail).hint(hint))
     }
 }

@@ -198,7 +198,7 @@ pub(crate) fn index_not_ready(class: &ClassName, query: &QueryObjects) -> ApiErr
         .execution(Execution::NotRun)
         .retry_after_ms(BUILD_RETRY_MS)
         .hint(format!(
-            "repeat the query later; `oprc describe {class}` shows the state of the index"
+            "repeat the query later; `oprc class describe {class}` shows the state of the index"
         ))
 }
 

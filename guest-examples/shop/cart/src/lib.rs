@@ -122,7 +122,7 @@ fn expect_status(expected: &str) -> Result<(), String> {
     }
 }
 
-/// The configuration of the class, which `oprc config set` changes.
+/// The configuration of the class, which `oprc class config set` changes.
 fn pay_within() -> Duration {
     let seconds = std::env::var("PAY_WITHIN_S").expect("oprc.toml sets PAY_WITHIN_S");
     Duration::from_secs(

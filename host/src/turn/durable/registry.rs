@@ -242,7 +242,7 @@ impl UnfinishedTurn {
         // The command must not contain the id: clients choose it, and operators paste the command into a shell.
         let detail = format!(
             "{name}/{object} is held by an earlier call that cannot be finished{problem}; an operator must retry or \
-             release it: see `oprc locks ls {name}`"
+             release it: see `oprc call locks ls {name}`"
         );
         // Callers must not try again by themselves.
         Problem::not_run(Code::Unavailable, detail).retry_after_ms(DEADLINE_MS_MAX)
@@ -423,7 +423,7 @@ mod unfinished_turns_tests {
         );
         assert!(
             problem.detail.contains("too slow")
-                && problem.detail.ends_with("see `oprc locks ls C`")
+                && problem.detail.ends_with("see `oprc call locks ls C`")
         );
         turns.retry(key(), true);
         assert!(unfinished.done().now_or_never().is_none());

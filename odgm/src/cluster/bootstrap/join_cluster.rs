@@ -228,7 +228,7 @@ impl Bootstrap {
             }
             self.check_running()?;
             log.log(
-                "no other host of the cluster has replied yet; if all are lost for good, see `oprc recover`"
+                "no other host of the cluster has replied yet; if all are lost for good, see `oprc cluster recover`"
                     .into(),
             );
             tokio::time::sleep(ROUND).await;

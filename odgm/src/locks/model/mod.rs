@@ -1,6 +1,6 @@
 //! A model of hosts that run turns which call each other, above the real `apply`.
 //!
-//! The hosts follow the rules of `docs/design/durable-turns.md`. A test chooses the order of events: which call runs next,
+//! The hosts follow the rules of `docs/internals/durable-turns.md`. A test chooses the order of events: which call runs next,
 //! which message is late, which run is lost. [`World::step`] fails as soon as something happens that the rules
 //! exclude.
 

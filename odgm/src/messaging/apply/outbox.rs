@@ -4,7 +4,7 @@
 //! the number of the last message that it has accepted, and accepts only the next one. So deliveries may be
 //! repeated, reordered or lost.
 //!
-//! After `oprc recover`, one of the two partitions may lack its last entries. A sender then skips all numbers that it may have used
+//! After `oprc cluster recover`, one of the two partitions may lack its last entries. A sender then skips all numbers that it may have used
 //! in them. A receiver passes over the messages that it has lost and the sender has deleted.
 
 use super::transaction::MessageTransaction;
@@ -52,7 +52,7 @@ fn outbox(messages: &MessageTransaction<'_>, to_group: u64) -> Result<OutboxReco
 /// new mark.
 ///
 /// The sender deletes only messages that this partition has accepted. If it knows none of them, it has lost its last
-/// entries, and was continued without them (`oprc recover`). The sender can never deliver these messages again.
+/// entries, and was continued without them (`oprc cluster recover`). The sender can never deliver these messages again.
 pub(super) fn accept(
     messages: &mut MessageTransaction<'_>,
     batch: &AcceptMessages,

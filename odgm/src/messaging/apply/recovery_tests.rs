@@ -1,4 +1,4 @@
-//! Messages between partitions of which one has lost its last entries, and was continued without them (`oprc recover`).
+//! Messages between partitions of which one has lost its last entries, and was continued without them (`oprc cluster recover`).
 
 #![allow(clippy::unwrap_used)]
 

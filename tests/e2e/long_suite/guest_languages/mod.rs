@@ -17,7 +17,7 @@ use super::documented_commands::{Network, check_page};
 
 #[test]
 fn typescript_page_works_as_printed() {
-    check_typescript_page("docs/guide/typescript.md");
+    check_typescript_page("docs/start/typescript.md");
 }
 
 #[test]
@@ -32,7 +32,7 @@ fn chat_page_works_as_printed() {
 
 #[test]
 fn python_page_works_as_printed() {
-    check_python_page("docs/guide/python.md");
+    check_python_page("docs/start/python.md");
 }
 
 #[test]

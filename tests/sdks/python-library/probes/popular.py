@@ -1,4 +1,4 @@
-"""The packages of the table in docs/guide/python-packages.md. A docstring is the row's text on what was tried."""
+"""The packages of the table in docs/build/python-packages.md. A docstring is the row's text on what was tried."""
 
 from datetime import UTC, datetime
 

@@ -1,4 +1,4 @@
-// One case for each package of the table in docs/guide/npm-packages.md. It gets the origin of a server.
+// One case for each package of the table in docs/build/npm-packages.md. It gets the origin of a server.
 import { createOpenAI } from "@ai-sdk/openai";
 import { generateText, streamText } from "ai";
 import Ajv from "ajv";

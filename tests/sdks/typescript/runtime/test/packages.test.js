@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { cases } from "../src/package_cases.js";
 import { deploy, startApi } from "./support.js";
 
-const PAGE = "../../../../docs/guide/npm-packages.md";
+const PAGE = "../../../../docs/build/npm-packages.md";
 const TABLE = /(?<=\| package \| version \| result \|\n.*\n)(\|.*\n)*/;
 
 test("the table of packages shows what they do in a component", async () => {

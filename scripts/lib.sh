@@ -50,6 +50,25 @@ python_tools() {
     printf '%s\n' "$*" >"$venv/.tools"
 }
 
+# Puts program $1 on PATH. If it is missing, micromamba installs the conda-forge packages $2..., which name their versions, into the cache.
+# Without micromamba, the function says what to install, and fails.
+conda_tool() {
+  local program=$1 prefix=$cache/$1
+  shift
+  ! command -v "$program" >/dev/null || return 0
+  if [[ $(cat "$prefix/.tools" 2>/dev/null) != "$*" ]]; then
+    if ! command -v micromamba >/dev/null; then
+      say "$program is missing: install it ($*), or install micromamba, with which this script gets it from conda-forge"
+      return 1
+    fi
+    say "setting up $*"
+    rm -rf "$prefix"
+    micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$@" >&2 || return 1
+    printf '%s\n' "$*" >"$prefix/.tools"
+  fi
+  PATH=$PATH:$prefix/bin
+}
+
 # Whether a process listens on address $1.
 busy() { (exec 3<>"/dev/tcp/${1%:*}/${1##*:}") 2>/dev/null; }
 

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus (`rule_files`). docs/operate/observability.md explains the metrics. Adjust the thresholds to your
+# Alert rules for Prometheus (`rule_files`). docs/reference/metrics.md explains the metrics. Adjust the thresholds to your
 # disks and load.
 groups:
   - name: oprc
@@ -24,7 +24,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} partitions accept no writes, because most of their hosts are unreachable or unhealthy"
-          description: "`oprc status` shows the lost hosts. Start them again, or see docs/operate/emergencies.md."
+          description: "`oprc status` shows the lost hosts. Start them again, or see docs/operate/lost-hosts.md."
 
       # A host that restarts within this time causes no alert.
       - alert: OprcNoSpareHost

@@ -89,7 +89,7 @@ impl TestDataDir {
             assert!(partitions.claim(log, &[partition]));
             let users = LogPartitions {
                 numbers: vec![partition],
-                new_log: 0,
+                last_split: None,
             };
             let mut batch = WriteBatch::default();
             batch.put(

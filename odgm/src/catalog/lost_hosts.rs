@@ -113,8 +113,8 @@ mod tests {
                 node: 2,
                 cluster: 8,
                 logs: all,
-                restored: None,
                 skipped_numbers: 500,
+                ..KeepHost::default()
             };
             catalog
                 .run(&CatalogCommand::KeepHost(keep.clone()))

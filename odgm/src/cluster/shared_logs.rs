@@ -80,7 +80,7 @@ async fn add_partitions(group: &Arc<Group>, users: &[&PartitionInfo]) {
     numbers.sort_unstable();
     let operation = SharedOperation::AddPartitions(LogPartitions {
         numbers,
-        new_log: 0,
+        last_split: None,
     });
     let added = run_command(group, operation.into()).await;
     if let Err(problem) = added {

@@ -225,13 +225,6 @@ impl LocalPartitions {
                 stopped.add_leftover(log);
             }
         }
-        let in_use: BTreeSet<u64> = view.partitions().map(|info| info.log).collect();
-        // A new log is deleted if `oprc cluster recover` has found no replica of it.
-        let is_deleted = |log| self.catalog.with(|state| state.is_group_deleted(log));
-        self.context
-            .store
-            .partitions
-            .end_splits(|new_log| in_use.contains(&new_log) || is_deleted(new_log));
         started?;
         founded.into_iter().collect()
     }

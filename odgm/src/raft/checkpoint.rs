@@ -158,11 +158,10 @@ impl Group {
         self.log().memory.lock().sizes.total()
     }
 
-    /// Whether another replica will need the log, because a snapshot is sent to it or the log was split.
+    /// Whether another replica will need the log, because a snapshot is sent to it.
     /// A snapshot counts only while the log has at most `needed_bytes`.
     fn is_log_needed(&self, needed_bytes: u64) -> bool {
-        (self.log_pins().contains(self.id()) && self.log_bytes() <= needed_bytes)
-            || self.is_splitting()
+        self.log_pins().contains(self.id()) && self.log_bytes() <= needed_bytes
     }
 
     /// The pinned logs of the host.
@@ -226,7 +225,7 @@ impl Group {
         let was_split = || {
             state
                 .log_partitions(state.space())
-                .is_ok_and(|partitions| partitions.new_log != 0)
+                .is_ok_and(|partitions| partitions.last_split.is_some())
         };
         self.purged().is_none() && was_split()
     }
@@ -234,7 +233,7 @@ impl Group {
     /// Takes the next step to purge the first entries of a log that was split, so that a new replica begins with a snapshot.
     /// Replicas that are only behind keep the entries that they need.
     pub(crate) async fn purge_start_after_split(&self) {
-        if self.is_splitting() || !self.would_replay_split() {
+        if !self.would_replay_split() {
             return;
         }
         let covered = self.snapshot_index();

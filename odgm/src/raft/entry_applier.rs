@@ -300,13 +300,6 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
                     view.copy_to(group.db(), to)?;
                     group.activate(to, &applied)?;
                 }
-                (SnapshotData::Withheld, _) => {
-                    return Err(OdgmError::raft(
-                        "install a snapshot",
-                        group.space().group,
-                        "it has no data",
-                    ));
-                }
             }
             Ok(shared)
         };
@@ -329,17 +322,7 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
             return Ok(None);
         }
         // The current state costs no more than an older one, and the follower needs fewer entries after it.
-        let sent = self
-            .shared
-            .as_ref()
-            .map_or_else(|| Some(self.group.view()), SharedLog::state_to_send);
-        let Some(view) = sent else {
-            let meta = self.group.view().meta()?;
-            return Ok(Some(Snapshot {
-                meta,
-                snapshot: SnapshotData::Withheld,
-            }));
-        };
+        let view = self.group.view();
         Ok(Some(Snapshot {
             meta: view.meta()?,
             snapshot: SnapshotData::Local(view),

@@ -39,8 +39,8 @@ use super::types::{ProposalError, TypeConfig};
 use crate::cluster::clock::PartitionClock;
 use crate::error::OdgmError;
 use crate::recovery::replica_verifier::ReplicaVerifier;
+use crate::storage::GroupState;
 use crate::storage::failure_latch::Poison;
-use crate::storage::{GroupState, PartitionStates};
 
 /// How long a new replica waits for its leader before it counts as started without one.
 const STARTING: Duration = Duration::from_secs(5);
@@ -69,7 +69,6 @@ pub(crate) struct Group {
     peers: PeerStates,
     verifier: Arc<ReplicaVerifier>,
     partitions: watch::Receiver<LogStates>,
-    states: Arc<PartitionStates>,
     pub(crate) running_tasks: RunningTasks,
     _tasks: DropGuard,
 }
@@ -178,7 +177,6 @@ impl Group {
             peers,
             verifier,
             partitions,
-            states: context.store.partitions.clone(),
             running_tasks: RunningTasks::new(),
             _tasks: tasks.drop_guard(),
         })
@@ -434,12 +432,6 @@ impl Group {
             commits_per_minute: 0,
             size_bytes: None,
         }
-    }
-
-    /// Whether this log was split, and maybe no majority has the state of the new one. Until then, the partitions that have
-    /// moved are part of what other replicas may need.
-    pub(super) fn is_splitting(&self) -> bool {
-        self.states.is_splitting(self.id)
     }
 
     /// Stops the replica. Callbacks of entries without an outcome are dropped.

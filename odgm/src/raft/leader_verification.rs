@@ -54,9 +54,6 @@ impl Group {
     }
 
     async fn send_state(&self, to: NodeId, receiver: SnapshotReceiverGuard) -> Result<(), String> {
-        if self.is_splitting() {
-            return Err(snapshot_sender::SPLITTING.to_owned());
-        }
         let view = self.state().view();
         let snapshot = Snapshot {
             meta: view.meta()?,

@@ -68,6 +68,8 @@ mod snapshot_sender;
 mod snapshot_tests;
 mod sole_voter;
 mod split_log_start;
+#[cfg(test)]
+mod split_snapshot_tests;
 pub(crate) mod types;
 
 pub(crate) use self::destroy_replica::{

@@ -271,6 +271,9 @@ pub(super) struct Chunk {
     /// In the last piece: the last applied entry and the membership.
     #[prost(message, optional, tag = "5")]
     pub(crate) end: Option<AppliedRecord>,
+    /// The entry of the last split that the snapshot includes.
+    #[prost(message, optional, tag = "6")]
+    pub(super) last_split: Option<LogIdRecord>,
 }
 
 /// A record of a snapshot.

@@ -23,7 +23,7 @@ use crate::storage::records::{
     AppliedRecord, LogPartitions, NO_LOG, NumberRecord, SharedCommits, SharedEntry,
     SharedOperation, SplitLog,
 };
-use crate::storage::{FIRST_GENERATION, GroupState, PartitionStates, StateView, put_generation};
+use crate::storage::{FIRST_GENERATION, GroupState, PartitionStates, put_generation};
 
 /// The states of the partitions that use a log, by number.
 pub(crate) type LogStates = Arc<BTreeMap<u64, Arc<GroupState>>>;
@@ -42,8 +42,7 @@ pub(super) struct SharedLog {
 /// A change of the partitions that use the log.
 enum PartitionsChange {
     Add(Vec<KeySpace>),
-    /// With the state of the log before the entry.
-    Split(SplitLog, StateView),
+    Split(SplitLog),
 }
 
 impl SharedLog {
@@ -59,11 +58,7 @@ impl SharedLog {
             pending: None,
             garbage: garbage.clone(),
         };
-        let LogPartitions { numbers, new_log } = log.log_partitions(log.space())?;
-        if new_log != 0 {
-            states.resume_split(log.space().group, new_log);
-        }
-        shared.reload(&numbers)?;
+        shared.reload(&log.log_partitions(log.space())?.numbers)?;
         Ok(shared)
     }
 
@@ -84,17 +79,6 @@ impl SharedLog {
             self.partitions.insert(*number, applier);
         }
         Ok(())
-    }
-
-    /// The state that other replicas may get: that before a split until the new log has a majority. `None` if there is
-    /// none at the moment.
-    pub(super) fn state_to_send(&self) -> Option<StateView> {
-        let log = self.log.space().group;
-        if self.states.is_splitting(log) {
-            self.states.before_split(log)
-        } else {
-            Some(self.log.view())
-        }
     }
 
     /// Adds the writes of an entry to its batch. Returns the reply.
@@ -220,7 +204,7 @@ impl SharedLog {
             .filter(|number| !moved.contains(number));
         let kept = LogPartitions {
             numbers: kept.collect(),
-            new_log: split.new_log,
+            last_split: Some(log_codec::log_id_record(at)),
         };
         batch.put(self.log.space().log_partitions(), kept.encode_to_vec());
         let new = KeySpace {
@@ -237,7 +221,7 @@ impl SharedLog {
             new.log_partitions(),
             LogPartitions {
                 numbers: moved.clone(),
-                new_log: 0,
+                last_split: None,
             }
             .encode_to_vec(),
         );
@@ -252,7 +236,7 @@ impl SharedLog {
                 split.new_log,
             );
         }
-        self.pending = Some(PartitionsChange::Split(split.clone(), self.log.view()));
+        self.pending = Some(PartitionsChange::Split(split.clone()));
     }
 
     /// Lets others see the changes of an entry, once they are stored. Returns whether the log has other partitions now.
@@ -267,9 +251,7 @@ impl SharedLog {
                 self.reload(&spaces.iter().map(|space| space.group).collect::<Vec<_>>())?;
                 Ok(true)
             }
-            Some(PartitionsChange::Split(split, before)) => {
-                self.states
-                    .begin_split(self.log.space().group, split.new_log, before);
+            Some(PartitionsChange::Split(split)) => {
                 self.states.pass_on(&split.partitions, split.new_log);
                 self.partitions
                     .retain(|number, _| !split.partitions.contains(number));

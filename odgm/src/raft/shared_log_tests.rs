@@ -97,7 +97,7 @@ pub(super) fn three_partitions(dir: &TestDataDir) -> EntryApplier {
         2,
         SharedOperation::AddPartitions(LogPartitions {
             numbers: vec![1, 2, 3],
-            new_log: 0,
+            last_split: None,
         }),
     );
     let replies = create(&mut log, 3, &[1, 2, 3], "a");
@@ -154,7 +154,7 @@ async fn one_entry_commits_to_all_partitions_and_their_states_are_separate() {
         5,
         SharedOperation::AddPartitions(LogPartitions {
             numbers: vec![4],
-            new_log: 0,
+            last_split: None,
         }),
     );
     assert_eq!(numbers(&log), [1, 2, 3], "only a new log gets partitions");
@@ -296,41 +296,6 @@ async fn snapshot_contains_the_partitions_that_use_the_log() {
     let target = target.crash();
     assert_eq!(numbers(&open(&target, LOG)), [1, 2]);
     assert_eq!(value(&target, 1, "b"), pairs(&[("x", "b of 1")]));
-}
-
-/// The last entry of the state that other replicas may get.
-async fn last_sent(log: &mut EntryApplier) -> Option<u64> {
-    let snapshot = log.get_current_snapshot().await.unwrap().unwrap();
-    let is_sent = matches!(snapshot.snapshot, SnapshotData::Local(_));
-    snapshot
-        .meta
-        .last_log_id
-        .filter(|_| is_sent)
-        .map(|last| last.index)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn snapshot_has_all_partitions_until_the_new_log_has_a_majority() {
-    let dir = TestDataDir::new();
-    drop(three_partitions(&dir));
-    // A group offers snapshots from its second start on.
-    let mut log = open(&dir, LOG);
-    split(&mut log, 4, &[3]);
-    create(&mut log, 5, &[1], "b");
-    assert_eq!(last_sent(&mut log).await, Some(3));
-    flush(&dir);
-    drop(log);
-    let dir = dir.crash();
-    let mut log = open(&dir, LOG);
-    assert_eq!(
-        last_sent(&mut log).await,
-        None,
-        "the host has only the state after the split"
-    );
-    dir.store
-        .partitions
-        .end_splits(|new_log| new_log == NEW_LOG);
-    assert_eq!(last_sent(&mut log).await, Some(5));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -22,7 +22,7 @@ use super::rpc_messages::Pair;
 use super::types::{SnapshotMeta, TypeConfig};
 use crate::error::{OdgmError, blocking};
 use crate::storage::key_layout::KeySpace;
-use crate::storage::records::{AppliedRecord, GenerationRecord, LogPartitions};
+use crate::storage::records::{AppliedRecord, GenerationRecord, LogIdRecord, LogPartitions};
 use crate::storage::{FIRST_GENERATION, GroupState, StateDb, StateView};
 
 /// The approximate size of a batch when records are copied, which bounds the memory.
@@ -38,8 +38,6 @@ pub(crate) enum SnapshotData {
     Local(StateView),
     /// The state of another replica, received into generations that are not active yet.
     Received(SnapshotTarget),
-    /// The state must not replace that of other replicas yet, because the log was split.
-    Withheld,
 }
 
 /// Where the records of a received snapshot are.
@@ -139,6 +137,12 @@ impl StateView {
             }
         }
         Ok(records)
+    }
+
+    /// The entry of the last split that this state includes.
+    pub(super) fn last_split(&self) -> Result<Option<LogIdRecord>, OdgmError> {
+        let stored: Option<LogPartitions> = self.view.source().get(&self.space.log_partitions())?;
+        Ok(stored.and_then(|partitions| partitions.last_split))
     }
 
     /// The key spaces of the state: that of the group itself under `None`, followed by those of its partitions.

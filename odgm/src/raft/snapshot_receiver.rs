@@ -7,20 +7,24 @@
 use std::collections::BTreeMap;
 use std::iter::once;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::Raft;
 use tokio::sync::Mutex;
 
 use super::entry_applier::EntryApplier;
-use super::log_codec;
-use super::rpc_messages::{Chunk, Pair, Stored};
+use super::rpc_messages::{Append, Chunk, Pair, Stored};
 use super::snapshot::{
     PartitionTarget, Snapshot, SnapshotData, SnapshotTarget, snapshot_meta, split_key,
 };
 use super::types::TypeConfig;
+use super::{log_codec, rpc_conversion};
 use crate::error::{OdgmError, blocking};
 use crate::storage::{GroupState, PartitionStates};
+
+/// How long a transfer waits until the entries up to a split are applied. After that, the leader begins another one.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Receives snapshots for one group, one at a time.
 pub(super) struct SnapshotReceiver {
@@ -65,6 +69,7 @@ impl SnapshotReceiver {
         let mut current = self.current.lock().await;
         if chunk.piece == 0 {
             *current = None;
+            self.apply_split(raft, &chunk).await?;
             *current = Some(Transfer {
                 from,
                 number: chunk.transfer,
@@ -104,6 +109,37 @@ impl SnapshotReceiver {
         Ok(Stored {
             vote: Some(log_codec::vote_record(&response.vote)),
         })
+    }
+
+    /// Applies the last split that the snapshot includes, if this replica's log has that entry.
+    ///
+    /// The snapshot lacks the partitions that have moved, and replaces the log that has their commits. The majority that has stored the
+    /// split must keep them, because the new group may have no other replicas yet. Applying the split passes them to that group.
+    async fn apply_split(
+        &self,
+        raft: &Raft<TypeConfig, EntryApplier>,
+        chunk: &Chunk,
+    ) -> Result<(), String> {
+        // A quarantined replica applies nothing, and its partitions are not worth keeping.
+        let (Some(split), None) = (chunk.last_split, self.group.quarantined_at()) else {
+            return Ok(());
+        };
+        // The snapshot proves that the entry is committed, so its sender could have sent this heartbeat.
+        let heartbeat = rpc_conversion::append_request(Append {
+            vote: chunk.vote,
+            prev: Some(split),
+            committed: Some(split),
+            ..Append::default()
+        })?;
+        let response = raft.append_entries(heartbeat).await;
+        let has_entry = response.map_err(|error| error.to_string())?.is_ok();
+        if has_entry {
+            raft.wait(Some(APPLY_TIMEOUT))
+                .applied_index_at_least(Some(split.index), "the split before a snapshot")
+                .await
+                .map_err(|error| error.to_string())?;
+        }
+        Ok(())
     }
 
     pub(super) async fn new_generation(&self) -> Result<SnapshotTarget, OdgmError> {

@@ -38,9 +38,6 @@ const TRANSFERS_MAX: usize = 3;
 /// Those of them to one host. They are fewer, so that a host behind a slow link does not delay the snapshots of others.
 const HOST_TRANSFERS_MAX: usize = 2;
 
-/// Why a log that was split is not sent.
-pub(super) const SPLITTING: &str = "the log was split, and the new one has no majority yet";
-
 /// What all snapshot transfers of a host share.
 pub(super) struct SnapshotSenders {
     slots: Semaphore,
@@ -121,15 +118,15 @@ pub(super) async fn send(
     snapshot: Snapshot,
     _receiver: SnapshotReceiverGuard,
 ) -> Result<RaftVote, String> {
-    // A received snapshot is installed, and never sent on.
     let SnapshotData::Local(view) = snapshot.snapshot else {
-        return Err(SPLITTING.to_owned());
+        return Err("a received snapshot is installed, and never sent on".to_owned());
     };
     check_state(&view)?;
     // Before the wait: the replica needs the entries after the view.
     let _pin = senders.log_pins.pin(to.group);
     let _slot = senders.slot(to.node).await;
     tracing::info!(group = to.group, target = %format_args!("{:016x}", to.node), "sending a snapshot");
+    let last_split = view.last_split()?;
     let transfer = rpc.next_number();
     let start = Instant::now();
     let mut in_flight = VecDeque::new();
@@ -153,6 +150,7 @@ pub(super) async fn send(
             transfer,
             piece,
             records,
+            last_split,
             end: is_last.then(|| view.applied()).transpose()?,
         };
         in_flight.push_back(PieceInFlight {

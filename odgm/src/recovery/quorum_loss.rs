@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oprc_types::catalog::{CatalogView, Node, NodeState, PartitionInfo};
+use oprc_types::catalog::{CatalogView, NodeState, PartitionInfo};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 
@@ -42,8 +42,14 @@ impl SurvivingHost {
             let problem = Problem::new(Code::Conflict, "this host belongs to no cluster");
             return Err(OdgmError::Catalog(problem));
         }
+        let stored = &context.store.partitions;
+        // A log without any stored partition has yet to apply its first entries.
+        let missing = catalog
+            .partitions()
+            .filter(|info| !stored.contains(info.group) && !stored.claimed_by(info.log).is_empty());
         let keep = KeepHost {
             node,
+            missing_partitions: missing.map(|info| info.group).collect(),
             logs: groups_with_entries(&context.store)?.into_iter().collect(),
             ..KeepHost::default()
         };
@@ -94,7 +100,7 @@ impl SurvivingHost {
     /// # Errors
     /// Storage fails, or log and state of a group do not match.
     pub async fn discard_other_hosts(self) -> Result<(), OdgmError> {
-        continue_alone(&self.context, self.keep.logs.clone(), None).await
+        continue_alone(&self.context, self.keep.clone()).await
     }
 }
 
@@ -106,24 +112,22 @@ impl Drop for SurvivingHost {
 }
 
 /// Makes this host the only one of its cluster, and stops its log writer.
-/// The host has replicas of `logs`. After a restore, the catalog does not know it, and gets it as `restored`.
+/// `keep` says what the host has.
 pub(super) async fn continue_alone(
     context: &GroupContext,
-    logs: Vec<u64>,
-    restored: Option<Node>,
+    keep: KeepHost,
 ) -> Result<(), OdgmError> {
     let cluster = random_id();
     // First, so that hosts with the old data are refused whatever happens next.
     context.store.dir().store_cluster(cluster)?;
-    for log in logs.iter().filter(|log| **log != CATALOG_GROUP) {
+    for log in keep.logs.iter().filter(|log| **log != CATALOG_GROUP) {
         become_sole_voter(context, *log, None).await?;
     }
     let keep = CatalogCommand::KeepHost(KeepHost {
         node: context.node.0,
         cluster,
-        logs,
-        restored,
         skipped_numbers: SKIPPED_NUMBERS,
+        ..keep
     });
     become_sole_voter(context, CATALOG_GROUP, Some(keep.into())).await?;
     context.writer.stop();
@@ -239,9 +243,8 @@ mod tests {
         odgm.shutdown().await;
     }
 
-    /// Otherwise the log would never be purged, and no new host would get its state.
     #[tokio::test(flavor = "multi_thread")]
-    async fn split_of_a_log_ends_if_the_new_one_is_lost() {
+    async fn partitions_of_a_lost_new_log_begin_empty() {
         let dir = tempfile::tempdir().unwrap();
         let config = OdgmConfig::new(dir.path());
         let odgm = Odgm::open(config.clone()).await.unwrap();
@@ -279,14 +282,14 @@ mod tests {
         assert_eq!((host.partitions(), host.lost_partitions()), (16, 8));
         host.discard_other_hosts().await.unwrap();
         let odgm = Odgm::open(config).await.unwrap();
-        let ended = async {
-            while odgm.context.store.partitions.is_splitting(log) {
+        let all_run = async {
+            while odgm.partitions().len() < 16 {
                 sleep(Duration::from_millis(10)).await;
             }
         };
         assert!(
-            timeout(Duration::from_mins(1), ended).await.is_ok(),
-            "the split has not ended"
+            timeout(Duration::from_mins(1), all_run).await.is_ok(),
+            "some partitions do not run"
         );
         odgm.shutdown().await;
     }

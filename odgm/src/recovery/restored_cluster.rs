@@ -6,6 +6,7 @@ use std::time::Duration;
 use oprc_types::catalog::{CLUSTER_VERSION, Node};
 
 use super::quorum_loss::continue_alone;
+use crate::catalog::records::KeepHost;
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
@@ -81,7 +82,12 @@ impl RestoredCluster {
             cluster_version: CLUSTER_VERSION,
             ..Node::default()
         });
-        continue_alone(&context, logs, restored).await?;
+        let keep = KeepHost {
+            logs,
+            restored,
+            ..KeepHost::default()
+        };
+        continue_alone(&context, keep).await?;
         context.store.dir().end_restore()
     }
 }

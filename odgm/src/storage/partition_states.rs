@@ -7,19 +7,15 @@
 //! old log, which has not applied the split yet, and that of the new log, which another host leads already. So a replica
 //! [claims](PartitionStates::claim) its partitions before it gets their data. If the old log still has one, the replica
 //! of the new log waits until the split is applied here.
-//!
-//! **No committed entry is lost.** The old log's state after a split lacks the partitions that have moved. So this host
-//! sends and purges nothing that replaces the state before the split, until the catalog says that the new log has a
-//! majority.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
-use super::group_state::{GroupState, StateView};
+use super::group_state::GroupState;
 use super::key_layout::KeySpace;
 use super::records::{GenerationRecord, NO_LOG};
 use super::state_db::StateDb;
@@ -29,15 +25,6 @@ use crate::error::OdgmError;
 pub(crate) struct PartitionStates {
     db: Arc<StateDb>,
     claims: Mutex<HashMap<u64, Claim>>,
-    /// The splits that the catalog has not ended yet, by the number of the old log.
-    splits: Mutex<BTreeMap<u64, LogSplit>>,
-}
-
-/// A split that this host has applied.
-struct LogSplit {
-    new_log: u64,
-    /// The state of the old log before the split. Absent if the host has restarted since.
-    before: Option<StateView>,
 }
 
 /// The log that changes a partition.
@@ -70,7 +57,6 @@ impl PartitionStates {
         Ok(Self {
             db: db.clone(),
             claims: Mutex::new(claims),
-            splits: Mutex::default(),
         })
     }
 
@@ -99,41 +85,9 @@ impl PartitionStates {
 
     /// Gives up all partitions of a log except for `kept`, because its state was replaced or deleted.
     pub(crate) fn release_others(&self, log: u64, kept: &[u64]) {
-        self.splits.lock().remove(&log);
         self.claims
             .lock()
             .retain(|partition, claim| claim.log != log || kept.contains(partition));
-    }
-
-    /// Records that a log was split. Keeps its state `before` until [`Self::end_splits`].
-    pub(crate) fn begin_split(&self, log: u64, new_log: u64, before: StateView) {
-        let before = Some(before);
-        self.splits.lock().insert(log, LogSplit { new_log, before });
-    }
-
-    /// Like [`Self::begin_split`], for a log that starts after the split.
-    pub(crate) fn resume_split(&self, log: u64, new_log: u64) {
-        self.splits.lock().entry(log).or_insert(LogSplit {
-            new_log,
-            before: None,
-        });
-    }
-
-    /// Ends each split whose new log, given by its number, satisfies `has_ended`.
-    pub(crate) fn end_splits(&self, has_ended: impl Fn(u64) -> bool) {
-        self.splits
-            .lock()
-            .retain(|_, split| !has_ended(split.new_log));
-    }
-
-    /// Whether a log was split, and maybe no majority has the state of the new one.
-    pub(crate) fn is_splitting(&self, log: u64) -> bool {
-        self.splits.lock().contains_key(&log)
-    }
-
-    /// The state before a split that has not ended.
-    pub(crate) fn before_split(&self, log: u64) -> Option<StateView> {
-        self.splits.lock().get(&log)?.before.clone()
     }
 
     /// The partitions that a log has claimed.

@@ -21,6 +21,7 @@ mod world;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{env, fmt, thread};
 
@@ -31,8 +32,8 @@ use tracing_subscriber::fmt::format::Writer;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The real time after which a run counts as hung, for each host.
-const REAL_TIME_PER_HOST: Duration = Duration::from_secs(20);
+/// The real time without a step after which a run counts as hung. A whole run can take any time on a busy machine.
+const STEP_TIME_MAX: Duration = Duration::from_mins(2);
 
 /// Simulates clusters with faults, and checks their results. One seed always gives the same run.
 #[derive(Parser)]
@@ -164,7 +165,9 @@ fn run_here(options: &Options, dir: &Path, guest_dir: &Path) -> ! {
         // A new thread, because this one already has random keys for its hash maps.
         let builder = thread::Builder::new().stack_size(64 << 20);
         builder.spawn_scoped::<_, ()>(scope, simulate).unwrap();
-        thread::sleep(REAL_TIME_PER_HOST * options.hosts.unwrap_or(3));
+        while world::HAS_STEPPED.swap(false, Ordering::Relaxed) {
+            thread::sleep(STEP_TIME_MAX);
+        }
         panic!("the run hangs: a task blocks the thread, or never waits");
     })
 }

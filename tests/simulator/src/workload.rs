@@ -26,6 +26,8 @@ use crate::guest;
 const OBJECTS: u32 = 3;
 /// The time after which a client repeats a call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// A nested call without an answer is cancelled shortly before its caller's `wall_ms`, which is 5 s.
+const NESTED_TIMEOUT_MIN: Duration = Duration::from_secs(4);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Clone, Copy)]
@@ -121,10 +123,12 @@ impl Workload {
             method,
             format!(r#"{{"to":"{to}","amount":{amount}{more}}}"#),
         );
+        let begun = Instant::now();
         let result = call.send(&gateway, &self.may_refuse).await;
+        let may_have_timed_out = begun.elapsed() >= NESTED_TIMEOUT_MIN;
         let moved = result.value.unwrap();
         assert!(
-            moved == amount || self.may_refuse.load(Ordering::Relaxed),
+            moved == amount || may_have_timed_out || self.may_refuse.load(Ordering::Relaxed),
             "a nested call was refused: {call:?}"
         );
         self.expect_change(from, -moved);

@@ -4,6 +4,7 @@
 //! Messages arrive only between steps, so no process sees the future of another. Dropping a runtime kills its process.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -13,6 +14,9 @@ use tokio::time::{Instant, advance, sleep_until};
 use crate::clock;
 use crate::disk::Disk;
 use crate::network::{MachineId, Network};
+
+/// Set by each step, and cleared by the thread that looks for a hung run.
+pub(crate) static HAS_STEPPED: AtomicBool = AtomicBool::new(true);
 
 /// The length of a step in which no message is due. A message that is sent during a step is late by up to this time.
 const STEP_MS_MAX: u64 = 10;
@@ -83,6 +87,7 @@ impl World {
 
     /// Lets a few milliseconds pass.
     pub(crate) fn step(&mut self) {
+        HAS_STEPPED.store(true, Ordering::Relaxed);
         let now = clock::now();
         let mut network = self.network.lock();
         let next_arrival = network.advance(now).unwrap_or(Duration::MAX);

@@ -122,13 +122,19 @@ pub(crate) struct KeepHost {
     /// How many numbers of classes, partitions and logs to skip, because lost entries of the catalog may have used them.
     #[prost(uint64, tag = "5")]
     pub(crate) skipped_numbers: u64,
+    /// Partitions that the host lacks although it has their log: it has a snapshot from after a split, and none of the new log.
+    #[prost(uint64, repeated, tag = "6")]
+    pub(crate) missing_partitions: Vec<u64>,
 }
 
 impl KeepHost {
     /// Whether the host has the data of a partition.
     pub(crate) fn has_data(&self, info: &PartitionInfo) -> bool {
         let may_have_replica = self.restored.is_some() || info.may_have_replica(NodeId(self.node));
-        info.founded && may_have_replica && self.logs.contains(&info.log)
+        info.founded
+            && may_have_replica
+            && self.logs.contains(&info.log)
+            && !self.missing_partitions.contains(&info.group)
     }
 }
 

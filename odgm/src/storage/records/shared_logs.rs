@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use super::LogIdRecord;
 use super::commits::CommitBatch;
 use crate::index::records::IndexChange;
 use crate::messaging::MessageCommand;
@@ -139,9 +140,9 @@ pub(crate) struct LogPartitions {
     /// Sorted.
     #[prost(uint64, repeated, tag = "1")]
     pub(crate) numbers: Vec<u64>,
-    /// The log that the last split of this one has created; 0 if there was none.
-    #[prost(uint64, tag = "2")]
-    pub(crate) new_log: u64,
+    /// The entry of this log's last split.
+    #[prost(message, optional, tag = "3")]
+    pub(crate) last_split: Option<LogIdRecord>,
 }
 
 /// Moves partitions to a new log. It has no effect unless all of them use the log, others remain, and no change of

@@ -2,6 +2,8 @@
 //!
 //! The simulator in `tests/simulator` runs many hosts on one thread, and replaces these services with a [`Simulation`].
 
+pub mod linux;
+
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::OnceLock;
@@ -70,7 +72,7 @@ pub fn disk_usage(dir: &Path) -> Option<DiskUsage> {
 pub fn uptime() -> Duration {
     match SIMULATION.get() {
         Some(simulation) => simulation.uptime(),
-        None => read(ClockId::Boottime),
+        None => linux::uptime(),
     }
 }
 
@@ -79,7 +81,7 @@ pub fn suspended_time() -> Duration {
     if is_simulated() {
         return Duration::ZERO;
     }
-    let awake = read(ClockId::Monotonic);
+    let awake = linux::awake_time();
     uptime().saturating_sub(awake)
 }
 
@@ -88,7 +90,9 @@ pub fn thread_time() -> Duration {
     if is_simulated() {
         return Duration::ZERO;
     }
-    read(ClockId::ThreadCPUTime)
+    clock_gettime(ClockId::ThreadCPUTime)
+        .try_into()
+        .unwrap_or_default()
 }
 
 /// The number of processors that this process may use.
@@ -104,9 +108,5 @@ pub fn kernel_statistics() -> Option<String> {
     if is_simulated() {
         return None;
     }
-    std::fs::read_to_string("/proc/stat").ok()
-}
-
-fn read(clock: ClockId) -> Duration {
-    clock_gettime(clock).try_into().unwrap_or_default()
+    linux::kernel_statistics()
 }

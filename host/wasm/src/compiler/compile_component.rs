@@ -8,7 +8,7 @@ use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::{fs, io, thread};
+use std::{io, thread};
 
 use oprc_types::catalog::Declarations;
 use rustix::process::{Resource, Rlimit, Signal, getpid, getrlimit, kill_process, nice, setrlimit};
@@ -150,7 +150,7 @@ fn apply(limits: &CompileLimits) -> io::Result<()> {
     // Both only protect the rest of the machine, and a sandbox may forbid them. The second one makes the kernel end this
     // process, and not the host, if memory runs out.
     let _ = nice(NICENESS);
-    let _ = fs::write("/proc/self/oom_score_adj", "1000");
+    oprc_system::linux::prefer_for_oom_kill();
     limit(Resource::Cpu, limits.cpu_s)?;
     // The kernel limits allocated memory, and a compiler allocates about half more than becomes resident.
     let resident_bytes = limits.memory_mib.saturating_mul(1024 * 1024);

@@ -269,9 +269,7 @@ fn poll_guest<F: Future + Unpin>(
 
 /// Gives this thread half the weight of others. A much lower priority would starve guests beside any other busy process.
 fn lower_priority() {
-    // only on Linux does the value belong to the thread
-    #[cfg(target_os = "linux")]
-    if let Err(error) = rustix::process::nice(3) {
+    if let Err(error) = oprc_system::linux::lower_thread_priority(3) {
         tracing::warn!(%error, "cannot lower the priority of a thread for guests");
     }
 }

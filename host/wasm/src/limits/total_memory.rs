@@ -3,9 +3,8 @@
 //!
 //! The code of loaded components is mapped from files, so the kernel can reclaim it. It has a limit beside these parts.
 
-use std::path::{Path, PathBuf};
-
-use oprc_types::limits::{KIB, MIB};
+use oprc_system::linux::memory_bytes;
+use oprc_types::limits::MIB;
 
 /// The memory of a host on a system that does not tell its size.
 const DEFAULT_BYTES: usize = 4_096 * MIB;
@@ -22,7 +21,7 @@ impl TotalMemory {
     /// This many MiB, or else all that the machine and the control groups allow.
     pub fn new(mib: Option<u32>) -> Self {
         let bytes = mib.map(|mib| mib as usize * MIB);
-        Self(bytes.or_else(machine_bytes).unwrap_or(DEFAULT_BYTES))
+        Self(bytes.or_else(memory_bytes).unwrap_or(DEFAULT_BYTES))
     }
 
     /// The bytes for the permits of turns, and again for those of tasks.
@@ -50,43 +49,6 @@ impl TotalMemory {
     }
 }
 
-/// The memory of this machine, or the lowest limit of the control groups of this process. `None` without `/proc`.
-fn machine_bytes() -> Option<usize> {
-    let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let limits = limit_files(&groups).into_iter().filter_map(|file| {
-        // without a limit the file contains `max`
-        let limit = std::fs::read_to_string(file).ok()?;
-        limit.trim().parse::<usize>().ok()
-    });
-    limits.chain(physical_bytes()).min()
-}
-
-/// Returns the files that can have a memory limit for a process in these `groups`; see cgroups(7). The limits of all ancestors
-/// apply too, and a container sees its own group as the root.
-fn limit_files(groups: &str) -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    for (controller, root, name) in [
-        ("::", "/sys/fs/cgroup", "memory.max"),
-        (":memory:", "/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
-    ] {
-        let line = groups.lines().find_map(|line| line.split_once(controller));
-        let group = line.map_or("", |(_, group)| group.trim_start_matches('/'));
-        let ancestors = Path::new(group).ancestors();
-        files.extend(ancestors.map(|group| Path::new(root).join(group).join(name)));
-    }
-    files
-}
-
-/// `MemTotal` of proc(5), in bytes.
-fn physical_bytes() -> Option<usize> {
-    let info = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let value = info
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kib: usize = value.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    kib.checked_mul(KIB)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -101,23 +63,5 @@ mod tests {
     fn small_host_keeps_less_memory_in_a_free_slot() {
         let resident = |mib| TotalMemory::new(Some(mib)).resident_bytes();
         assert_eq!([1_024, 4_096, 8_192].map(resident), [MIB, 4 * MIB, 4 * MIB]);
-    }
-
-    #[test]
-    fn machine_memory_is_read_from_proc() {
-        assert!(machine_bytes().is_some_and(|bytes| bytes > 64 * MIB));
-    }
-
-    #[test]
-    fn limits_of_the_own_control_group_and_its_ancestors_apply() {
-        let expected = [
-            "/sys/fs/cgroup/system.slice/oprc.service/memory.max",
-            "/sys/fs/cgroup/system.slice/memory.max",
-            "/sys/fs/cgroup/memory.max",
-            "/sys/fs/cgroup/memory/pod/memory.limit_in_bytes",
-            "/sys/fs/cgroup/memory/memory.limit_in_bytes",
-        ];
-        let files = limit_files("4:memory:/pod\n0::/system.slice/oprc.service\n");
-        assert_eq!(files, expected.map(PathBuf::from));
     }
 }

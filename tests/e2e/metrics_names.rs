@@ -50,7 +50,7 @@ fn file(path: &str) -> String {
 
 /// The guide's rows: name, type, labels.
 fn table() -> Vec<(String, String, BTreeSet<String>)> {
-    let guide = file("guide/observability.md");
+    let guide = file("reference/metrics.md");
     let rows = guide.lines().filter(|line| line.starts_with("| `oprc_"));
     let cells = rows.map(|line| line.split('|').map(str::trim).collect::<Vec<_>>());
     cells

@@ -2,21 +2,23 @@
 //! one, and an exit code.
 
 use std::error::Error;
-use std::fmt::Write as _;
+use std::fmt::{self, Debug, Write as _};
 use std::io;
 use std::path::Path;
-use std::process::{ExitCode, ExitStatus};
+use std::process::ExitCode;
 
 use oprc_types::id::ObjectId;
 use reqwest::Url;
 use serde_json::{Value, json};
 
-use crate::message;
 use crate::problem::{self, Problem};
+use crate::terminal::message;
 
 const EXIT_FAILURE: u8 = 1;
 /// The same as clap's for a command line that does not parse.
 const EXIT_USAGE: u8 = 2;
+
+pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
 /// A command that failed.
 #[derive(Debug, thiserror::Error)]
@@ -30,9 +32,7 @@ pub(crate) enum Failure {
     /// The connection broke after the request was sent.
     #[error("the connection to {} failed", without_slash(server))]
     Transport { server: Url, source: reqwest::Error },
-    /// The response is not what an oprc gateway sends.
-    #[error("unexpected response from {}: {detail}", without_slash(server))]
-    Protocol { server: Url, detail: String },
+
     #[error("cannot read {what}")]
     Read { what: String, source: io::Error },
     #[error("cannot create {what}")]
@@ -48,21 +48,14 @@ pub(crate) enum Failure {
         operation: String,
         source: Box<dyn Error + Send + Sync>,
     },
-    /// The build command of a project failed. Its own output says why.
-    #[error("the build failed: {0}")]
-    Build(ExitStatus),
+
     /// A server ended before it was asked to.
     #[error("{0}")]
     Stopped(String),
     /// A host has stopped, and recovers from a storage fault by its next start.
     #[error("the host must start again: {0}")]
     Restart(&'static str),
-    /// `oprc cluster verify` has found replicas that differ, or could not compare all of them.
-    #[error("{0}")]
-    Verification(String),
-    /// `oprc cluster doctor` or `oprc cluster check-upgrade` has found errors.
-    #[error("{0}")]
-    Unhealthy(String),
+
     /// A file of a backup is missing, or its content has changed.
     #[error("{0} is missing or damaged")]
     DamagedBackup(String),
@@ -72,18 +65,9 @@ pub(crate) enum Failure {
         message: String,
         hint: Option<&'static str>,
     },
-    /// Objects that `oprc backup restore-objects` has not overwritten.
-    #[error("{0} objects exist already, and were not changed")]
-    ExistingObjects(u64),
-    /// Objects whose errors `oprc backup restore-objects` has printed.
-    #[error("{0} of the objects could not be restored")]
-    FailedObjects(u64),
-    /// Objects whose errors `oprc class upgrade` has printed.
-    #[error("{0} of the objects could not be upgraded")]
-    NotUpgraded(u64),
-    /// `oprc bench` has no valid result.
+    /// A command has not done all of its work, or has found something wrong. The second text says what to do.
     #[error("{0}")]
-    Bench(String),
+    Unsuccessful(String, &'static str),
 }
 
 impl Failure {
@@ -96,6 +80,17 @@ impl Failure {
             operation: operation.into(),
             source: source.into(),
         }
+    }
+
+    /// Wrong usage, which has an exit code of its own.
+    pub(crate) fn usage(text: impl Into<String>) -> Self {
+        Self::Usage(text.into())
+    }
+
+    /// A response that an oprc gateway does not send.
+    pub(crate) fn unexpected(detail: impl fmt::Display) -> Self {
+        let hint = "check that --server names an oprc gateway of the same version";
+        Self::Unsuccessful(format!("unexpected response: {detail}"), hint)
     }
 
     /// Adds the object that a failed request was for.
@@ -113,6 +108,14 @@ impl Failure {
             Self::Problem(problem) => problem.is_transient(),
             _ => false,
         }
+    }
+
+    /// Whether the server would refuse the same request for all other objects of the class, too.
+    pub(crate) fn concerns_class(&self) -> bool {
+        matches!(
+            self.code(),
+            "unauthenticated" | "denied" | "not-found" | "suspended" | "disk-full" | "no-quorum"
+        )
     }
 
     /// Prints the error and returns the exit code. A closed pipe on standard output is a success, as in `oprc
@@ -175,8 +178,10 @@ impl Failure {
         text
     }
 
-    fn code(&self) -> &'static str {
+    /// The error code of the server, or the kind of a failure in this process.
+    pub(crate) fn code(&self) -> &str {
         match self {
+            Self::Problem(problem) => problem.member("code"),
             Self::Unreachable { .. } | Self::Transport { .. } => "unreachable",
             Self::Usage(_) => "usage",
             _ => "client",
@@ -203,9 +208,7 @@ impl Failure {
                 Some("the call may have taken effect; read the state before you try again")
             }
             Self::Read { what, source }
-                if Path::new(what)
-                    .extension()
-                    .is_some_and(|extension| extension == "wasm")
+                if Path::new(what).extension() == Some("wasm".as_ref())
                     && source.kind() == io::ErrorKind::NotFound =>
             {
                 Some(
@@ -218,26 +221,12 @@ impl Failure {
             Self::Operation { source, .. } if is_address_in_use(source.as_ref()) => Some(
                 "another process uses this address; stop it, or choose another address with --listen",
             ),
-            Self::Build(_) => Some(
-                "the version that is deployed keeps running; the next change of a file starts another build",
-            ),
+
             Self::DamagedBackup(_) => Some(
                 "choose another backup; if the cluster still has this data, `oprc backup create` writes it again",
             ),
             Self::ObjectStore { hint, .. } => *hint,
-            Self::ExistingObjects(_) => Some("--overwrite replaces them by those of the backup"),
-            Self::NotUpgraded(_) => Some(
-                "they are unchanged; correct the upgrade hook or their fields, and repeat the command",
-            ),
-            Self::FailedObjects(_) => Some(
-                "remove the causes of the errors above, then restore each of these objects with --overwrite",
-            ),
-            Self::Verification(_) => {
-                Some("`oprc status` shows what is being done, and what you can do")
-            }
-            Self::Protocol { .. } => {
-                Some("check that --server names an oprc gateway of the same version")
-            }
+            Self::Unsuccessful(_, hint) => Some(hint),
             _ => None,
         }
     }
@@ -275,6 +264,27 @@ fn without_slash(server: &Url) -> &str {
     server.as_str().trim_end_matches('/')
 }
 
+/// For `map_err`: the error occurred during `operation`, such as "starting the gateway".
+pub(crate) fn during<E: Error + Send + Sync + 'static>(operation: &str) -> impl Fn(E) -> Failure {
+    move |source| Failure::operation(operation, source)
+}
+
+/// For `map_err`: the error occurred while `what` was read.
+pub(crate) fn cannot_read(what: impl ToString) -> impl Fn(io::Error) -> Failure {
+    move |source| Failure::Read {
+        what: what.to_string(),
+        source,
+    }
+}
+
+/// For `map_err`: the error occurred while `what` was created.
+pub(crate) fn cannot_create(what: impl ToString) -> impl Fn(io::Error) -> Failure {
+    move |source| Failure::Create {
+        what: what.to_string(),
+        source,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -289,7 +299,7 @@ mod tests {
             .local_addr()
             .unwrap()
             .port();
-        crate::crypto_provider::install();
+        crate::client::crypto_provider::install();
         let client = reqwest::Client::builder().no_proxy().build().unwrap();
         client
             .get(format!("http://127.0.0.1:{port}"))
@@ -314,10 +324,9 @@ mod tests {
                 server: server.clone(),
                 source: refused().await,
             },
-            Failure::Protocol {
-                server,
-                detail: "status 404 without a problem document".into(),
-            },
+            Failure::unexpected(format!(
+                "status 404 from {server} without a problem document"
+            )),
             read("target/counter.wasm"),
             read("arguments.json"),
             Failure::Create {
@@ -325,7 +334,7 @@ mod tests {
                 source: io::ErrorKind::AlreadyExists.into(),
             },
             Failure::Write(io::ErrorKind::StorageFull.into()),
-            Failure::Usage("no component is given".into()),
+            Failure::usage("no component is given"),
             Failure::operation("opening .oprc", io::Error::other("disk on fire")),
             Failure::operation(
                 "cannot listen on 127.0.0.1:8080",
@@ -361,7 +370,7 @@ mod tests {
             // fatal alert: unexpected message
             stream.write_all(&[21, 3, 3, 0, 2, 2, 10]).await.unwrap();
         };
-        crate::crypto_provider::install();
+        crate::client::crypto_provider::install();
         let client = reqwest::Client::builder().no_proxy().build().unwrap();
         let (response, ()) = tokio::join!(client.get(server.clone()).send(), send_alert);
         let text = Failure::Transport {
@@ -397,7 +406,7 @@ mod tests {
 
     #[test]
     fn json_document_has_the_same_content() {
-        let failure = Failure::Usage("name a component".into());
+        let failure = Failure::usage("name a component");
         assert_eq!(
             failure.document(),
             json!({ "code": "usage", "detail": "name a component", "hint": null })

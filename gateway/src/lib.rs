@@ -22,6 +22,7 @@ mod auth;
 mod config;
 mod context;
 mod deadline;
+pub mod documents;
 mod error;
 mod events;
 mod file_watcher;
@@ -47,9 +48,6 @@ mod tls;
 mod web_socket;
 mod zenoh_api;
 
-pub use admin::backlog::job_documents::{
-    JobDocument, SignalDocument, StepDocument, TimelineDocument,
-};
 pub use auth::{Access, IssuerKeysError, JwtConfig, KeySource, KeySourceError, new_token};
 pub use config::allowed_hosts::{AllowedHosts, HostNameError};
 pub use config::cors_origins::{CorsOrigins, OriginError};

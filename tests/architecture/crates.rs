@@ -17,7 +17,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("oprc-system", &[]),
     ("oprc-tls", &[]),
     ("oprc-test-runner", &[]),
-    ("oprc-bare-handler", &[]),
+    ("oprc-bench", &["oprc-types"]),
     ("oprc-telemetry", &["oprc-types"]),
     (
         "oprc-mesh",
@@ -82,14 +82,11 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("wasmtime-wasi-http", &["oprc-wasm"]),
     ("zenoh", &["oprc-mesh"]),
     // the gateway's server, the host's health port, the test server, the baseline of benchmarks
-    (
-        "axum",
-        &["oprc-gateway", "oprc-host", "oprc", "oprc-bare-handler"],
-    ),
+    ("axum", &["oprc-gateway", "oprc-host", "oprc", "oprc-bench"]),
     // the tests have a client of their own
     ("tonic", &["oprc-gateway", "oprc-tests"]),
     ("rmcp", &["oprc-gateway"]),
-    ("clap", &["oprc", "oprc-simulator"]),
+    ("clap", &["oprc", "oprc-bench", "oprc-simulator"]),
     ("object_store", &["oprc"]),
 ];
 

@@ -27,7 +27,7 @@ launch() {
   pids+=($!)
 }
 
-# Prints the ids of the programs that were launched after the first $1, as `oprc bench --pids` expects them.
+# Prints the ids of the programs that were launched after the first $1, as `oprc-bench --pids` expects them.
 pids_after() {
   local launched=${pids[*]:$1}
   echo "${launched// /,}"

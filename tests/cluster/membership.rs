@@ -6,7 +6,7 @@ use oprc_tests::{Cluster, ClusterStatus, Ledger, Party, Plan, Registers, eventua
 /// Removes a host as an operator does: drain, wait, stop, remove.
 async fn drain_and_remove(cluster: &Cluster, host: usize) {
     let id = cluster.node_id(host).expect("a host that ran has an id");
-    cluster.cli(&["node", "drain", &id]).await.ok();
+    cluster.cli(&["cluster", "drain", &id]).await.ok();
     let holds_nothing = |status: &ClusterStatus| {
         status
             .partitions
@@ -20,7 +20,7 @@ async fn drain_and_remove(cluster: &Cluster, host: usize) {
         )
         .await;
     assert!(cluster.terminate(Party::Host(host)).await.success());
-    let remove = ["node", "remove", &id];
+    let remove = ["cluster", "remove", &id];
     let removed = cluster.cli(&remove).await.ok();
     assert!(removed.contains("removed from the cluster"), "{removed}");
     eventually("a repeated removal changes nothing", || async {

@@ -51,14 +51,14 @@ pub(crate) async fn fill(class: &Class, objects: Range<usize>) {
 }
 
 /// Starts three hosts that can be cut off. They are not on loopback then, so their metrics need a key, which needs authentication.
-async fn start(host_args: &[&str]) -> Cluster {
+async fn start(env: &[(&'static str, &'static str)]) -> Cluster {
     let place = tempfile::tempdir().unwrap();
     let token = Cli::run(&["key", "token"], place.path(), &[], None)
         .await
         .ok();
     let file = place.path().join("root");
     write_secret(&file, &token);
-    let plan = Plan::of(3).gateways(2).cuttable().host_args(host_args);
+    let plan = Plan::of(3).gateways(2).cuttable().env(env);
     let plan = plan.gateway_args(&["--auth", "--root-key-file", file.to_str().unwrap()]);
     plan.token(token.trim()).start().await
 }
@@ -149,7 +149,7 @@ fn wiped_host_is_rebuilt_under_load() {
     run(async {
         let mut rng = seed::rng("wiped_host_is_rebuilt_under_load");
         // a host that does not return with its node id is replaced soon
-        let cluster = start(&["--replace-after", "3s"]).await;
+        let cluster = start(&[("OPRC_REPLACE_AFTER", "3s")]).await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let class = Class::deploy(&cluster, "Blob", guests::prober(), "").await;
         outgrow_the_log(&cluster, &class).await;

@@ -81,7 +81,15 @@ fn objects_and_the_server_return_to_the_time_before_a_bad_write() {
             "backups",
         ];
         assert_eq!(server.cli(&count).await.ok().trim(), "0");
-        let rewind = ["rewind", &class.name, "--to", &good, "--backups", "backups"];
+        let rewind = [
+            "backup",
+            "rewind",
+            &class.name,
+            "--to",
+            &good,
+            "--backups",
+            "backups",
+        ];
         let rewound = server.cli(&rewind).await.ok();
         assert!(
             rewound.contains(&format!("2 objects from the state of {good}")),
@@ -135,7 +143,7 @@ fn objects_and_the_server_return_to_the_time_before_a_bad_write() {
 fn gaps_and_damage_are_reported() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
-        server.set_ingress_args(&["--logs", "1"]);
+        server.tune("logs", "1");
         server.launch().await;
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&server, "Gap", guests::counter(), "").await;
@@ -143,7 +151,7 @@ fn gaps_and_damage_are_reported() {
         let address = format!("{}/o", class.name);
         let before = archive(&server).await.time;
         eventually("a split begins", || async {
-            (server.cli(&["partition", "split", "default/0"]).await.code == 0).then_some(())
+            (server.cli(&["cluster", "split", "default/0"]).await.code == 0).then_some(())
         })
         .await;
         eventually("the split ends", || async {

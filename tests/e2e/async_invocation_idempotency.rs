@@ -134,11 +134,14 @@ async fn command_submits_and_awaits_a_call(server: Server) {
         .ok();
     let id = id.trim();
     assert_eq!(
-        server.cli(&["invocation", id, "--wait", "30s"]).await.ok(),
+        server
+            .cli(&["call", "show", id, "--wait", "30s"])
+            .await
+            .ok(),
         "done\n5\n"
     );
     let output = server
-        .cli(&["invocation", id, "--output", "json"])
+        .cli(&["call", "show", id, "--output", "json"])
         .await
         .json();
     assert_eq!(
@@ -160,7 +163,8 @@ async fn command_submits_and_awaits_a_call(server: Server) {
     let output = server.cli(&args).await.json();
     let failed = server
         .cli(&[
-            "invocation",
+            "call",
+            "show",
             output["id"].as_str().unwrap(),
             "--wait",
             "90s",
@@ -168,7 +172,7 @@ async fn command_submits_and_awaits_a_call(server: Server) {
         .await;
     assert_eq!((failed.code, failed.out.as_str()), (1, "failed\n"));
     assert!(failed.err.contains("poor"), "{}", failed.err);
-    assert_eq!(server.cli(&["invocation", "garbage"]).await.code, 1);
+    assert_eq!(server.cli(&["call", "show", "garbage"]).await.code, 1);
     assert_eq!(
         server
             .cli(&[

@@ -147,7 +147,11 @@ async fn operations_are_recorded_with_their_initiators(kind: Kind) {
 async fn check_command(server: &Server, administrator: &Http, operator: &str, log: &[Value]) {
     let env = [("OPRC_KEY", token(administrator))];
     let exported = server
-        .cli_with(&["audit", "--after", "9", "--output", "json"], &env, None)
+        .cli_with(
+            &["cluster", "audit", "--after", "9", "--output", "json"],
+            &env,
+            None,
+        )
         .await
         .ok();
     let exported: Vec<Value> = exported
@@ -155,11 +159,17 @@ async fn check_command(server: &Server, administrator: &Http, operator: &str, lo
         .map(|line| serde_json::from_str(line).unwrap())
         .collect();
     assert_eq!(exported, log[9..]);
-    let page = ["audit", "--after", "1", "--limit", "1", "--output", "json"];
+    let page = [
+        "cluster", "audit", "--after", "1", "--limit", "1", "--output", "json",
+    ];
     let page = server.cli_with(&page, &env, None).await.ok();
     assert_eq!(serde_json::from_str::<Value>(&page).unwrap(), log[1]);
     let shown = server
-        .cli_with(&["audit", "--by", "key:root", "--limit", "1"], &env, None)
+        .cli_with(
+            &["cluster", "audit", "--by", "key:root", "--limit", "1"],
+            &env,
+            None,
+        )
         .await
         .ok();
     assert!(

@@ -338,7 +338,7 @@ fn command_neither_chooses_between_two_keys_nor_prints_one() {
         let both = [("OPRC_KEY_FILE", "root-key"), ("OPRC_KEY", &token)];
         let swapped = [("OPRC_KEY_FILE", token.as_str())];
         for (env, reason) in [(&both[..], "two keys"), (&swapped, "instead of a file")] {
-            let output = Cli::run(&["classes"], temp.path(), env, None)
+            let output = Cli::run(&["class", "ls"], temp.path(), env, None)
                 .await
                 .fails(2);
             assert!(

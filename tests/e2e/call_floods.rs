@@ -70,7 +70,7 @@ pub(crate) async fn asleep(server: &Server, class: &Class) -> tokio::task::JoinH
     nap
 }
 
-/// The value of `--max-concurrency` for [`fill_class`].
+/// The value of `max-concurrency` for [`fill_class`].
 pub(crate) const FEW_CALLS: usize = 64;
 
 /// Occupies all [`FEW_CALLS`] slots of a [`SLEEPY`] class for a minute, or until the returned calls are dropped.

@@ -124,7 +124,7 @@ async fn inbox_has_messages_and_asynchronous_calls(server: Server) {
         list(&http, &format!("{}/inbox", sender.class.path()), 9).await,
         Vec::<Value>::new()
     );
-    let table = server.cli(&["calls", "inbox", &class.name]).await.ok();
+    let table = server.cli(&["call", "inbox", &class.name]).await.ok();
     assert!(
         table.contains("second") && table.contains(&format!("{}/s", sender.class.name)),
         "{table}"
@@ -205,7 +205,7 @@ async fn mailbox_has_the_running_call_and_those_that_wait(server: Server) {
     write.await.unwrap().ok();
     wait_for_items(&http, &path, 0).await;
     let usage = server
-        .cli(&["calls", "mailbox", &object.class.name])
+        .cli(&["call", "mailbox", &object.class.name])
         .await
         .fails(2);
     assert!(usage.contains("needs an object"), "{usage}");

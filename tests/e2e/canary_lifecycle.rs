@@ -110,7 +110,7 @@ async fn cli_commands(server: Server) {
     let output = server.cli(&["deploy", &wasm, "--canary", "10"]).await.ok();
     assert!(output.contains("unchanged"), "{output}");
     for command in ["describe", "versions"] {
-        let output = server.cli(&[command, name]).await.ok();
+        let output = server.cli(&["class", command, name]).await.ok();
         assert!(
             output.contains("10%") && output.contains("canary"),
             "{output}"
@@ -118,13 +118,13 @@ async fn cli_commands(server: Server) {
     }
     assert!(
         server
-            .cli(&["classes"])
+            .cli(&["class", "ls"])
             .await
             .ok()
             .contains("2 (canary 10%)")
     );
     let document = server
-        .cli(&["describe", name, "--output", "json"])
+        .cli(&["class", "describe", name, "--output", "json"])
         .await
         .json();
     assert_eq!(
@@ -146,31 +146,31 @@ async fn cli_commands(server: Server) {
     ] {
         assert!(complaint.contains(part), "{part} in {complaint}");
     }
-    let output = server.cli(&["rollback", name]).await.ok();
+    let output = server.cli(&["class", "rollback", name]).await.ok();
     assert!(
         output.contains("ended the canary") && output.contains("version 1 serves all objects"),
         "{output}"
     );
     assert!(
         server
-            .cli(&["promote", name])
+            .cli(&["class", "promote", name])
             .await
             .fails(1)
             .contains("has no canary")
     );
     server.cli(&["deploy", &wasm, "--canary", "50"]).await.ok();
-    let output = server.cli(&["promote", name]).await.ok();
+    let output = server.cli(&["class", "promote", name]).await.ok();
     assert!(output.contains("version 3 to all objects"), "{output}");
     assert_eq!(
         server
-            .cli(&["promote", name, "--output", "json"])
+            .cli(&["class", "promote", name, "--output", "json"])
             .await
             .code,
         1
     );
     assert!(
         !server
-            .cli(&["describe", name])
+            .cli(&["class", "describe", name])
             .await
             .ok()
             .contains("canary")

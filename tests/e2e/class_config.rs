@@ -27,17 +27,20 @@ async fn changed_value_is_read_without_a_deployment(server: Server) {
     let object = class.object("a");
     assert_eq!(configured(&object, "CURRENCY").await, json!(["EUR", "EUR"]));
     server
-        .cli(&["config", "set", &class.name, "CURRENCY=USD"])
+        .cli(&["class", "config", "set", &class.name, "CURRENCY=USD"])
         .await
         .ok();
     assert_eq!(configured(&object, "CURRENCY").await, json!(["USD", "USD"]));
-    let list = server.cli(&["config", "ls", &class.name]).await.ok();
+    let list = server
+        .cli(&["class", "config", "ls", &class.name])
+        .await
+        .ok();
     assert!(
         list.contains("USD") && list.contains("kg") && !list.contains("EUR"),
         "{list}"
     );
     server
-        .cli(&["config", "rm", &class.name, "CURRENCY"])
+        .cli(&["class", "config", "rm", &class.name, "CURRENCY"])
         .await
         .ok();
     assert_eq!(configured(&object, "CURRENCY").await, json!(["EUR", "EUR"]));
@@ -46,7 +49,7 @@ async fn changed_value_is_read_without_a_deployment(server: Server) {
     write_secret(&input, SECRET);
     let error = server
         .cli_with(
-            &["secret", "set", &class.name, "API_KEY"],
+            &["class", "secret", "set", &class.name, "API_KEY"],
             &[],
             Some(&input),
         )
@@ -73,14 +76,20 @@ async fn secret_is_encrypted_at_rest(kind: Kind) {
     write_secret(&input, SECRET);
     server
         .cli_with(
-            &["secret", "set", &class.name, "API_KEY"],
+            &["class", "secret", "set", &class.name, "API_KEY"],
             &[],
             Some(&input),
         )
         .await
         .ok();
     server
-        .cli(&["config", "set", &class.name, &format!("PLAIN={PLAIN}")])
+        .cli(&[
+            "class",
+            "config",
+            "set",
+            &class.name,
+            &format!("PLAIN={PLAIN}"),
+        ])
         .await
         .ok();
     assert_eq!(
@@ -88,9 +97,9 @@ async fn secret_is_encrypted_at_rest(kind: Kind) {
         json!([SECRET, SECRET])
     );
     for command in [
-        &["secret", "ls", &class.name][..],
-        &["config", "ls", &class.name],
-        &["audit"],
+        &["class", "secret", "ls", &class.name][..],
+        &["class", "config", "ls", &class.name],
+        &["cluster", "audit"],
     ] {
         let output = server.cli(command).await.ok();
         assert!(!output.contains(SECRET), "{output}");
@@ -147,7 +156,7 @@ fn later_run_of_a_turn_reads_the_same_configuration() {
         drop(call("first").send().await);
         let held = || async {
             server
-                .cli(&["locks", "ls", &class.name, "--output", "json"])
+                .cli(&["call", "locks", "ls", &class.name, "--output", "json"])
                 .await
                 .json()
         };
@@ -156,7 +165,7 @@ fn later_run_of_a_turn_reads_the_same_configuration() {
         })
         .await;
         server
-            .cli(&["config", "set", &class.name, "RATE=new"])
+            .cli(&["class", "config", "set", &class.name, "RATE=new"])
             .await
             .ok();
         class
@@ -164,7 +173,13 @@ fn later_run_of_a_turn_reads_the_same_configuration() {
             .await
             .expect(201);
         server
-            .cli(&["locks", "retry", &format!("{}/a", class.name), "--latest"])
+            .cli(&[
+                "call",
+                "locks",
+                "retry",
+                &format!("{}/a", class.name),
+                "--latest",
+            ])
             .await
             .ok();
         eventually("the turn is finished", || async {

@@ -309,7 +309,7 @@ async fn cli_commands(server: Server) {
         preview.contains("version 2 of") && preview.contains("method withdraw"),
         "{preview}"
     );
-    let described = server.cli(&["describe", name]).await.ok();
+    let described = server.cli(&["class", "describe", name]).await.ok();
     assert!(
         described.contains("version 1") && !described.contains("withdraw"),
         "{described}"
@@ -319,31 +319,37 @@ async fn cli_commands(server: Server) {
         deployed.contains("version 2") && deployed.contains("withdraw"),
         "{deployed}"
     );
-    let output = server.cli(&["rollback", name]).await.ok();
+    let output = server.cli(&["class", "rollback", name]).await.ok();
     assert!(
         output.contains("version 3") && output.contains("increment: func(by: u64) -> u64"),
         "{output}"
     );
     let back = server
-        .cli(&["rollback", name, "--to", "2", "--output", "json"])
+        .cli(&["class", "rollback", name, "--to", "2", "--output", "json"])
         .await
         .json();
     assert_eq!(
         (&back["version"], &back["class"]),
         (&json!(4), &json!(name))
     );
-    let output = server.cli(&["rollback", name, "--to", "4"]).await.ok();
+    let output = server
+        .cli(&["class", "rollback", name, "--to", "4"])
+        .await
+        .ok();
     assert!(output.contains("unchanged"), "{output}");
     assert!(
         server
-            .cli(&["rollback", name, "--to", "9"])
+            .cli(&["class", "rollback", name, "--to", "9"])
             .await
             .fails(1)
             .contains("no version 9")
     );
-    server.cli(&["rollback", name, "--to", "0"]).await.fails(2);
-    server.cli(&["rollback"]).await.fails(2);
-    let described = server.cli(&["describe", name]).await.ok();
+    server
+        .cli(&["class", "rollback", name, "--to", "0"])
+        .await
+        .fails(2);
+    server.cli(&["class", "rollback"]).await.fails(2);
+    let described = server.cli(&["class", "describe", name]).await.ok();
     assert!(
         described.contains("version 4") && described.contains("withdraw: func("),
         "{described}"

@@ -82,7 +82,7 @@ async fn read_only_class_refuses_writes_and_serves_reads(server: Server) {
         "a retry gets the outcome"
     );
 
-    let description = server.cli(&["describe", &class.name]).await.ok();
+    let description = server.cli(&["class", "describe", &class.name]).await.ok();
     assert!(
         description.contains("oprc class read-only"),
         "{description}"

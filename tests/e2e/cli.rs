@@ -103,7 +103,10 @@ async fn deploying(server: Server) {
         .json();
     assert_eq!(by_manifest["class"], json!(named));
 
-    let classes = server.cli(&["classes", "--output", "json"]).await.json();
+    let classes = server
+        .cli(&["class", "ls", "--output", "json"])
+        .await
+        .json();
     let listed = |name: &str| {
         classes["items"]
             .as_array()
@@ -112,21 +115,21 @@ async fn deploying(server: Server) {
             .any(|item| item["class"] == name)
     };
     assert!(listed(&name) && listed(&named), "{classes}");
-    let table = server.cli(&["classes"]).await.ok();
+    let table = server.cli(&["class", "ls"]).await.ok();
     assert!(table.contains(&name) && table.contains(&named), "{table}");
-    let described = server.cli(&["describe", &named]).await.ok();
+    let described = server.cli(&["class", "describe", &named]).await.ok();
     assert!(
         described.contains("value: func() -> u64") && described.contains("read-only"),
         "{described}"
     );
     let versions = server
-        .cli(&["versions", &name, "--output", "json"])
+        .cli(&["class", "versions", &name, "--output", "json"])
         .await
         .json();
     assert_eq!(versions["items"].as_array().unwrap().len(), 1);
 
     server.cli(&["rm", &name]).await.ok();
-    server.cli(&["describe", &name]).await.fails(1);
+    server.cli(&["class", "describe", &name]).await.fails(1);
     server.cli(&["rm", &named, "--purge"]).await.ok();
 }
 
@@ -246,7 +249,7 @@ async fn failures(server: Server) {
         (vec!["rm", &object], vec!["not-found"]),
         (vec!["ls", "NoSuchClass"], vec!["not-found", "NoSuchClass"]),
         (
-            vec!["describe", "NoSuchClass"],
+            vec!["class", "describe", "NoSuchClass"],
             vec!["not-found", "NoSuchClass"],
         ),
         (
@@ -286,13 +289,13 @@ async fn failures(server: Server) {
 async fn connection_refused(server: Server) {
     let nowhere = format!("http://127.0.0.1:{}", free_port());
     let commands = [
-        vec!["classes"],
+        vec!["class", "ls"],
         vec!["invoke", "A/b", "m"],
         vec!["get", "A/b"],
         vec!["set", "A/b", "c=1"],
         vec!["ls", "A"],
         vec!["rm", "A/b"],
-        vec!["describe", "A"],
+        vec!["class", "describe", "A"],
         vec!["status"],
     ];
     // at the same time: each tries for 3 s, because a local server may be starting
@@ -335,8 +338,8 @@ async fn usage(server: Server) {
         vec!["ls", "A", "--limit", "0"],
         vec!["rm", "A/b", "--purge"],
         vec!["status", "extra"],
-        vec!["classes", "--server", "ftp://x"],
-        vec!["classes", "--output", "xml"],
+        vec!["class", "ls", "--server", "ftp://x"],
+        vec!["class", "ls", "--output", "xml"],
         vec!["invoke", "A/b", "m", "--timeout", "soon"],
         vec!["up", "--listen", "here"],
         vec!["gateway", "--no-such-flag"],

@@ -1,6 +1,6 @@
-//! The figures of `oprc bench` are consistent, and the increments that it reports are stored.
+//! The figures of `oprc-bench` are consistent, and the increments that it reports are stored.
 
-use oprc_tests::{Class, Server, embedded, guests};
+use oprc_tests::{Class, Cli, Server, built_program, embedded, guests};
 use serde_json::{Value, json};
 
 embedded!(
@@ -8,6 +8,18 @@ embedded!(
     requests_to_any_path,
     invalid_targets_are_reported
 );
+
+async fn bench(server: &Server, args: &[&str]) -> Cli {
+    let env = [("OPRC_SERVER", &*server.url())];
+    Cli::run_program(
+        &built_program("oprc-bench"),
+        args,
+        server.scratch(),
+        &env,
+        None,
+    )
+    .await
+}
 
 /// Checks that a result has 100 requests, and that its rates and latencies agree.
 fn check_figures(result: &Value) {
@@ -49,10 +61,7 @@ async fn calls_of_random_objects(server: Server) {
         "--output",
         "json",
     ];
-    let document = server
-        .cli(&[&["bench"][..], &calls, &bounds].concat())
-        .await
-        .json();
+    let document = bench(&server, &[&calls[..], &bounds].concat()).await.json();
     check_figures(&document["results"][0]);
     let mut sums = [0, 0];
     for number in 0..5 {
@@ -86,8 +95,7 @@ async fn requests_to_any_path(server: Server) {
         "--output",
         "json",
     ];
-    let document = server
-        .cli(&[&["bench", "--post", &request][..], &bounds].concat())
+    let document = bench(&server, &[&["--post", &request][..], &bounds].concat())
         .await
         .json();
     assert_eq!(document["results"][0]["succeeded"], 100, "{document}");
@@ -99,24 +107,19 @@ async fn requests_to_any_path(server: Server) {
         "100 deposits of 2, and a few to warm up: {balance}"
     );
     let path = format!("{}/objects/a$1", class.path());
-    let document = server
-        .cli(&[&["bench", "--get", &path][..], &bounds].concat())
+    let document = bench(&server, &[&["--get", &path][..], &bounds].concat())
         .await
         .json();
     assert_eq!(document["results"][0]["succeeded"], 100, "{document}");
 }
 
 async fn invalid_targets_are_reported(server: Server) {
-    let complaint = server
-        .cli(&[
-            "bench",
-            "--call",
-            "NoSuchClass/$1 value",
-            "--requests",
-            "10",
-        ])
-        .await
-        .fails(1);
+    let complaint = bench(
+        &server,
+        &["--call", "NoSuchClass/$1 value", "--requests", "10"],
+    )
+    .await
+    .fails(1);
     assert!(complaint.contains("NoSuchClass"), "{complaint}");
     for args in [
         ["--clients", "0"],
@@ -125,8 +128,7 @@ async fn invalid_targets_are_reported(server: Server) {
         ["--post", "/"],
         ["--server", "https://127.0.0.1:1"],
     ] {
-        server
-            .cli(&[&["bench", "--get", "/"][..], &args].concat())
+        bench(&server, &[&["--get", "/"][..], &args].concat())
             .await
             .fails(2);
     }

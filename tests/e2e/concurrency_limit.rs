@@ -60,7 +60,7 @@ async fn add_three_times(object: Object) -> u64 {
 
 async fn class_at_its_limit_does_not_lock_out_another(kind: Kind) {
     let server = Server::prepare(kind);
-    server.set_ingress_args(&["--max-concurrency", &FEW_CALLS.to_string()]);
+    server.tune("max-concurrency", &FEW_CALLS.to_string());
     server.launch().await;
     let _logs_on_panic = server.show_logs_on_panic();
     let busy = Class::deploy(&server, "Busy", guests::prober(), SLEEPY).await;

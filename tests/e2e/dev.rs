@@ -222,7 +222,7 @@ fn deploy_checks_all_classes_before_it_changes_one() {
         let project = Project::new(server.url(), &two_classes(&first, &second, "absent"));
         let deploy = ["deploy", "--manifest", "project/oprc.toml"];
         assert!(project.cli(&deploy, None).await.fails(1).contains("absent"));
-        server.cli(&["describe", &first]).await.fails(1);
+        server.cli(&["class", "describe", &first]).await.fails(1);
 
         let only_first = [&deploy[..], &["--class", &first]].concat();
         project.cli(&only_first, None).await.ok();

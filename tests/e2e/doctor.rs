@@ -11,7 +11,7 @@ async fn doctor_names_problems_and_remedies(kind: Kind) {
     let dir = dir.to_str().unwrap();
     // the partitions get their leaders just after the start
     let healthy = eventually("the doctor finds no error", || async {
-        let found = server.cli(&["doctor", "--data-dir", dir]).await;
+        let found = server.cli(&["cluster", "doctor", "--data-dir", dir]).await;
         (found.code == 0).then_some(found.out)
     })
     .await;
@@ -25,7 +25,7 @@ async fn doctor_names_problems_and_remedies(kind: Kind) {
         assert!(healthy.contains(part), "{part}: {healthy}");
     }
     let json = server
-        .cli(&["doctor", "--data-dir", dir, "--output", "json"])
+        .cli(&["cluster", "doctor", "--data-dir", dir, "--output", "json"])
         .await
         .json();
     let is_error = |item: &serde_json::Value| item["severity"] == "error";
@@ -34,7 +34,14 @@ async fn doctor_names_problems_and_remedies(kind: Kind) {
         "{json}"
     );
     let contradiction = server
-        .cli(&["doctor", "--", "up", "--auth", "--allow-anonymous"])
+        .cli(&[
+            "cluster",
+            "doctor",
+            "--",
+            "up",
+            "--auth",
+            "--allow-anonymous",
+        ])
         .await;
     assert!(
         contradiction.code == 1 && contradiction.out.contains("contradict"),
@@ -43,7 +50,7 @@ async fn doctor_names_problems_and_remedies(kind: Kind) {
 
     assert!(server.stop().await.success());
     std::fs::write(server.data_dir().join("format"), "999999\n").unwrap();
-    let stopped = server.cli(&["doctor", "--data-dir", dir]).await;
+    let stopped = server.cli(&["cluster", "doctor", "--data-dir", dir]).await;
     assert_eq!(stopped.code, 1, "{stopped:?}");
     for part in [
         "cluster version 999999",
@@ -64,7 +71,14 @@ fn absent_data_directory_is_an_error() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         let nowhere = format!("http://127.0.0.1:{}", free_port());
-        let args = ["doctor", "--data-dir", "absent", "--server", &nowhere];
+        let args = [
+            "cluster",
+            "doctor",
+            "--data-dir",
+            "absent",
+            "--server",
+            &nowhere,
+        ];
         let absent = Cli::run(&args, server.scratch(), &[], None).await;
         assert!(
             absent.code == 1 && absent.out.contains("absent"),

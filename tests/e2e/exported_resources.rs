@@ -47,7 +47,7 @@ fn call_runs_constructor_method_and_destructor() {
 fn descriptions_and_clients_have_the_methods() {
     run_on(Kind::Embedded, |server| async move {
         let class = shop(&server).await;
-        let description = server.cli(&["describe", &class.name]).await.ok();
+        let description = server.cli(&["class", "describe", &class.name]).await.ok();
         for line in [
             "read-write  prices.get: func() -> string",
             "read-only   purse.balance: func(currency: string) -> result<s64, string>",
@@ -78,7 +78,7 @@ fn descriptions_and_clients_have_the_methods() {
                 ["def purse_deposit(self, currency", "def stock_get("],
             ),
         ] {
-            let command = ["client", &class.name, "--lang", language];
+            let command = ["class", "client", &class.name, "--lang", language];
             let code = server.cli(&command).await.ok();
             assert!(methods.iter().all(|it| code.contains(it)), "{code}");
         }

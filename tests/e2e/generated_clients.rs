@@ -16,7 +16,7 @@ fn client_is_printed_without_a_file() {
             ("python", "def increment(self, by: int) -> int:"),
         ] {
             let code = server
-                .cli(&["client", &class.name, "--lang", language])
+                .cli(&["class", "client", &class.name, "--lang", language])
                 .await
                 .ok();
             assert!(code.contains(method), "{code}");
@@ -30,7 +30,7 @@ fn class_without_typed_methods_has_no_client() {
         let server = Server::start(Kind::Embedded).await;
         let class = Class::deploy(&server, "Kv", guests::kv(), "").await;
         let error = server
-            .cli(&["client", &class.name, "--lang", "ts"])
+            .cli(&["class", "client", &class.name, "--lang", "ts"])
             .await
             .fails(2);
         assert!(error.contains("no typed methods"), "{error}");
@@ -56,7 +56,15 @@ mod long_suite {
             let types = Class::deploy(&server, "Types", guests::types(), "").await;
             let counter = Class::deploy(&server, "Counter", guests::counter(), "").await;
             for (class, file) in [(&types, "types_client.py"), (&counter, "counter_client.py")] {
-                let command = ["client", &class.name, "--lang", "python", "--out", file];
+                let command = [
+                    "class",
+                    "client",
+                    &class.name,
+                    "--lang",
+                    "python",
+                    "--out",
+                    file,
+                ];
                 let output = server.cli(&command).await.ok();
                 assert_eq!(
                     output,

@@ -442,7 +442,7 @@ async fn removing_the_handler_is_a_breaking_change(server: Server) {
         .problem(Code::NotFound);
     class.roll_back(None).await.expect(201);
     class.http.get(at(&class, "/echo")).send().await.expect(200);
-    let described = server.cli(&["describe", &class.name]).await.ok();
+    let described = server.cli(&["class", "describe", &class.name]).await.ok();
     assert!(described.contains("HTTP handler serves"), "{described}");
 }
 

@@ -48,7 +48,7 @@ async fn jobs_are_shown_and_cancelled(server: Server) {
     waiting_workflow_shows_its_steps_and_compensates(&server, &class).await;
     tasks_are_listed_in_pages_and_cancelled(&server, &class, &url).await;
     dead_letter_ends_only_by_force(&server, &class).await;
-    let audit = server.cli(&["audit"]).await.ok();
+    let audit = server.cli(&["cluster", "audit"]).await.ok();
     assert!(
         audit.contains("cancel-task") && audit.contains("cancel-workflow"),
         "{audit}"
@@ -87,11 +87,17 @@ async fn waiting_workflow_shows_its_steps_and_compensates(server: &Server, class
     );
 
     let address = format!("{}/order", class.name);
-    let text = server.cli(&["workflows", "show", &address]).await.ok();
+    let text = server
+        .cli(&["call", "workflows", "show", &address])
+        .await
+        .ok();
     for part in ["done: \"reserve\"", "waiting, due in", "early"] {
         assert!(text.contains(part), "{text}");
     }
-    server.cli(&["workflows", "cancel", &address]).await.ok();
+    server
+        .cli(&["call", "workflows", "cancel", &address])
+        .await
+        .ok();
     assert_eq!(
         saga::outcome(class, &location).await["result"],
         "undone:cancelled"
@@ -112,9 +118,12 @@ async fn tasks_are_listed_in_pages_and_cancelled(server: &Server, class: &Class,
     for task in tasks.await {
         let address = format!("{}/{}", class.name, task["object"].as_str().unwrap());
         let key = task["id"].as_str().unwrap();
-        let table = server.cli(&["tasks", "ls", &address]).await.ok();
+        let table = server.cli(&["call", "tasks", "ls", &address]).await.ok();
         assert!(table.contains(key) && table.lines().count() == 2, "{table}");
-        server.cli(&["tasks", "cancel", &address, key]).await.ok();
+        server
+            .cli(&["call", "tasks", "cancel", &address, key])
+            .await
+            .ok();
     }
     assert_eq!(saga::notes(&chat, 1).await, json!(["job:cancelled"]));
     assert_eq!(
@@ -145,7 +154,10 @@ async fn dead_letter_ends_only_by_force(server: &Server, class: &Class) {
     let letters = wait_for_items(http, &format!("{}/dead-letters", class.path()), 1).await;
     let shown = http.get(&path).send().await.json();
     assert_eq!(shown["workflow"]["dead_letter"], letters[0]["id"]);
-    let table = server.cli(&["workflows", "ls", &class.name]).await.ok();
+    let table = server
+        .cli(&["call", "workflows", "ls", &class.name])
+        .await
+        .ok();
     assert!(
         table.contains("dead-letter") && table.contains("(trap)"),
         "{table}"
@@ -156,7 +168,7 @@ async fn dead_letter_ends_only_by_force(server: &Server, class: &Class) {
         .problem(Code::Conflict);
     let address = format!("{}/buggy", class.name);
     server
-        .cli(&["workflows", "cancel", &address, "--force"])
+        .cli(&["call", "workflows", "cancel", &address, "--force"])
         .await
         .ok();
     assert_eq!(
@@ -184,18 +196,20 @@ async fn callers_start_workflows_and_no_tasks(kind: Kind) {
     // The compensation waits for the method in quarantine.
     let quarantine = format!("{}/quarantine/note", class.path());
     http.put(&quarantine).send().await.expect(204);
-    let cancelled = server.cli(&["invocation", "cancel", id.trim()]).await;
+    let cancelled = server.cli(&["call", "cancel", id.trim()]).await;
     assert!(cancelled.err.contains("compensates"), "{}", cancelled.err);
     assert_eq!(cancelled.ok(), "running\n");
     http.delete(&quarantine).send().await.expect(204);
-    let ended = server.cli(&["invocation", id.trim(), "--wait", "1m"]).await;
+    let ended = server
+        .cli(&["call", "show", id.trim(), "--wait", "1m"])
+        .await;
     assert_eq!(ended.ok(), "done\n\"undone:cancelled\"\n");
 
     for call in [object.method("work"), class.function("relay")] {
         let call = call.json(&json!(["ok"])).header("prefer", "respond-async");
         call.send().await.problem(Code::Invalid);
     }
-    let description = server.cli(&["describe", &class.name]).await.ok();
+    let description = server.cli(&["class", "describe", &class.name]).await.ok();
     for line in ["\nworkflow    relay:", "\ntask        work:"] {
         assert!(description.contains(line), "{description}");
     }

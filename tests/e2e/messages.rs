@@ -211,9 +211,12 @@ async fn timers_are_shown_and_end_with_their_object(server: Server) {
         (&json!("r"), &json!("note"))
     );
     let object = format!("{}/s", class.name);
-    let table = server.cli(&["timers", "ls", &object]).await.ok();
+    let table = server.cli(&["call", "timers", "ls", &object]).await.ok();
     assert!(table.contains(&format!("{}/r.note", class.name)), "{table}");
-    server.cli(&["timers", "cancel", &object, "b"]).await.ok();
+    server
+        .cli(&["call", "timers", "cancel", &object, "b"])
+        .await
+        .ok();
     class
         .http
         .delete(format!("{timers}/b"))

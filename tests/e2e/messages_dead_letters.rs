@@ -73,18 +73,20 @@ async fn dead_letters_are_listed_retried_and_purged(server: Server) {
     );
     // with the CLI: one is deleted, one is retried and fails again, then all succeed
     let id = |n: usize| dead[n]["id"].as_str().unwrap().to_owned();
-    let shown = server.cli(&["dead-letters", "ls", &class.name]).await;
+    let shown = server
+        .cli(&["call", "dead-letters", "ls", &class.name])
+        .await;
     let shown = shown.ok();
     assert!(
         shown.contains(&id(0)) && shown.contains("r.stubborn"),
         "{shown}"
     );
     let purged = server
-        .cli(&["dead-letters", "purge", &class.name, &id(0)])
+        .cli(&["call", "dead-letters", "purge", &class.name, &id(0)])
         .await;
     assert_eq!(purged.ok().trim(), "1 message deleted");
     server
-        .cli(&["dead-letters", "retry", &class.name, &id(1)])
+        .cli(&["call", "dead-letters", "retry", &class.name, &id(1)])
         .await
         .ok();
     eventually("it fails again", || async {

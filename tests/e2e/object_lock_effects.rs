@@ -105,7 +105,14 @@ async fn add_denied_trigger(
 /// Retries or purges dead letters. Returns their number.
 async fn change(server: &Server, action: &str, class: &Class, ids: &[&str]) -> Value {
     let arguments = [
-        &["dead-letters", action, &class.name, "--output", "json"][..],
+        &[
+            "call",
+            "dead-letters",
+            action,
+            &class.name,
+            "--output",
+            "json",
+        ][..],
         ids,
     ]
     .concat();
@@ -159,7 +166,10 @@ async fn effects_of_an_object_lock_are_shown_and_survive_its_release(server: Ser
         (&json!("k"), &scene.arguments())
     );
     assert_eq!(letter["is_synchronous"], true);
-    let listed = server.cli(&["dead-letters", "ls", &class.name]).await.ok();
+    let listed = server
+        .cli(&["call", "dead-letters", "ls", &class.name])
+        .await
+        .ok();
     assert!(
         listed.contains(&request) && listed.contains("cannot be retried"),
         "{listed}"

@@ -58,7 +58,7 @@ fn call_and_linger(
 /// The durable turns of a class, as `oprc call locks ls` lists them.
 pub(crate) async fn held(server: &Server, class: &Class) -> Vec<Value> {
     let page = server
-        .cli(&["locks", "ls", &class.name, "--output", "json"])
+        .cli(&["call", "locks", "ls", &class.name, "--output", "json"])
         .await
         .json();
     page["items"].as_array().unwrap().clone()
@@ -77,7 +77,7 @@ async fn held_in_state(server: &Server, object: &Object, state: &str) -> Value {
 pub(crate) async fn act(server: &Server, action: &str, object: &Object, flags: &[&str]) -> String {
     let address = format!("{}/{}", object.class.name, object.id);
     server
-        .cli(&[&["locks", action, &address][..], flags].concat())
+        .cli(&[&["call", "locks", action, &address][..], flags].concat())
         .await
         .ok()
 }
@@ -148,7 +148,7 @@ async fn released_call_fails_for_good_and_its_object_is_free(server: Server) {
             .all(|turn| turn["object"] != "a")
     );
     server
-        .cli(&["locks", "release", &format!("{}/a", class.name)])
+        .cli(&["call", "locks", "release", &format!("{}/a", class.name)])
         .await
         .fails(1);
 }

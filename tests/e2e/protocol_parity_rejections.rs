@@ -101,10 +101,10 @@ async fn missing_key_or_scope_is_rejected_alike(kind: Kind) {
 fn overloaded_gateway_rejects_alike() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
-        server.set_ingress_args(&[
-            "--max-concurrency",
+        server.tune(
+            "max-concurrency",
             &crate::call_floods::FEW_CALLS.to_string(),
-        ]);
+        );
         server.accept_zenoh_queries();
         server.launch().await;
         let _logs_on_panic = server.show_logs_on_panic();

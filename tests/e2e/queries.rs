@@ -224,7 +224,7 @@ async fn check_commands(server: &Server, class: &Class, last_open: &str) {
     ];
     let listed = server.cli(&ls).await.json();
     assert_eq!(listed["items"][0]["id"], last_open);
-    let described = server.cli(&["describe", &class.name]).await.ok();
+    let described = server.cli(&["class", "describe", &class.name]).await.ok();
     assert!(
         described.contains("by-due (status, due): ready"),
         "{described}"
@@ -454,7 +454,7 @@ async fn times_compare_by_their_instants(server: Server) {
         ["d", "c"],
         "this is a scan"
     );
-    let described = server.cli(&["describe", &class.name]).await.ok();
+    let described = server.cli(&["class", "describe", &class.name]).await.ok();
     assert!(
         described.contains("by-due (due; times: due): ready"),
         "{described}"

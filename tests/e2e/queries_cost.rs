@@ -62,7 +62,7 @@ fn page_needs_one_request_for_each_log() {
         built(&class).await;
         check_costs(&server, &class, 1).await;
         eventually("the split begins", || async {
-            let split = server.cli(&["partition", "split", "default/0"]).await;
+            let split = server.cli(&["cluster", "split", "default/0"]).await;
             (split.code == 0).then_some(())
         })
         .await;

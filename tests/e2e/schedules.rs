@@ -29,7 +29,7 @@ async fn schedule_runs_in_time_and_is_listed(server: Server) {
     );
     let deployed_at_ms = now_ms();
     let class = Class::deploy(&server, "Timed", guests::mailer(), &manifest).await;
-    let description = server.cli(&["describe", &class.name]).await.ok();
+    let description = server.cli(&["class", "describe", &class.name]).await.ok();
     assert!(
         description.contains("often (* * * * *, UTC): often.note"),
         "{description}"
@@ -39,7 +39,7 @@ async fn schedule_runs_in_time_and_is_listed(server: Server) {
         "{description}"
     );
     let timers = server
-        .cli(&["timers", "ls", &format!("{}/often", class.name)])
+        .cli(&["call", "timers", "ls", &format!("{}/often", class.name)])
         .await
         .ok();
     assert!(
@@ -60,7 +60,7 @@ async fn schedule_runs_in_time_and_is_listed(server: Server) {
     );
     class.redeploy(guests::mailer(), "").await.ok();
     let timers = server
-        .cli(&["timers", "ls", &format!("{}/often", class.name)])
+        .cli(&["call", "timers", "ls", &format!("{}/often", class.name)])
         .await
         .ok();
     assert!(!timers.contains("schedule:often"), "{timers}");

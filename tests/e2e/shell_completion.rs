@@ -2,12 +2,11 @@
 
 use std::process::Command;
 
-use oprc_tests::{Class, Cli, Kind, eventually, guests, oprc, run, run_on};
+use oprc_tests::{Cli, oprc, run};
 
 /// Runs the completion function that the script registers for `oprc`, as bash does at Tab, and returns what it offers.
-/// `words` are those after `oprc` up to the cursor; bash passes each `:` and `=` as a word of its own. `server` is the
-/// value of `OPRC_SERVER`.
-fn completions(words: &[&str], server: &str) -> Vec<String> {
+/// `words` are those after `oprc` up to the cursor; bash passes each `:` and `=` as a word of its own.
+fn offered(words: &[&str]) -> Vec<String> {
     const SCRIPT: &str = r#"
         source <("$0" completions bash) || exit 3
         registered=$(complete -p oprc) || exit 4
@@ -21,7 +20,7 @@ fn completions(words: &[&str], server: &str) -> Vec<String> {
         .arg(oprc())
         .arg("oprc")
         .args(words);
-    let output = bash.env("OPRC_SERVER", server).output().expect("bash runs");
+    let output = bash.output().expect("bash runs");
     assert!(output.status.success(), "{words:?}: {output:#?}");
     String::from_utf8(output.stdout)
         .unwrap()
@@ -30,70 +29,23 @@ fn completions(words: &[&str], server: &str) -> Vec<String> {
         .collect()
 }
 
-/// Port 9 discards data (RFC 863); no test listens there.
-const NO_SERVER: &str = "http://127.0.0.1:9";
-
 #[test]
 fn bash_completes_commands_flags_and_values() {
-    let offered = |words: &[&str]| completions(words, NO_SERVER);
     assert_eq!(offered(&["depl"]), ["deploy"]);
     let all = offered(&[""]);
-    for command in [
-        "up",
-        "host",
-        "new",
-        "deploy",
-        "invoke",
-        "completions",
-        "man",
-    ] {
+    for command in ["up", "host", "new", "deploy", "invoke", "class", "cluster"] {
         assert!(
             all.iter().any(|offer| offer == command),
             "{command} in {all:?}"
         );
     }
     assert!(
-        !all.iter()
-            .any(|offer| offer == "bare-echo" || offer == "reference"),
+        !all.iter().any(|offer| offer == "test-server-process"),
         "{all:?}"
     );
     assert_eq!(offered(&["deploy", "--mani"]), ["--manifest"]);
-    assert_eq!(offered(&["classes", "--output", "j"]), ["json"]);
-    assert_eq!(offered(&["completions", ""]), ["bash", "zsh", "fish"]);
-    assert!(
-        offered(&["describe", "Any"]).is_empty(),
-        "there is no server"
-    );
-}
-
-#[test]
-fn bash_completes_the_classes_of_the_server() {
-    run_on(Kind::Embedded, |server| async move {
-        let Class { name, .. } = Class::deploy(&server, "Tabbed", guests::counter(), "").await;
-        let url = server.url();
-        let port = url.rsplit(':').next().unwrap();
-        let by_flag = [
-            "get",
-            "--server",
-            "http",
-            ":",
-            "//127.0.0.1",
-            ":",
-            port,
-            "Tabb",
-        ];
-        // on a busy machine, a request can take longer than a completion waits
-        eventually(
-            "a class of the server in the environment is offered",
-            || async { (completions(&["describe", "Tabb"], &url) == [name.clone()]).then_some(()) },
-        )
-        .await;
-        eventually(
-            "a class of the server in the command line is offered",
-            || async { (completions(&by_flag, NO_SERVER) == [format!("{name}/")]).then_some(()) },
-        )
-        .await;
-    });
+    assert_eq!(offered(&["class", "ls", "--output", "j"]), ["json"]);
+    assert_eq!(offered(&["cluster", "doc"]), ["doctor"]);
 }
 
 #[test]
@@ -133,7 +85,7 @@ fn manual_pages_are_printed_and_written() {
         for name in ["oprc.1", "oprc-up.1", "oprc-invoke.1", "oprc-key-create.1"] {
             assert!(scratch.path().join(name).is_file(), "{name}");
         }
-        assert!(!scratch.path().join("oprc-bare-echo.1").exists());
+        assert!(!scratch.path().join("oprc-test-server-process.1").exists());
         assert!(
             page(&["man", "--dir", "absent"])
                 .await
@@ -161,7 +113,7 @@ mod long_suite {
             let scratch = tempfile::tempdir().unwrap();
             for (shell, flag, mark) in [
                 ("zsh", "-n", "#compdef oprc"),
-                ("fish", "--no-execute", "--command oprc"),
+                ("fish", "--no-execute", "complete -c oprc"),
             ] {
                 require_program(shell, &["--version"]);
                 let script = Cli::run(&["completions", shell], scratch.path(), &[], None)

@@ -14,10 +14,10 @@ use tokio::time::timeout;
 
 embedded!(oversized_body_is_rejected);
 
-/// Starts a server with one flag.
-async fn start(flag: &str, value: &str) -> Server {
+/// Starts a server with one key in `[tuning]`.
+async fn start(key: &str, value: &str) -> Server {
     let server = Server::prepare(Kind::Embedded);
-    server.set_ingress_args(&[flag, value]);
+    server.tune(key, value);
     server.launch().await;
     server
 }
@@ -34,7 +34,7 @@ async fn send_until_closed(stream: &TcpStream, bytes: &[u8]) {
 #[test]
 fn connection_without_a_whole_head_is_closed() {
     run(async {
-        let server = start("--header-timeout", "3s").await;
+        let server = start("header-timeout", "3s").await;
         let _logs_on_panic = server.show_logs_on_panic();
         let address = server.http().address();
         let mut silent = TcpStream::connect(address).await.unwrap();
@@ -53,7 +53,7 @@ fn connection_without_a_whole_head_is_closed() {
 #[test]
 fn stalled_body_times_out() {
     run(async {
-        let server = start("--body-timeout", "3s").await;
+        let server = start("body-timeout", "3s").await;
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&server, "Slow", guests::prober(), "").await;
         let address = server.http().address();
@@ -80,7 +80,7 @@ fn client_that_stops_reading_is_disconnected() {
     /// More than the buffers of the two sockets hold.
     const RESULT_BYTES: usize = 12 * MIB;
     run(async {
-        let server = start("--idle-timeout", "3s").await;
+        let server = start("idle-timeout", "3s").await;
         let _logs_on_panic = server.show_logs_on_panic();
         let limits = "[class.limits]\npayload_kib = 16384\nmemory_mib = 256\ncpu_ms = 10000\nwall_ms = 60000";
         let class = Class::deploy(&server, "Slow", guests::prober(), limits).await;
@@ -112,7 +112,7 @@ fn client_that_stops_reading_is_disconnected() {
 #[test]
 fn http2_client_that_stops_reading_is_disconnected() {
     run(async {
-        let server = start("--idle-timeout", "2s").await;
+        let server = start("idle-timeout", "2s").await;
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&server, "Slow", guests::prober(), "").await;
         let object = class.object("o");
@@ -185,7 +185,7 @@ async fn try_connect(server: &Server) -> Option<Http> {
 fn connection_past_the_limit_is_closed() {
     const CONNECTIONS_MAX: usize = 8;
     run(async {
-        let server = start("--max-connections", &CONNECTIONS_MAX.to_string()).await;
+        let server = start("max-connections", &CONNECTIONS_MAX.to_string()).await;
         let _logs_on_panic = server.show_logs_on_panic();
         let mut open = Vec::new();
         for _ in 0..CONNECTIONS_MAX {

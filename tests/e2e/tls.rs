@@ -95,7 +95,7 @@ pub(crate) async fn launch(server: &Server, args: &[&str]) {
 
 async fn classes(server: &Server, args: &[&str]) -> Cli {
     let url = server.url().replace("http://", "https://");
-    let all: Vec<_> = ["classes", "--server", &url]
+    let all: Vec<_> = ["class", "ls", "--server", &url]
         .into_iter()
         .chain(args.iter().copied())
         .collect();
@@ -279,17 +279,19 @@ fn mesh_logs_explain_a_refused_secret() {
         };
         let tcp = format!("tcp/127.0.0.1:{}", free_port());
         let quic = format!("quic/127.0.0.1:{}", free_port());
-        let secret = |letter: &str| format!("--mesh-secret {}", letter.repeat(32));
+        let secret = |letter: &str| {
+            let file = temp.path().join(letter);
+            oprc_tests::write_secret(&file, &letter.repeat(32));
+            format!("--mesh-secret-file {}", file.display())
+        };
         let line = format!("router --mesh-listen {tcp},{quic} {}", secret("a"));
         let _router = spawn("router".into(), line);
+        let other = secret("b");
         let refused = "probably refused the mesh secret";
         let cases = [
-            (format!("{tcp} {}", secret("b")), refused),
+            (format!("{tcp} {other}"), refused),
             (tcp, refused),
-            (
-                format!("{quic} {}", secret("b")),
-                "but no connection succeeds",
-            ),
+            (format!("{quic} {other}"), "but no connection succeeds"),
         ];
         for (number, (join, text)) in cases.into_iter().enumerate() {
             let line = format!("gateway --listen 127.0.0.1:0 --join {join}");
@@ -334,7 +336,8 @@ fn log_warns_of_an_unencrypted_mesh_and_has_no_secret() {
         for (protocol, warns) in [("tcp", true), ("quic", false)] {
             let listen = format!("{protocol}/0.0.0.0:{port}");
             let args = ["router", "--log", "trace", "--mesh-listen", &listen];
-            let env = [("OPRC_MESH_SECRET", SECRET)];
+            oprc_tests::write_secret(&folder.path().join(protocol), SECRET);
+            let env = [("OPRC_MESH_SECRET_FILE", protocol)];
             let log = Cli::run(&args, folder.path(), &env, None).await.fails(1);
             assert!(log.contains("DEBUG zenoh"), "{log}");
             assert!(

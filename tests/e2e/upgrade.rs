@@ -7,7 +7,7 @@ both!(check_names_obstacles);
 async fn check_names_obstacles(kind: Kind) {
     let server = Server::start(kind).await;
     let _logs_on_panic = server.show_logs_on_panic();
-    let check = ["upgrade", "check", "--backups", "backups"];
+    let check = ["cluster", "check-upgrade", "--backups", "backups"];
     let missing = server.cli(&check).await;
     assert!(
         missing.code == 1 && missing.out.contains("oprc backup create backups"),

@@ -464,7 +464,9 @@ fn open_mesh_must_be_explicit() {
         let local = ["--mesh-listen", "tcp/127.0.0.1:0"];
         let output = line(&[&["up", "--data-dir", "d", "--auth"][..], &local].concat()).await;
         assert!(output.contains("--allow-anonymous-mesh"), "{output}");
-        let output = line(&["router", "--mesh-secret", "short"]).await;
+        let short = place.join("short");
+        oprc_tests::write_secret(&short, "short");
+        let output = line(&["router", "--mesh-secret-file", short.to_str().unwrap()]).await;
         assert!(output.contains("32"), "{output}");
         let open = place.join("open");
         std::fs::write(&open, "0123456789abcdef0123456789abcdef").unwrap();

@@ -191,6 +191,7 @@ impl Cluster {
                 .iter()
                 .filter(|(host, ..)| Party::Host(*host) == party);
             let mut env: Vec<_> = env.map(|(_, name, value)| (*name, *value)).collect();
+            env.extend(&self.0.plan.env);
             env.extend(self.0.plan.logs.map(|count| ("OPRC_LOGS", count)));
             let lease_ms = self.0.plan.lease.map(|lease| lease.as_millis().to_string());
             env.extend(lease_ms.as_deref().map(|ms| ("OPRC_TEST_LEASE_MS", ms)));

@@ -18,7 +18,7 @@ pub struct Plan {
     pub(crate) round_trip: Option<Duration>,
     pub(crate) shares_compiled_code: bool,
     pub(crate) protocol: Protocol,
-    /// The value of `--logs`; `None` is the product's default.
+    /// The value of `OPRC_LOGS`; `None` is the product's default.
     pub(crate) logs: Option<&'static str>,
     /// The lease of leaders; `None` is the product's default.
     pub(crate) lease: Option<Duration>,
@@ -27,6 +27,8 @@ pub struct Plan {
     pub(crate) gateway_args: Vec<String>,
     /// Variables in the environments of single hosts.
     pub(crate) host_env: Vec<(usize, &'static str, &'static str)>,
+    /// Variables in the environments of all processes.
+    pub(crate) env: Vec<(&'static str, &'static str)>,
     pub(crate) token: Option<String>,
 }
 
@@ -47,6 +49,7 @@ impl Plan {
             host_args: Vec::new(),
             gateway_args: Vec::new(),
             host_env: Vec::new(),
+            env: Vec::new(),
             token: None,
         }
     }
@@ -143,6 +146,12 @@ impl Plan {
             gateway_args: args.iter().map(|&arg| arg.to_owned()).collect(),
             ..self
         }
+    }
+
+    /// With variables in the environments of all processes, such as their tuning.
+    pub fn env(mut self, variables: &[(&'static str, &'static str)]) -> Self {
+        self.env.extend(variables);
+        self
     }
 
     /// With a variable in the environment of one host.

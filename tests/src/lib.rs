@@ -66,7 +66,7 @@ mod web_page;
 pub mod zenoh_client;
 
 pub use bank::{Bank, TransferKind};
-pub use binary::{oprc, root};
+pub use binary::{built_program, oprc, root};
 pub use browser::Browser;
 pub use class::{Class, Object, encode, multipart, unique};
 pub use cluster::Cluster;

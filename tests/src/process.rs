@@ -236,7 +236,21 @@ impl Cli {
         env: &[(&str, &str)],
         stdin: Option<&Path>,
     ) -> Self {
-        let mut command = tied(oprc());
+        Self::run_program(&oprc(), args, dir, env, stdin).await
+    }
+
+    /// The same for another program.
+    ///
+    /// # Panics
+    /// If it does not start, or a signal ends it.
+    pub async fn run_program(
+        program: &Path,
+        args: &[&str],
+        dir: &Path,
+        env: &[(&str, &str)],
+        stdin: Option<&Path>,
+    ) -> Self {
+        let mut command = tied(program);
         command
             .args(args)
             .current_dir(dir)
@@ -253,7 +267,7 @@ impl Cli {
             stderr,
         } = waited.await.expect("it is waited for").expect("it ends");
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("output is UTF-8");
-        let line = format!("oprc {}", args.join(" "));
+        let line = format!("{} {}", program.display(), args.join(" "));
         let code = status
             .code()
             .unwrap_or_else(|| panic!("{line} died: {status}"));

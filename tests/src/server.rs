@@ -39,6 +39,8 @@ struct Inner {
     query_port: u16,
     secret: SecretFile,
     ingress_args: Mutex<Vec<String>>,
+    /// The lines of the table `[tuning]`.
+    tuning: Mutex<Vec<String>>,
     processes: Mutex<Processes>,
 }
 
@@ -69,6 +71,7 @@ impl Server {
             query_port,
             secret,
             ingress_args: Mutex::default(),
+            tuning: Mutex::default(),
             processes: Mutex::default(),
         }))
     }
@@ -441,12 +444,29 @@ impl Server {
         )
     }
 
+    /// Sets a key of `[tuning]` for the process with the gateway, from its next start on.
+    ///
+    /// # Panics
+    /// Never.
+    pub fn tune(&self, key: &str, value: &str) {
+        let mut lines = self.0.tuning.lock().expect("no holder panics");
+        lines.push(format!("{key} = {value:?}"));
+    }
+
     fn ingress_args(&self) -> Vec<String> {
-        self.0
+        let mut args = self
+            .0
             .ingress_args
             .lock()
             .expect("no holder panics")
-            .clone()
+            .clone();
+        let tuning = self.0.tuning.lock().expect("no holder panics").join("\n");
+        if !tuning.is_empty() {
+            let file = self.scratch().join("tuning.toml");
+            std::fs::write(&file, format!("[tuning]\n{tuning}")).expect("the file is written");
+            args.extend(["--config".to_owned(), file.display().to_string()]);
+        }
+        args
     }
 
     fn log_bytes(&self, name: &str) -> u64 {

@@ -8,6 +8,7 @@
 //!
 //! `FROM` and `TO` are times. So the names alone tell which times can be restored, and which files no backup needs.
 
+use std::fmt::Debug;
 use std::io;
 
 use bytes::Bytes;
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::manifest::Manifest;
 use super::restorable_times::{Base, SegmentName, Timeline};
 use super::store::{BackupStore, TRANSFERS_MAX};
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 
 const SEGMENTS: &str = "archive/segments";
 const ENTRIES: &str = "archive/entries";
@@ -35,7 +36,7 @@ pub(crate) struct Segment {
 
 impl BackupStore {
     /// Lists the backups and segments. Leaves out backups that this build cannot read.
-    pub(crate) async fn timeline(&self) -> Result<Timeline, Failure> {
+    pub(crate) async fn timeline(&self) -> Result<Timeline> {
         let mut bases = Vec::new();
         for name in self.names().await? {
             match self.manifest(&name).await {
@@ -50,11 +51,7 @@ impl BackupStore {
     }
 
     /// Adds a segment. Its entries and components must be stored.
-    pub(crate) async fn add_segment(
-        &self,
-        name: &SegmentName,
-        segment: &Segment,
-    ) -> Result<(), Failure> {
+    pub(crate) async fn add_segment(&self, name: &SegmentName, segment: &Segment) -> Result<()> {
         let text = serde_json::to_string(segment).map_err(io::Error::from)?;
         let content = format!("{}\n{text}", Digest::of(text.as_bytes()));
         self.files
@@ -66,7 +63,7 @@ impl BackupStore {
     ///
     /// # Errors
     /// It is missing, its content has changed, or it has another cluster version.
-    pub(crate) async fn segment(&self, name: &SegmentName) -> Result<Segment, Failure> {
+    pub(crate) async fn segment(&self, name: &SegmentName) -> Result<Segment> {
         let file = format!("{SEGMENTS}/{name}");
         let content = self.files.get(&file).await?;
         let segment = content.and_then(|content| parse_segment(name, &content));
@@ -80,7 +77,7 @@ impl BackupStore {
         &self,
         segment: &SegmentName,
         entries: Bytes,
-    ) -> Result<String, Failure> {
+    ) -> Result<String> {
         let digest = Digest::of(&entries).to_string();
         let file = format!("{ENTRIES}/{}-{digest}", segment.to_ms);
         self.files.put(&file, entries).await?;
@@ -92,7 +89,7 @@ impl BackupStore {
         &self,
         segment: &SegmentName,
         digests: &[String],
-    ) -> Result<(), Failure> {
+    ) -> Result<()> {
         // After a step of the clock, an earlier attempt may have had the same name and files, and only its response was lost.
         if digests.is_empty()
             || self
@@ -111,27 +108,23 @@ impl BackupStore {
     }
 
     /// Reads entries of a segment. Fails if they are missing or have changed.
-    pub(crate) async fn entries(
-        &self,
-        segment: &SegmentName,
-        digest: &str,
-    ) -> Result<Bytes, Failure> {
+    pub(crate) async fn entries(&self, segment: &SegmentName, digest: &str) -> Result<Bytes> {
         self.read_checked(&format!("{ENTRIES}/{}-", segment.to_ms), digest)
             .await
     }
 
-    pub(crate) async fn put_archived_component(&self, component: Bytes) -> Result<(), Failure> {
+    pub(crate) async fn put_archived_component(&self, component: Bytes) -> Result<()> {
         let file = format!("{COMPONENTS}/{}", Digest::of(&component));
         self.files.put(&file, component).await
     }
 
     /// Reads a component. Fails if it is missing or has changed.
-    pub(crate) async fn archived_component(&self, digest: &str) -> Result<Bytes, Failure> {
+    pub(crate) async fn archived_component(&self, digest: &str) -> Result<Bytes> {
         self.read_checked(&format!("{COMPONENTS}/"), digest).await
     }
 
     /// Deletes the segments whose marks are before a time, and their entries. Returns the number of these segments.
-    pub(crate) async fn delete_segments(&self, before_ms: u64) -> Result<usize, Failure> {
+    pub(crate) async fn delete_segments(&self, before_ms: u64) -> Result<usize> {
         // The segments first, so that an interruption leaves none without its entries.
         let segments = self.delete_older(SEGMENTS, before_ms).await?;
         self.delete_older(ENTRIES, before_ms).await?;
@@ -139,7 +132,7 @@ impl BackupStore {
     }
 
     /// Deletes the files of a folder whose names begin with an earlier time. Returns their number.
-    async fn delete_older(&self, folder: &str, before_ms: u64) -> Result<usize, Failure> {
+    async fn delete_older(&self, folder: &str, before_ms: u64) -> Result<usize> {
         let time_ms = |name: &str| name.split_once('-')?.0.parse::<u64>().ok();
         let mut names = self.files.list(folder).await?;
         names.retain(|name| time_ms(name).is_some_and(|time_ms| time_ms < before_ms));
@@ -152,7 +145,7 @@ impl BackupStore {
     }
 
     /// Reads the file whose name is `prefix` and its digest.
-    async fn read_checked(&self, prefix: &str, digest: &str) -> Result<Bytes, Failure> {
+    async fn read_checked(&self, prefix: &str, digest: &str) -> Result<Bytes> {
         let file = format!("{prefix}{digest}");
         let damaged = || Failure::DamagedBackup(self.files.full_name(&file));
         // A segment must not name other files.

@@ -1,14 +1,13 @@
 //! Whole files in the place where backups are stored.
 
 use std::fmt;
-use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
 
 use super::bucket::{Bucket, BucketUrl};
 use super::directory::Directory;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result, cannot_create, cannot_read};
 
 /// The files of one location. A file is named by its path in the location, such as `pieces/DIGEST`.
 #[derive(Clone)]
@@ -22,7 +21,7 @@ impl Files {
     ///
     /// # Errors
     /// The URL, or an environment variable of its provider, is invalid.
-    pub(crate) fn open(location: &Path) -> Result<Self, Failure> {
+    pub(crate) fn open(location: &Path) -> Result<Self> {
         match BucketUrl::parse(&location.to_string_lossy())? {
             Some(url) => Bucket::open(url).map(Self::Bucket),
             None => Ok(Self::Directory(Directory::new(location))),
@@ -30,11 +29,8 @@ impl Files {
     }
 
     /// Writes or replaces a file, and creates its folders. Readers see all of it or nothing. It is durable afterwards.
-    pub(crate) async fn put(&self, file: &str, content: Bytes) -> Result<(), Failure> {
-        let failed = |source| Failure::Create {
-            what: self.full_name(file),
-            source,
-        };
+    pub(crate) async fn put(&self, file: &str, content: Bytes) -> Result<()> {
+        let failed = cannot_create(self.full_name(file));
         match self {
             Self::Directory(directory) => directory.put(file, content).await.map_err(failed),
             Self::Bucket(bucket) => bucket.put(file, content).await,
@@ -42,8 +38,8 @@ impl Files {
     }
 
     /// The content of a file; `None` if it does not exist.
-    pub(crate) async fn get(&self, file: &str) -> Result<Option<Bytes>, Failure> {
-        let failed = |source| self.unreadable(file, source);
+    pub(crate) async fn get(&self, file: &str) -> Result<Option<Bytes>> {
+        let failed = cannot_read(self.full_name(file));
         match self {
             Self::Directory(directory) => directory.get(file).await.map_err(failed),
             Self::Bucket(bucket) => bucket.get(file).await,
@@ -51,8 +47,8 @@ impl Files {
     }
 
     /// The sorted names of the files and folders in a folder. A folder that does not exist has none.
-    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<String>, Failure> {
-        let failed = |source| self.unreadable(folder, source);
+    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<String>> {
+        let failed = cannot_read(self.full_name(folder));
         let mut names = match self {
             Self::Directory(directory) => directory.list(folder).await.map_err(failed)?,
             Self::Bucket(bucket) => bucket.list(folder).await?,
@@ -62,7 +58,7 @@ impl Files {
     }
 
     /// Deletes a file, if it exists.
-    pub(crate) async fn delete(&self, file: &str) -> Result<(), Failure> {
+    pub(crate) async fn delete(&self, file: &str) -> Result<()> {
         let failed =
             |source| Failure::operation(format!("cannot delete {}", self.full_name(file)), source);
         match self {
@@ -76,13 +72,6 @@ impl Files {
         match self {
             Self::Directory(directory) => directory.root().join(file).display().to_string(),
             Self::Bucket(bucket) => format!("{}/{file}", bucket.url()),
-        }
-    }
-
-    fn unreadable(&self, file: &str, source: io::Error) -> Failure {
-        Failure::Read {
-            what: self.full_name(file),
-            source,
         }
     }
 }

@@ -1,12 +1,14 @@
 //! The manifest of a backup: the pieces and components that belong to it.
 
+use std::fmt::Debug;
+
 use oprc_types::catalog::CLUSTER_VERSION;
 use serde::{Deserialize, Serialize};
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 
 /// What belongs to one backup.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     /// That of the hosts. It decides the format of this manifest, and of the states and entries. 0 if the manifest names none.
     #[serde(default)]
@@ -56,7 +58,7 @@ impl LogState {
 
 impl Manifest {
     /// Fails unless this program can read the backup or segment, which `name` names in the error.
-    pub(super) fn check_version(&self, name: &str) -> Result<(), Failure> {
+    pub(super) fn check_version(&self, name: &str) -> Result<()> {
         let found = self.cluster_version;
         if found == CLUSTER_VERSION {
             return Ok(());

@@ -19,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::files::Files;
 use super::manifest::Manifest;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 
 const BACKUPS: &str = "backups";
 pub(super) const PIECES: &str = "pieces";
@@ -34,12 +34,12 @@ pub(crate) struct BackupStore {
 
 impl BackupStore {
     /// Opens a location as the command line names it. A directory is created with its first file.
-    pub(crate) fn open(location: &Path) -> Result<Self, Failure> {
+    pub(crate) fn open(location: &Path) -> Result<Self> {
         Files::open(location).map(|files| Self { files })
     }
 
     /// The names of all backups, oldest first. A new location has none.
-    pub(crate) async fn names(&self) -> Result<Vec<String>, Failure> {
+    pub(crate) async fn names(&self) -> Result<Vec<String>> {
         let mut names = self.files.list(BACKUPS).await?;
         names.retain(|name| Path::new(name).extension().is_none());
         Ok(names)
@@ -49,7 +49,7 @@ impl BackupStore {
     ///
     /// # Errors
     /// There are none, or the location cannot be read.
-    pub(crate) async fn existing_names(&self) -> Result<Vec<String>, Failure> {
+    pub(crate) async fn existing_names(&self) -> Result<Vec<String>> {
         let names = self.names().await?;
         if names.is_empty() {
             return Err(self.no_backups());
@@ -65,12 +65,12 @@ impl BackupStore {
     }
 
     /// The name of the newest backup.
-    pub(crate) async fn newest(&self) -> Result<String, Failure> {
+    pub(crate) async fn newest(&self) -> Result<String> {
         self.names().await?.pop().ok_or_else(|| self.no_backups())
     }
 
     /// The name and the manifest of the backup with this name, or by default of the newest.
-    pub(crate) async fn select(&self, name: Option<String>) -> Result<(String, Manifest), Failure> {
+    pub(crate) async fn select(&self, name: Option<String>) -> Result<(String, Manifest)> {
         let name = match name {
             Some(name) => name,
             None => self.newest().await?,
@@ -80,7 +80,7 @@ impl BackupStore {
     }
 
     /// The manifest of a backup.
-    pub(crate) async fn manifest(&self, name: &str) -> Result<Manifest, Failure> {
+    pub(crate) async fn manifest(&self, name: &str) -> Result<Manifest> {
         let file = format!("{BACKUPS}/{name}");
         let digest = self.files.get(&file).await?.ok_or_else(|| {
             Failure::Usage(format!(
@@ -96,11 +96,7 @@ impl BackupStore {
     }
 
     /// Reads all pieces of a backup that are not in `intact`, and adds them to it. Fails with the first missing or damaged one.
-    pub(crate) async fn verify(
-        &self,
-        name: &str,
-        intact: &mut HashSet<String>,
-    ) -> Result<(), Failure> {
+    pub(crate) async fn verify(&self, name: &str, intact: &mut HashSet<String>) -> Result<()> {
         let manifest = self.manifest(name).await?;
         let unchecked: Vec<&String> = manifest
             .pieces()
@@ -117,7 +113,7 @@ impl BackupStore {
     }
 
     /// Adds a backup. All its pieces must be stored.
-    pub(crate) async fn add(&self, name: &str, manifest: &Manifest) -> Result<(), Failure> {
+    pub(crate) async fn add(&self, name: &str, manifest: &Manifest) -> Result<()> {
         let content = serde_json::to_vec(manifest).map_err(io::Error::from)?;
         let digest = self.put(content.into()).await?;
         let file = format!("{BACKUPS}/{name}");
@@ -130,7 +126,7 @@ impl BackupStore {
     }
 
     /// Stores a piece, unless it is intact already. Returns its digest.
-    pub(crate) async fn put(&self, content: Bytes) -> Result<String, Failure> {
+    pub(crate) async fn put(&self, content: Bytes) -> Result<String> {
         let digest = Digest::of(&content).to_string();
         if !self.is_intact(&digest).await {
             let file = format!("{PIECES}/{digest}");
@@ -143,7 +139,7 @@ impl BackupStore {
     ///
     /// # Errors
     /// It is missing, or its content has changed.
-    pub(crate) async fn read(&self, digest: &str) -> Result<Bytes, Failure> {
+    pub(crate) async fn read(&self, digest: &str) -> Result<Bytes> {
         let damaged = |file: &str| Failure::DamagedBackup(self.files.full_name(file));
         let file = piece_file(digest).ok_or_else(|| damaged(PIECES))?;
         let content = self.files.get(&file).await?;
@@ -156,7 +152,7 @@ impl BackupStore {
     pub(crate) fn read_all<'d>(
         &self,
         digests: impl IntoIterator<Item = &'d String>,
-    ) -> impl Stream<Item = Result<Bytes, Failure>> + Unpin {
+    ) -> impl Stream<Item = Result<Bytes>> + Unpin {
         let read = |digest: &String| {
             let store = self.clone();
             let digest = digest.clone();

@@ -4,12 +4,13 @@ use std::collections::HashSet;
 use std::io;
 
 use bytes::Bytes;
+use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::id::Digest;
 use tokio::task::JoinSet;
 
 use super::manifest::Manifest;
 use super::store::{BackupStore, PIECES, TRANSFERS_MAX};
-use crate::failure::Failure;
+use crate::failure::Result;
 
 /// A backup that is being written. If it is dropped, only pieces remain, which the next backup can use.
 pub(crate) struct BackupWriter {
@@ -18,11 +19,11 @@ pub(crate) struct BackupWriter {
     unchecked: HashSet<String>,
     /// The pieces that are intact or being written.
     digests: HashSet<String>,
-    writes: JoinSet<Result<(), Failure>>,
+    writes: JoinSet<Result<()>>,
 }
 
 impl BackupWriter {
-    pub(crate) async fn begin(store: &BackupStore) -> Result<Self, Failure> {
+    pub(crate) async fn begin(store: &BackupStore) -> Result<Self> {
         Ok(Self {
             store: store.clone(),
             digests: HashSet::new(),
@@ -43,7 +44,7 @@ impl BackupWriter {
     }
 
     /// Waits until all pieces are stored.
-    pub(crate) async fn flush(&mut self) -> Result<(), Failure> {
+    pub(crate) async fn flush(&mut self) -> Result<()> {
         self.wait_for_writes(0).await
     }
 
@@ -59,7 +60,7 @@ impl BackupWriter {
     ///
     /// # Errors
     /// An earlier piece could not be stored.
-    pub(crate) async fn put(&mut self, content: Bytes) -> Result<String, Failure> {
+    pub(crate) async fn put(&mut self, content: Bytes) -> Result<String> {
         let digest = Digest::of(&content).to_string();
         if !self.can_reuse(&digest).await {
             self.digests.insert(digest.clone());
@@ -73,12 +74,12 @@ impl BackupWriter {
     }
 
     /// Waits until all pieces are stored, and only then makes the backup visible.
-    pub(crate) async fn finish(mut self, name: &str, manifest: &Manifest) -> Result<(), Failure> {
+    pub(crate) async fn finish(mut self, name: &str, manifest: &Manifest) -> Result<()> {
         self.flush().await?;
         self.store.add(name, manifest).await
     }
 
-    async fn wait_for_writes(&mut self, remaining: usize) -> Result<(), Failure> {
+    async fn wait_for_writes(&mut self, remaining: usize) -> Result<()> {
         while self.writes.len() > remaining
             && let Some(written) = self.writes.join_next().await
         {

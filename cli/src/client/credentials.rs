@@ -7,24 +7,19 @@ use oprc_types::access::Token;
 use reqwest::header::HeaderValue;
 use reqwest::{Certificate, ClientBuilder, Identity};
 
-use crate::args::ClientArgs;
-use crate::failure::Failure;
+use super::flags::ClientArgs;
+use crate::failure::{Failure, Result, cannot_read};
 
 /// Adds the certificates of the flags.
 pub(super) fn with_certificates(
     mut builder: ClientBuilder,
     args: &ClientArgs,
-) -> Result<ClientBuilder, Failure> {
+) -> Result<ClientBuilder> {
     if args.server.first().scheme() != "https" {
         // Otherwise the client reads the authorities of the system, and fails on a machine without any.
         return Ok(builder.tls_certs_only([]));
     }
-    let read = |file: &Path| {
-        fs::read(file).map_err(|source| Failure::Read {
-            what: file.display().to_string(),
-            source,
-        })
-    };
+    let read = |file: &Path| fs::read(file).map_err(cannot_read(file.display()));
     let invalid =
         |file: &Path| Failure::Usage(format!("{} has no valid certificate", file.display()));
     if let Some(file) = &args.ca {
@@ -41,7 +36,7 @@ pub(super) fn with_certificates(
 }
 
 /// The value of the header `Authorization`, if the flags name a token.
-pub(crate) fn credentials(args: &ClientArgs) -> Result<Option<HeaderValue>, Failure> {
+pub(super) fn credentials(args: &ClientArgs) -> Result<Option<HeaderValue>> {
     let (text, origin) = match (&args.key_file, &args.key) {
         // The one that is left in the environment can have far more rights than the one that the user means.
         (Some(_), Some(key)) if !key.reveal().is_empty() => {
@@ -55,13 +50,7 @@ pub(crate) fn credentials(args: &ClientArgs) -> Result<Option<HeaderValue>, Fail
                 return Err(Failure::Usage(detail.into()));
             }
             let text = fs::read_to_string(file);
-            (
-                text.map_err(|source| Failure::Read {
-                    what: name.clone(),
-                    source,
-                })?,
-                name,
-            )
+            (text.map_err(cannot_read(&name))?, name)
         }
         (None, Some(secret)) => (secret.reveal().to_owned(), "OPRC_KEY or --key".to_owned()),
         (None, None) => return Ok(None),
@@ -73,7 +62,7 @@ pub(crate) fn credentials(args: &ClientArgs) -> Result<Option<HeaderValue>, Fail
         )));
     }
     let value = HeaderValue::try_from(format!("Bearer {text}"));
-    let mut value = value.map_err(|_| Failure::Usage("the token has invalid characters".into()))?;
+    let mut value = value.map_err(|_| Failure::usage("the token has invalid characters"))?;
     value.set_sensitive(true);
     Ok(Some(value))
 }

@@ -57,7 +57,7 @@ mod tests {
             .unwrap()
             .port();
         let server: Url = format!("http://127.0.0.1:{port}").parse().unwrap();
-        crate::crypto_provider::install();
+        crate::client::crypto_provider::install();
         let client = reqwest::Client::builder().no_proxy().build().unwrap();
         let error = client.get(server.clone()).send().await.unwrap_err();
         assert!(Retry::new(&server).applies_to(&error));

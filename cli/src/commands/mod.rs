@@ -1,46 +1,13 @@
-//! The client commands, one file each: a command sends requests and prints the responses.
+//! The commands that are not servers, with a folder for each group. A file has the flags of a command, its requests, and the text
+//! that it makes of the responses. The responses are the types of [`oprc_gateway::documents`].
 
-pub(crate) mod api_keys;
-pub(crate) mod async_invocation;
-pub(crate) mod audit;
 pub(crate) mod backup;
-mod backup_archive;
-mod backup_objects;
-pub(crate) mod call_listings;
-pub(crate) mod class_config;
-pub(crate) mod class_suspension;
-mod class_upgrade;
-pub(crate) mod classes;
-pub(crate) mod client_code;
-mod create_backup;
-pub(crate) mod dead_letters;
+pub(crate) mod call;
+pub(crate) mod class;
+pub(crate) mod cluster;
 pub(crate) mod deploy;
-mod deployment_preview;
-mod deployment_progress;
 pub(crate) mod dev;
-pub(crate) mod get;
-pub(crate) mod input_file;
-pub(crate) mod invoke;
-pub(crate) mod jobs;
-pub(crate) mod logs;
-pub(crate) mod ls;
-pub(crate) mod method_table;
+pub(crate) mod key;
 pub(crate) mod new;
-pub(crate) mod node;
-pub(crate) mod object_locks;
-pub(crate) mod pagination;
-pub(crate) mod partition_logs;
-mod point_in_time_restore;
-pub(crate) mod promote;
-pub(crate) mod ready;
-pub(crate) mod recover;
-pub(crate) mod relative_time;
-pub(crate) mod restore_objects;
-pub(crate) mod rm;
-pub(crate) mod rollback;
-pub(crate) mod set;
-pub(crate) mod status;
-pub(crate) mod timers;
-mod turn_effects;
-pub(crate) mod verify;
-pub(crate) mod watch;
+pub(crate) mod objects;
+pub(crate) mod test_server;

@@ -1,17 +1,49 @@
 //! `oprc new`: creates a guest project in a new directory.
 
+use std::fmt::Debug;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use clap::{Args, ValueEnum};
 use serde_json::json;
 
-use crate::args::{Format, Language, NewArgs};
-use crate::failure::Failure;
-use crate::output;
+use crate::failure::{Result, cannot_create};
 use crate::project::{self, ProjectFile, ProjectName, Template};
+use crate::terminal::output::{self, Format};
 
-pub(crate) fn run(args: &NewArgs) -> Result<(), Failure> {
+/// `oprc new`.
+#[derive(Debug, Args)]
+pub(crate) struct NewArgs {
+    /// Name of the project and its directory, such as `my-counter` for the class `MyCounter`
+    ///
+    /// A name has lowercase letters, digits and single hyphens between them.
+    pub(crate) name: ProjectName,
+    /// Programming language
+    #[arg(long, value_name = "LANG", default_value = "rust")]
+    pub(crate) lang: Language,
+    /// Output format
+    #[arg(
+        long,
+        env = "OPRC_OUTPUT",
+        value_name = "FORMAT",
+        default_value = "table"
+    )]
+    pub(crate) output: Format,
+}
+
+/// Programming language of a new project.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Language {
+    /// Rust, built with plain cargo
+    Rust,
+    /// TypeScript, built with npm
+    Ts,
+    /// Python, built with pip
+    Python,
+}
+
+pub(crate) fn run(args: &NewArgs) -> Result<()> {
     let NewArgs { name, lang, output } = args;
     let template = match lang {
         Language::Rust => project::RUST,
@@ -20,18 +52,15 @@ pub(crate) fn run(args: &NewArgs) -> Result<(), Failure> {
     };
     let files = template.files(name);
     let folder = Path::new(name.as_str());
-    let failed = |what: &Path, source| Failure::Create {
-        what: what.display().to_string(),
-        source,
-    };
+
     // fails if the directory exists, so that no file is overwritten
-    fs::create_dir(folder).map_err(|source| failed(folder, source))?;
+    fs::create_dir(folder).map_err(cannot_create(name))?;
     for ProjectFile { path, text } in &files {
         let path = folder.join(path);
         if let Err(source) = write(&path, text) {
             // removes the incomplete project; the first error is the one to report
             let _ = fs::remove_dir_all(folder);
-            return Err(failed(&path, source));
+            return Err(cannot_create(path.display())(source));
         }
     }
     match output {

@@ -1,5 +1,6 @@
 //! Why a download failed.
 
+use std::fmt::Debug;
 use std::io;
 
 use oprc_types::id::Digest;

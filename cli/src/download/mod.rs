@@ -6,18 +6,20 @@
 
 mod component_reference;
 mod download_error;
+mod flags;
 mod oci_registry;
 mod registry_login;
 mod transfer;
 mod web_file;
 
 use bytes::Bytes;
-use component_reference::Location;
-pub(crate) use component_reference::Reference;
 
-use crate::args::DownloadArgs;
-use crate::failure::Failure;
-use crate::output;
+use crate::failure::{Failure, Result};
+use crate::terminal::output;
+use component_reference::Location;
+
+pub(crate) use component_reference::Reference;
+pub(crate) use flags::DownloadArgs;
 
 /// A downloaded component.
 pub(crate) struct Download {
@@ -30,20 +32,16 @@ pub(crate) struct Download {
 ///
 /// # Errors
 /// It cannot be read, has more than [`oprc_types::limits::COMPONENT_BYTES_MAX`] bytes, or another digest than the reference.
-pub(crate) async fn download(
-    reference: &Reference,
-    args: &DownloadArgs,
-) -> Result<Download, Failure> {
+pub(crate) async fn download(reference: &Reference, args: &DownloadArgs) -> Result<Download> {
     let login = [
         args.registry_host.is_some(),
         args.registry_user.is_some(),
         args.registry_password.is_some(),
     ];
     if login.contains(&true) && login.contains(&false) {
-        return Err(Failure::Usage(
+        return Err(Failure::usage(
             "a login needs all of --registry-host, --registry-user and --registry-password \
-             (OPRC_REGISTRY_HOST, OPRC_REGISTRY_USER, OPRC_REGISTRY_PASSWORD)"
-                .into(),
+             (OPRC_REGISTRY_HOST, OPRC_REGISTRY_USER, OPRC_REGISTRY_PASSWORD)",
         ));
     }
     let progress = output::byte_progress(&format!("downloading {reference}"));

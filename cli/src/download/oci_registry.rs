@@ -12,9 +12,9 @@ use reqwest::Url;
 
 use super::component_reference::{Image, parse_digest};
 use super::download_error::DownloadError;
+use super::flags::DownloadArgs;
 use super::registry_login;
 use super::transfer::{self, CONNECT_TIMEOUT, READ_TIMEOUT, USER_AGENT};
-use crate::args::DownloadArgs;
 use crate::failure::innermost;
 
 /// Most images of an index, or layers of an image, that an error lists.

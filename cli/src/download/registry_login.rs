@@ -10,7 +10,7 @@ use oci_client::secrets::RegistryAuth;
 use serde::Deserialize;
 
 use super::download_error::DownloadError;
-use crate::args::DownloadArgs;
+use super::flags::DownloadArgs;
 
 /// The part of Docker's configuration with the logins. A login in a credential store has no text here.
 #[derive(Deserialize)]

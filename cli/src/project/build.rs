@@ -1,18 +1,17 @@
 //! Runs the build command of a project. Its processes never outlive the command.
 
 use std::collections::HashSet;
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::process::Stdio;
+use std::{fs, io};
 
 use oprc_types::manifest::Manifest;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Command;
 
 use super::source_files::SourceFiles;
-use crate::failure::Failure;
-use crate::message;
+use crate::failure::{Failure, Result};
+use crate::terminal::message;
 
 /// The process group of a build. Dropping it kills the processes that still run: tools start others, which a signal to the
 /// shell alone does not reach.
@@ -31,7 +30,7 @@ impl Drop for BuildProcesses {
 ///
 /// # Errors
 /// A build command fails.
-pub(crate) async fn build_if_changed(dir: &Path, classes: &[Manifest]) -> Result<(), Failure> {
+pub(crate) async fn build_if_changed(dir: &Path, classes: &[Manifest]) -> Result<()> {
     for command in build_commands(classes.iter().filter(|class| !is_current(dir, class))) {
         run_build_command(command, dir, &[]).await?;
     }
@@ -42,7 +41,7 @@ pub(crate) async fn build_if_changed(dir: &Path, classes: &[Manifest]) -> Result
 ///
 /// # Errors
 /// A build command fails.
-pub(crate) async fn build_for_dev(dir: &Path, classes: &[Manifest]) -> Result<(), Failure> {
+pub(crate) async fn build_for_dev(dir: &Path, classes: &[Manifest]) -> Result<()> {
     for command in build_commands(classes.iter()) {
         message::print("building the component");
         run_build_command(command, dir, &[("OPRC_DEV", "1")]).await?;
@@ -85,7 +84,7 @@ fn is_current(dir: &Path, manifest: &Manifest) -> bool {
 ///
 /// # Errors
 /// The command cannot be started, or it fails.
-async fn run_build_command(command: &str, dir: &Path, env: &[(&str, &str)]) -> Result<(), Failure> {
+async fn run_build_command(command: &str, dir: &Path, env: &[(&str, &str)]) -> Result<()> {
     let failed = |error: io::Error| Failure::operation("running the build command", error);
     let mut shell = Command::new("sh");
     shell
@@ -105,7 +104,11 @@ async fn run_build_command(command: &str, dir: &Path, env: &[(&str, &str)]) -> R
     if status.success() {
         Ok(())
     } else {
-        Err(Failure::Build(status))
+        let hint = "the version that is deployed keeps running; the next change of a file starts another build";
+        Err(Failure::Unsuccessful(
+            format!("the build failed: {status}"),
+            hint,
+        ))
     }
 }
 
@@ -132,7 +135,9 @@ mod tests {
     #[tokio::test]
     async fn failed_command_is_an_error_with_its_exit_code() {
         let result = run_build_command("exit 7", Path::new("."), &[]).await;
-        assert!(matches!(result, Err(Failure::Build(status)) if status.code() == Some(7)));
+        assert!(
+            matches!(&result, Err(Failure::Unsuccessful(why, _)) if why.ends_with("status: 7"))
+        );
     }
 
     #[tokio::test]

@@ -3,11 +3,12 @@
 //! They are read again and again, which works on every file system, also on those that containers share with their host.
 
 use std::collections::{BTreeMap, HashSet};
+use std::fmt::Debug;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 
 /// Most files and directories of a project. With more, build output is probably among them.
 const ENTRIES_MAX: usize = 10_000;
@@ -30,11 +31,11 @@ impl SourceFiles {
     ///
     /// # Errors
     /// There are more than [`ENTRIES_MAX`] files and directories.
-    pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
+    pub(crate) fn read(dir: &Path) -> Result<Self> {
         Self::read_up_to(ENTRIES_MAX, dir)
     }
 
-    fn read_up_to(entries_max: usize, dir: &Path) -> Result<Self, Failure> {
+    fn read_up_to(entries_max: usize, dir: &Path) -> Result<Self> {
         let ignored = IgnoredPaths::read(dir);
         let mut files = Self::default();
         let mut entries = 0;

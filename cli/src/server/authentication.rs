@@ -1,21 +1,84 @@
 //! Authentication of the gateway that this process runs, from its flags.
 
+use std::fmt::Debug;
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write as _};
 use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use oprc_gateway::Access;
+use clap::Args;
+use oprc_gateway::{Access, TlsFiles};
 use oprc_types::access::Token;
+use oprc_types::rate_limits::RateLimits;
 
+use super::jwt::JwtArgs;
 use super::secret_file;
-use crate::args::AccessArgs;
-use crate::commands::api_keys::new_token;
-use crate::failure::Failure;
+use crate::commands::key::new_token;
+use crate::failure::{Failure, Result};
 
 /// File with the root token in the data directory of `oprc up`.
 const ROOT_KEY: &str = "root-key";
+
+/// Authentication of a gateway's clients.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Authentication")]
+pub(crate) struct AccessArgs {
+    /// Require an API key or a JWT with each request; `oprc key` manages the keys
+    #[arg(long)]
+    pub(crate) auth: bool,
+    /// File with the root token, which allows everything
+    ///
+    /// It is needed to create the first keys. `oprc key token` prints a new one. Only its owner may have access to
+    /// it. With `oprc up` the default is the file root-key in the data directory, which is created at the first start.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) root_key_file: Option<PathBuf>,
+    /// Serve other machines without --auth
+    #[arg(long)]
+    pub(crate) allow_anonymous: bool,
+    #[command(flatten)]
+    pub(crate) jwt: JwtArgs,
+}
+
+/// TLS of a gateway.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "TLS")]
+#[allow(clippy::struct_field_names, reason = "named after the flags")]
+pub(crate) struct TlsArgs {
+    /// PEM file with the certificate chain; enables HTTPS
+    ///
+    /// The files are checked for changes every second, so they can be replaced while the server runs.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) tls_cert: Option<PathBuf>,
+    /// PEM file with the private key
+    #[arg(long, value_name = "FILE")]
+    pub(crate) tls_key: Option<PathBuf>,
+    /// PEM file with the authorities that must have signed the clients' certificates; enables mutual TLS
+    #[arg(long, value_name = "FILE")]
+    pub(crate) tls_client_ca: Option<PathBuf>,
+}
+
+impl TlsArgs {
+    /// The files to serve TLS with, or `None` for plain HTTP. Checked here because the parser of flags does
+    /// not see values from the settings file.
+    ///
+    /// # Errors
+    /// A flag is given without the ones that it needs.
+    pub(crate) fn files(self) -> Result<Option<TlsFiles>> {
+        let usage = |text: &str| Err(Failure::Usage(text.to_owned()));
+        match (self.tls_cert, self.tls_key, self.tls_client_ca) {
+            (None, None, None) => Ok(None),
+            (Some(certificate), Some(key), client_ca) => Ok(Some(TlsFiles {
+                certificate,
+                key,
+                client_ca,
+            })),
+            (Some(_), None, _) => usage("--tls-cert needs --tls-key"),
+            (None, Some(_), _) => usage("--tls-key needs --tls-cert"),
+            (None, None, Some(_)) => usage("--tls-client-ca needs --tls-cert and --tls-key"),
+        }
+    }
+}
 
 /// The gateway's access rules. Without --root-key-file, the root token is read from `data_dir`, or created
 /// there.
@@ -26,7 +89,8 @@ pub(super) fn access(
     args: &AccessArgs,
     listen: SocketAddr,
     data_dir: Option<&Path>,
-) -> Result<Access, Failure> {
+    jwt_limits: RateLimits,
+) -> Result<Access> {
     check(args, listen)?;
     if !args.auth {
         return Ok(Access::Open);
@@ -37,7 +101,7 @@ pub(super) fn access(
         .transpose()?;
     Ok(Access::Keys {
         root: root.as_ref().map(Token::hash),
-        jwt: args.jwt.config()?.map(Box::new),
+        jwt: args.jwt.config(jwt_limits)?.map(Box::new),
     })
 }
 
@@ -55,21 +119,21 @@ pub(super) fn root_key_file(args: &AccessArgs, data_dir: Option<&Path>) -> Optio
 ///
 /// # Errors
 /// Flags contradict each other, or other machines could use the gateway without authentication.
-pub(super) fn check(args: &AccessArgs, listen: SocketAddr) -> Result<(), Failure> {
+pub(super) fn check(args: &AccessArgs, listen: SocketAddr) -> Result<()> {
     if args.auth && args.allow_anonymous {
-        return Err(Failure::Usage(
-            "--auth and --allow-anonymous contradict each other".into(),
+        return Err(Failure::usage(
+            "--auth and --allow-anonymous contradict each other",
         ));
     }
     if args.root_key_file.is_some() && !args.auth {
-        return Err(Failure::Usage("--root-key-file needs --auth".into()));
+        return Err(Failure::usage("--root-key-file needs --auth"));
     }
     if let Some(flag) = args.jwt.first_flag().filter(|_| !args.auth) {
         return Err(Failure::Usage(format!(
             "{flag} needs --auth; without it, every client has full access"
         )));
     }
-    args.jwt.config()?;
+    args.jwt.config(RateLimits::default())?;
     if args.auth || listen.ip().is_loopback() || args.allow_anonymous {
         return Ok(());
     }
@@ -79,7 +143,7 @@ pub(super) fn check(args: &AccessArgs, listen: SocketAddr) -> Result<(), Failure
     )))
 }
 
-fn root_key(file: &Path, may_create: bool) -> Result<Token, Failure> {
+fn root_key(file: &Path, may_create: bool) -> Result<Token> {
     match secret_file::read(file) {
         Ok(text) => Token::parse(&text).ok_or_else(|| {
             Failure::Usage(format!(
@@ -95,7 +159,7 @@ fn root_key(file: &Path, may_create: bool) -> Result<Token, Failure> {
 }
 
 /// Writes a new token to a file that only its owner can read.
-fn create(file: &Path) -> Result<Token, Failure> {
+fn create(file: &Path) -> Result<Token> {
     let token = new_token()?;
     let written = || {
         let mut file = OpenOptions::new()
@@ -117,7 +181,10 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
-    use crate::args::JwtArgs;
+
+    fn access(args: &AccessArgs, listen: SocketAddr, dir: Option<&Path>) -> Result<Access> {
+        super::access(args, listen, dir, RateLimits::default())
+    }
 
     fn args(auth: bool, root_key_file: Option<PathBuf>, allow_anonymous: bool) -> AccessArgs {
         AccessArgs {

@@ -1,11 +1,13 @@
 //! Divides the files that this process can open: without files for the databases a host cannot store anything, so
 //! connections of clients get the rest.
 
+use std::fmt::Debug;
+
 use oprc_gateway::GatewayConfig;
 use oprc_odgm::OdgmConfig;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 
 /// A server does not start with fewer.
 const FILES_MIN: u64 = 256;
@@ -28,7 +30,7 @@ impl OpenFiles {
     ///
     /// # Errors
     /// The limit is below [`FILES_MIN`].
-    pub(super) fn raise_limit() -> Result<Self, Failure> {
+    pub(super) fn raise_limit() -> Result<Self> {
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
         let is_raised = setrlimit(
             Resource::Nofile,
@@ -42,7 +44,7 @@ impl OpenFiles {
     }
 
     /// `None` means no limit.
-    fn new(limit: Option<u64>) -> Result<Self, Failure> {
+    fn new(limit: Option<u64>) -> Result<Self> {
         let limit = limit.unwrap_or(u64::MAX);
         if limit < FILES_MIN {
             let reason = format!(

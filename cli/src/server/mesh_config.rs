@@ -1,14 +1,56 @@
 //! The mesh configuration of a process, from its flags.
 
+use std::fmt::Debug;
+use std::path::PathBuf;
+
+use clap::Args;
 use oprc_mesh::{Mesh, MeshConfig, MeshSecret};
 
+use super::authentication::TlsArgs;
 use super::file_descriptor_limit::OpenFiles;
 use super::secret_file;
-use crate::args::{LinkArgs, MeshArgs, MeshSecretArgs, TlsArgs};
-use crate::failure::Failure;
+use crate::failure::{Failure, Result, during};
 
 /// Default endpoint of hosts and routers.
 const DEFAULT_ENDPOINT: &str = "tcp/127.0.0.1:7447";
+
+/// How a host or gateway joins the mesh.
+#[derive(Debug, Args)]
+pub(crate) struct MeshArgs {
+    #[command(flatten)]
+    pub(crate) links: LinkArgs,
+    /// Name that separates clusters on one network
+    #[arg(long, value_name = "NAME", default_value = "")]
+    pub(crate) cluster: String,
+}
+
+/// How a process connects to others.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Mesh")]
+pub(crate) struct LinkArgs {
+    /// Mesh endpoint of another process to connect to, such as quic/10.0.0.1:7447; can be repeated
+    #[arg(long, value_name = "ENDPOINT", value_delimiter = ',')]
+    pub(crate) join: Vec<String>,
+    /// Further host name or IP address by which others reach the quic/ endpoints of this process; can be repeated
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    pub(crate) mesh_name: Vec<String>,
+    /// Zenoh configuration file, for your own certificates on the mesh
+    #[arg(long, value_name = "FILE")]
+    pub(crate) zenoh_config: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) secret: MeshSecretArgs,
+}
+
+/// Authentication on the mesh.
+#[derive(Debug, Default, Args)]
+pub(crate) struct MeshSecretArgs {
+    /// File with the secret that all processes of the mesh share, readable by its owner only
+    #[arg(long, value_name = "FILE")]
+    pub(crate) mesh_secret_file: Option<PathBuf>,
+    /// Accept mesh connections without a secret, even from other machines or with --auth
+    #[arg(long)]
+    pub(crate) allow_anonymous_mesh: bool,
+}
 
 /// The configuration of a process with a gateway.
 ///
@@ -19,15 +61,14 @@ pub(super) fn of_gateway(
     listen: Vec<String>,
     auth: bool,
     tls: &TlsArgs,
-) -> Result<MeshConfig, Failure> {
+) -> Result<MeshConfig> {
     let needs_secret = tls.tls_client_ca.is_some() && !args.links.secret.allow_anonymous_mesh;
     let config = of_node(args, listen, auth)?;
     let failed = |error| Failure::operation("joining the mesh", error);
     if needs_secret && config.relies_on_certificates().map_err(failed)? {
-        return Err(Failure::Usage(
+        return Err(Failure::usage(
             "with --tls-client-ca, the certificate of a client could also give full access to the mesh; give every host, \
-             gateway and router --mesh-secret-file, or add --allow-anonymous-mesh if the mesh trusts another authority"
-                .to_owned(),
+             gateway and router --mesh-secret-file, or add --allow-anonymous-mesh if the mesh trusts another authority",
         ));
     }
     Ok(config)
@@ -37,11 +78,7 @@ pub(super) fn of_gateway(
 ///
 /// # Errors
 /// See [`of_links`].
-pub(super) fn of_node(
-    args: MeshArgs,
-    listen: Vec<String>,
-    auth: bool,
-) -> Result<MeshConfig, Failure> {
+pub(super) fn of_node(args: MeshArgs, listen: Vec<String>, auth: bool) -> Result<MeshConfig> {
     Ok(MeshConfig {
         cluster: args.cluster,
         ..of_links(args.links, listen, auth)?
@@ -54,41 +91,29 @@ pub(super) fn of_node(
 /// The secret is not valid, or other users can read its file. Or a QUIC endpoint has no certificate. Or an
 /// endpoint accepts connections without a secret, and either other machines can reach it, or clients could use
 /// it to avoid the authentication. The flag --allow-anonymous-mesh permits both.
-pub(super) fn of_links(
-    links: LinkArgs,
-    listen: Vec<String>,
-    auth: bool,
-) -> Result<MeshConfig, Failure> {
-    let LinkArgs {
-        join,
-        mesh_name,
-        zenoh_config,
-        secret: args,
-    } = links;
-    let secret = secret(&args)?;
-    if zenoh_config.is_none() && secret.is_none() {
+pub(super) fn of_links(links: LinkArgs, listen: Vec<String>, auth: bool) -> Result<MeshConfig> {
+    let secret = secret(&links.secret)?;
+    if links.zenoh_config.is_none() && secret.is_none() {
         check_certificates(&listen)?;
     }
     // all hosts of a cluster can have the same --join
-    let connect = join
-        .into_iter()
-        .filter(|endpoint| !listen.contains(endpoint))
-        .collect();
+    let mut connect = links.join;
+    connect.retain(|endpoint| !listen.contains(endpoint));
     let config = MeshConfig {
         listen,
         connect,
-        names: mesh_name,
-        zenoh_config,
+        names: links.mesh_name,
+        zenoh_config: links.zenoh_config,
         secret,
         handshakes_max: Some(OpenFiles::raise_limit()?.handshakes_max()),
         ..MeshConfig::default()
     };
-    if args.allow_anonymous_mesh {
+    if links.secret.allow_anonymous_mesh {
         return Ok(config);
     }
     let open = config
         .open_endpoints()
-        .map_err(|error| Failure::operation("joining the mesh", error))?;
+        .map_err(during("joining the mesh"))?;
     let Some(open) = open.into_iter().find(|open| auth || !open.is_local) else {
         return Ok(config);
     };
@@ -104,7 +129,7 @@ pub(super) fn of_links(
 }
 
 /// Checks the endpoints to listen on if there is no secret and no Zenoh configuration. Zenoh would only report a TLS error.
-fn check_certificates(listen: &[String]) -> Result<(), Failure> {
+fn check_certificates(listen: &[String]) -> Result<()> {
     // settings after `#` can name the certificate of a single endpoint
     let has_none = |endpoint: &&String| endpoint.starts_with("quic/") && !endpoint.contains('#');
     match listen.iter().find(has_none) {
@@ -126,11 +151,9 @@ pub(super) fn listen_endpoints(flag: Vec<String>, links: &LinkArgs) -> Vec<Strin
 }
 
 /// Joins the mesh.
-pub(super) async fn open(config: MeshConfig) -> Result<Mesh, Failure> {
+pub(super) async fn open(config: MeshConfig) -> Result<Mesh> {
     warn_if_unencrypted(&config);
-    Mesh::open(config)
-        .await
-        .map_err(|error| Failure::operation("joining the mesh", error))
+    Mesh::open(config).await.map_err(during("joining the mesh"))
 }
 
 /// Warns if the secret suggests more protection than the endpoints give. Opening the mesh reports errors in the configuration.
@@ -147,21 +170,12 @@ pub(super) fn warn_if_unencrypted(config: &MeshConfig) {
     }
 }
 
-fn secret(args: &MeshSecretArgs) -> Result<Option<MeshSecret>, Failure> {
-    let usage = |from: &str, error| Failure::Usage(format!("{from}: {error}"));
-    if let Some(file) = &args.mesh_secret_file {
-        let secret = MeshSecret::parse(&secret_file::read(file)?);
-        return secret
-            .map(Some)
-            .map_err(|error| usage(&file.display().to_string(), error));
-    }
-    let secret = args
-        .mesh_secret
-        .as_ref()
-        .map(|text| MeshSecret::parse(text.reveal()));
-    secret
-        .transpose()
-        .map_err(|error| usage("--mesh-secret", error))
+fn secret(args: &MeshSecretArgs) -> Result<Option<MeshSecret>> {
+    let Some(file) = &args.mesh_secret_file else {
+        return Ok(None);
+    };
+    let secret = MeshSecret::parse(&secret_file::read(file)?).map(Some);
+    secret.map_err(|error| Failure::Usage(format!("{}: {error}", file.display())))
 }
 
 #[cfg(test)]
@@ -188,9 +202,16 @@ mod tests {
             .map_err(|failure| failure.to_string())
     }
 
+    thread_local! {
+        /// The secret of the test that runs on this thread.
+        static FILE: tempfile::NamedTempFile = tempfile::NamedTempFile::new().unwrap();
+    }
+
     fn secret_flag(secret: &str) -> MeshSecretArgs {
+        let file = FILE.with(|file| file.path().to_owned());
+        fs::write(&file, secret).unwrap();
         MeshSecretArgs {
-            mesh_secret: Some(secret.to_owned().into()),
+            mesh_secret_file: Some(file),
             ..MeshSecretArgs::default()
         }
     }
@@ -280,10 +301,7 @@ mod tests {
     #[test]
     fn secret_is_long_and_readable_by_its_owner_only() {
         let error = at("tcp/127.0.0.1:1", false, secret_flag("short")).unwrap_err();
-        assert!(
-            error.contains("--mesh-secret") && !error.contains("short:"),
-            "{error}"
-        );
+        assert!(error.contains("32") && !error.contains("short:"), "{error}");
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("secret");
         let with = |mode: u32, text: &str| {
@@ -291,7 +309,7 @@ mod tests {
             fs::set_permissions(&file, fs::Permissions::from_mode(mode)).unwrap();
             let args = MeshSecretArgs {
                 mesh_secret_file: Some(file.clone()),
-                ..secret_flag("ignored")
+                ..MeshSecretArgs::default()
             };
             at("tcp/127.0.0.1:1", false, args)
         };

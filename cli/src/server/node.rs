@@ -1,31 +1,32 @@
 //! A host with its object store and its mesh connection, as `up` and `host` run it.
 
 use std::future::Future;
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
 use oprc_gateway::MetricSources;
-use oprc_host::{Host, HostConfig, SecretKeys};
+use oprc_host::{CompilerConfig, Host, HostConfig};
 use oprc_mesh::{Mesh, MeshConfig};
 use oprc_odgm::{JoinConfig, Odgm, OdgmConfig, OdgmError};
 use oprc_types::access::ClassPatterns;
 use oprc_types::id::NodeId;
 
+use super::file_descriptor_limit::OpenFiles;
+use super::flags::NodeArgs;
+use super::mesh_config::{self, LinkArgs};
 use super::raft_threads::RaftThreads;
 use super::signals::Signals;
-use super::{compiler_program, mesh_config};
-use crate::args::{ClusterArgs, CompilerArgs, LinkArgs, StoreArgs};
-use crate::default_data_dir;
-use crate::failure::Failure;
+use super::{compiler_program, default_data_dir, secret_keys};
+use crate::failure::{Failure, Result, during};
+use crate::settings::tuning::Tuning;
 
 /// The name of [`MeshConfig::address_file`] in the data directory.
 const ADDRESS_FILE: &str = "peers";
 
 /// A running host.
 pub(super) struct Node {
-    odgm: Arc<Odgm>,
-    mesh: Mesh,
+    pub(super) odgm: Arc<Odgm>,
+    pub(super) mesh: Mesh,
     host: Host,
     /// The last field, so that it outlives the others.
     threads: RaftThreads,
@@ -35,20 +36,18 @@ impl Node {
     /// Opens the data directory, joins the mesh under its node id, starts the object store and serves
     /// requests of the mesh. The host belongs to its cluster only after [`Self::join`].
     pub(super) async fn start(
-        config: OdgmConfig,
-        compiler_args: &CompilerArgs,
-        secret_keys: SecretKeys,
+        config: NodeConfig,
         mesh: MeshConfig,
-        health: Option<SocketAddr>,
         threads: RaftThreads,
-    ) -> Result<Self, Failure> {
-        let data_dir = config.data_dir.clone();
+    ) -> Result<Self> {
+        let data_dir = config.store.data_dir.clone();
         default_data_dir::check_if_default(&data_dir)?;
         let failed = |error| store_failure(&format!("opening {}", data_dir.display()), error);
         let has_data = std::fs::read_dir(&data_dir).is_ok_and(|mut files| files.next().is_some());
         let address_file = data_dir.join(ADDRESS_FILE);
         let may_be_a_copy = has_data && (!mesh.connect.is_empty() || address_file.exists());
-        let prepared = threads.enter(Odgm::prepare(config)).await.map_err(failed)?;
+        let prepared = Odgm::prepare(config.store);
+        let prepared = threads.enter(prepared).await.map_err(failed)?;
         let mesh = mesh_config::open(MeshConfig {
             node: Some(prepared.node_id()),
             address_file: Some(address_file),
@@ -66,24 +65,15 @@ impl Node {
                 return Err(failed(error));
             }
         };
-        let compiler = compiler_args.config(compiler_program::program());
-        let config = HostConfig {
-            data_dir: data_dir.clone(),
-            compiler,
-            memory_mib: compiler_args.host_memory_mib,
-            health,
-            secret_keys,
-            allow_team_async: compiler_args.allow_team_async,
-            paused_classes: ClassPatterns::new(compiler_args.pause_classes.clone()),
-        };
+
         // before the host announces itself: its peers send Raft messages as soon as they see it
         let receiving = threads
             .enter(async { mesh.receive_datagrams(odgm.receiver()).await })
             .await;
-        receiving.map_err(|error| Failure::operation("joining the mesh", error))?;
+        receiving.map_err(during("joining the mesh"))?;
         // outside `threads`, so that requests and their guests run on the current runtime
-        let host = Host::start(config, mesh.clone(), odgm.clone()).await;
-        let host = host.map_err(|error| Failure::operation("starting the host", error))?;
+        let host = Host::start(config.host, mesh.clone(), odgm.clone()).await;
+        let host = host.map_err(during("starting the host"))?;
         Ok(Self {
             odgm,
             mesh,
@@ -95,9 +85,9 @@ impl Node {
     /// Waits until a host has started and belongs to its cluster. Closes it after an error, or if a signal arrives first: then the
     /// result is `None`.
     pub(super) async fn join(
-        start: impl Future<Output = Result<Self, Failure>>,
+        start: impl Future<Output = Result<Self>>,
         signals: &mut Signals,
-    ) -> Result<Option<Self>, Failure> {
+    ) -> Result<Option<Self>> {
         // A start can wait for disk space, or for other hosts.
         let node = tokio::select! {
             node = Box::pin(start) => node?,
@@ -116,18 +106,6 @@ impl Node {
         node.close().await;
         has_joined.map_err(|error| store_failure("joining the cluster", error))?;
         Ok(None)
-    }
-
-    pub(super) fn id(&self) -> NodeId {
-        self.odgm.node_id()
-    }
-
-    pub(super) fn odgm(&self) -> &Arc<Odgm> {
-        &self.odgm
-    }
-
-    pub(super) fn mesh(&self) -> &Mesh {
-        &self.mesh
     }
 
     /// The Prometheus metrics of the host and its object store.
@@ -174,24 +152,42 @@ fn id_in_use(node: NodeId, data_dir: &Path) -> Failure {
     Failure::operation("joining the mesh", detail)
 }
 
-/// The settings of the object store from its flags.
-pub(super) fn store_config(store: StoreArgs, cluster: ClusterArgs, links: &LinkArgs) -> OdgmConfig {
-    OdgmConfig {
-        joining: match cluster.bootstrap_expect {
-            Some(hosts) => JoinConfig::Expect(hosts),
-            None if links.join.is_empty() => JoinConfig::Alone,
-            None => JoinConfig::Join,
-        },
-        zone: cluster.zone,
-        replicas: cluster.replicas,
-        partitions: cluster.partitions,
-        replace_after: cluster.replace_after,
-        verify_interval: cluster.verify_interval,
-        block_cache_mib: store.block_cache_mib as usize,
-        logs: store.logs,
-        split_logs: store.split_logs,
-        split_log_bytes: store.split_log_mib.saturating_mul(1 << 20),
-        disk_reserve_bytes: store.disk_reserve_bytes(),
-        ..OdgmConfig::new(store.data_dir)
+/// The configurations of a host and its object store.
+pub(super) struct NodeConfig {
+    store: OdgmConfig,
+    pub(super) host: HostConfig,
+}
+
+impl NodeConfig {
+    /// Combines flags and tuning.
+    ///
+    /// # Errors
+    /// The keys of secrets cannot be read, or this process can open too few files.
+    pub(super) fn new(args: NodeArgs, links: &LinkArgs, tuning: &Tuning) -> Result<Self> {
+        let host = HostConfig {
+            data_dir: args.data_dir.clone(),
+            compiler: CompilerConfig {
+                program: compiler_program::program(),
+                ..tuning.compiler
+            },
+            memory_mib: tuning.host_memory_mib,
+            health: None,
+            secret_keys: secret_keys::read(args.secrets_key_file.as_deref(), &args.data_dir)?,
+            allow_team_async: args.allow_team_async,
+            paused_classes: ClassPatterns::new(args.pause_classes),
+        };
+        let store = OpenFiles::raise_limit()?.limit_databases(OdgmConfig {
+            data_dir: args.data_dir,
+            joining: match args.bootstrap_expect {
+                Some(hosts) => JoinConfig::Expect(hosts),
+                None if links.join.is_empty() => JoinConfig::Alone,
+                None => JoinConfig::Join,
+            },
+            zone: args.zone,
+            replicas: args.replicas,
+            partitions: args.partitions,
+            ..tuning.store.clone()
+        });
+        Ok(Self { store, host })
     }
 }

@@ -8,7 +8,7 @@ const MESH_THREADS: [&str; 6] = ["acc-", "app-", "net-", "rx-", "tx-", "mesh-sen
 
 /// Installs a panic hook that prints the usual message, and aborts the process if the thread belongs to the
 /// mesh.
-pub(super) fn abort_on_mesh_panic() {
+pub(crate) fn abort_on_mesh_panic() {
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         default_hook(panic);

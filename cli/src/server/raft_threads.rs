@@ -1,23 +1,23 @@
 //! The threads of Raft and the mesh. They run no guest code, so that no class can delay a heartbeat and cause an election.
 
-use std::future::poll_fn;
+use std::future::{Future, poll_fn};
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use crate::failure::Failure;
+use crate::failure::{Result, during};
 
 /// Where the tasks of the object store and of the mesh run. Dropping it ends its own threads.
 pub(super) struct RaftThreads(Option<Runtime>);
 
 impl RaftThreads {
     /// Starts as many threads as the current runtime has.
-    pub(super) fn start() -> Result<Self, Failure> {
+    pub(super) fn start() -> Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(Handle::current().metrics().num_workers())
             .thread_name("oprc-raft")
             .enable_all()
             .build()
-            .map_err(|error| Failure::operation("starting threads", error))?;
+            .map_err(during("starting threads"))?;
         Ok(Self(Some(runtime)))
     }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use rustix::process::geteuid;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Result, cannot_read};
 
 /// A secret file is not read beyond this size.
 const BYTES_MAX: u64 = 4_096;
@@ -16,11 +16,8 @@ const BYTES_MAX: u64 = 4_096;
 ///
 /// # Errors
 /// The file cannot be read, or other users can access it.
-pub(super) fn read(file: &Path) -> Result<String, Failure> {
-    let failed = |source| Failure::Read {
-        what: file.display().to_string(),
-        source,
-    };
+pub(super) fn read(file: &Path) -> Result<String> {
+    let failed = cannot_read(file.display());
     let opened = File::open(file).map_err(failed)?;
     // the mode of the open file, because the path can be replaced in the meantime
     let metadata = opened.metadata().map_err(failed)?;

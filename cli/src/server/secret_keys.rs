@@ -1,22 +1,21 @@
 //! The keys that encrypt the secrets of classes, from a file outside the data directory.
 
-use std::path::absolute;
+use std::path::{Path, absolute};
 
 use oprc_host::SecretKeys;
 
 use super::secret_file;
-use crate::args::StoreArgs;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 
 /// Reads the keys; there are none without --secrets-key-file.
 ///
 /// # Errors
 /// The file cannot be read, has no keys, or is in the data directory. Or other users can access it.
-pub(super) fn read(args: &StoreArgs) -> Result<SecretKeys, Failure> {
-    let Some(file) = &args.secrets_key_file else {
+pub(super) fn read(file: Option<&Path>, data_dir: &Path) -> Result<SecretKeys> {
+    let Some(file) = file else {
         return Ok(SecretKeys::default());
     };
-    let paths = absolute(file).ok().zip(absolute(&args.data_dir).ok());
+    let paths = absolute(file).ok().zip(absolute(data_dir).ok());
     if paths.is_some_and(|(file, data_dir)| file.starts_with(data_dir)) {
         return Err(Failure::Usage(format!(
             "{} is in the data directory, whose copies would then contain the key; move the file to another place",
@@ -32,22 +31,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::fs::{self, Permissions};
     use std::os::unix::fs::PermissionsExt as _;
-    use std::path::{Path, PathBuf};
 
     use super::*;
-
-    fn args(data_dir: &Path, secrets_key_file: Option<PathBuf>) -> StoreArgs {
-        let data_dir = data_dir.to_owned();
-        StoreArgs {
-            data_dir,
-            secrets_key_file,
-            block_cache_mib: 1,
-            disk_reserve_mib: None,
-            logs: 1,
-            split_logs: false,
-            split_log_mib: 1,
-        }
-    }
 
     #[test]
     fn key_is_outside_the_data_directory() {
@@ -57,7 +42,7 @@ mod tests {
         let error = |file: &Path, text: &str| {
             fs::write(file, text).unwrap();
             fs::set_permissions(file, Permissions::from_mode(0o600)).unwrap();
-            read(&args(&data_dir, Some(file.to_owned())))
+            read(Some(file), &data_dir)
                 .err()
                 .map(|failure| failure.to_string())
         };
@@ -73,6 +58,6 @@ mod tests {
                 .unwrap()
                 .contains("openssl rand -hex 32")
         );
-        assert!(read(&args(&data_dir, None)).is_ok());
+        assert!(read(None, &data_dir).is_ok());
     }
 }

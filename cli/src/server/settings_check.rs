@@ -1,86 +1,78 @@
 //! Checks the settings of a server as its start does, without starting it.
 
+use oprc_gateway::GatewayConfig;
+
+use super::authentication::{self, TlsArgs};
+use super::command::ServerCommand;
 use super::file_descriptor_limit::OpenFiles;
-use super::{authentication, gateway, mesh_config, secret_keys};
-use crate::args::{Command, GatewayArgs, StoreArgs, TlsArgs};
-use crate::failure::Failure;
+use super::flags::{GatewayArgs, NodeArgs};
+use super::{mesh_config, roles, secret_keys};
+use crate::failure::{Failure, Result, during};
 
 /// Returns the errors that would keep a server with these settings from starting. Unlike a start, it does not end at the
 /// first one.
-pub(crate) fn settings_errors(command: Command) -> Vec<Failure> {
+pub(crate) fn settings_errors(command: ServerCommand) -> Vec<Failure> {
+    let keys =
+        |node: &NodeArgs| secret_keys::read(node.secrets_key_file.as_deref(), &node.data_dir);
     let mut checks = Vec::new();
     match command {
-        Command::Up(args) => {
-            checks.push(secret_keys::read(&args.store).map(drop));
+        ServerCommand::Up(args) => {
+            checks.push(keys(&args.node).map(drop));
             checks.extend(check_gateway(args.gateway));
         }
-        Command::Host(args) => {
-            checks.push(secret_keys::read(&args.store).map(drop));
+        ServerCommand::Host(args) => {
+            checks.push(keys(&args.node).map(drop));
             let listen = mesh_config::listen_endpoints(args.listen.mesh_listen, &args.mesh.links);
             checks.push(mesh_config::of_node(args.mesh, listen, false).map(drop));
         }
-        Command::Gateway(args) => {
-            checks.push(gateway::check_join(&args.mesh.links));
+        ServerCommand::Gateway(args) => {
+            checks.push(roles::check_join(&args.mesh.links));
             checks.extend(check_gateway(args));
         }
-        Command::Router(args) => {
+        ServerCommand::Router(args) => {
             let listen = mesh_config::listen_endpoints(args.listen.mesh_listen, &args.links);
             checks.push(mesh_config::of_links(args.links, listen, false).map(drop));
         }
-        _ => checks.push(Err(Failure::Usage(
-            "only up, host, gateway and router run a server".to_owned(),
-        ))),
     }
     checks.into_iter().filter_map(Result::err).collect()
 }
 
-fn check_gateway(args: GatewayArgs) -> [Result<(), Failure>; 4] {
+fn check_gateway(args: GatewayArgs) -> [Result<()>; 4] {
     let mesh = mesh_config::of_gateway(args.mesh, args.mesh_listen, args.access.auth, &args.tls);
     [
         authentication::check(&args.access, args.listen),
-        args.limits.config().map(drop),
+        args.requests.config(GatewayConfig::default()).map(drop),
         check_tls(args.tls),
         mesh.map(drop),
     ]
 }
 
 /// Checks that certificate and key can be used together.
-fn check_tls(args: TlsArgs) -> Result<(), Failure> {
+fn check_tls(args: TlsArgs) -> Result<()> {
     let Some(files) = args.files()? else {
         return Ok(());
     };
-    files
-        .check()
-        .map_err(|error| Failure::operation("starting the gateway", error))
-}
-
-/// The flags about storage, if the command runs a host.
-pub(crate) fn store_args(command: &Command) -> Option<&StoreArgs> {
-    match command {
-        Command::Up(args) => Some(&args.store),
-        Command::Host(args) => Some(&args.store),
-        _ => None,
-    }
+    files.check().map_err(during("starting the gateway"))
 }
 
 /// The number of connections that a gateway could accept, if it was started like this process.
 ///
 /// # Errors
 /// No server could start, because it could open too few files.
-pub(crate) fn connections_max() -> Result<usize, Failure> {
+pub(crate) fn connections_max() -> Result<usize> {
     Ok(OpenFiles::raise_limit()?.connections_max())
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use clap::Parser as _;
 
     use super::*;
-    use crate::args::Cli;
+    use crate::testing::server_settings;
 
     fn errors(line: &str) -> Vec<String> {
-        let command = Cli::try_parse_from(line.split(' ')).unwrap().command;
+        let words: Vec<_> = line.split(' ').skip(1).map(Into::into).collect();
+        let (command, _) = server_settings(None).parse(&words).unwrap();
         settings_errors(command)
             .iter()
             .map(ToString::to_string)
@@ -124,7 +116,6 @@ mod tests {
                 "oprc up --tls-cert /absent/cert --tls-key /absent/key",
                 "starting the gateway",
             ),
-            ("oprc status", "router"),
         ] {
             let found = errors(line);
             assert!(

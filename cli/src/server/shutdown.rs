@@ -6,7 +6,7 @@ use std::future::Future;
 use tokio_util::sync::CancellationToken;
 
 use super::signals::Signals;
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 
 /// Serves until a signal arrives, the caller cancels `stop` or the server fails, then drains and closes. `stop` is cancelled when
 /// draining begins. `failed` gives the reason of a failure.
@@ -16,7 +16,7 @@ pub(super) async fn serve(
     serving: impl Future<Output = ()>,
     failed: impl Future<Output = Failure>,
     close: impl Future<Output = ()>,
-) -> Result<(), Failure> {
+) -> Result<()> {
     tokio::pin!(serving);
     let result = tokio::select! {
         biased; // `serving` ends by itself after `stop`, which is no failure

@@ -2,7 +2,7 @@
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::failure::Failure;
+use crate::failure::{Result, during};
 
 /// SIGTERM, which service managers send, and SIGINT, which Ctrl-C sends. Both have the same effect.
 pub(crate) struct Signals {
@@ -12,10 +12,8 @@ pub(crate) struct Signals {
 
 impl Signals {
     /// Handles both signals from now on, so that they no longer end the process.
-    pub(crate) fn listen() -> Result<Self, Failure> {
-        let listen = |kind| {
-            signal(kind).map_err(|error| Failure::operation("installing signal handlers", error))
-        };
+    pub(crate) fn listen() -> Result<Self> {
+        let listen = |kind| signal(kind).map_err(during("installing signal handlers"));
         Ok(Self {
             terminate: listen(SignalKind::terminate())?,
             interrupt: listen(SignalKind::interrupt())?,

@@ -1,6 +1,7 @@
 //! `oprc up`: a host and a gateway in one process, alone or as a member of a cluster.
 
 use std::fmt::Write as _;
+use std::future::Future;
 use std::io::{ErrorKind, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf, absolute};
@@ -11,14 +12,16 @@ use oprc_gateway::GatewayConfig;
 use oprc_odgm::Odgm;
 use tokio_util::sync::CancellationToken;
 
-use super::file_descriptor_limit::OpenFiles;
-use super::node::{self, Node};
+use super::flags::UpArgs;
+use super::node::{Node, NodeConfig};
 use super::raft_threads::RaftThreads;
 use super::shutdown::serve;
 use super::signals::Signals;
-use super::{authentication, gateway, mesh_config, panic_hook, secret_keys};
-use crate::args::{DEFAULT_SERVER, UpArgs};
-use crate::failure::Failure;
+use super::version::VERSION;
+use super::{authentication, mesh_config, roles};
+use crate::client::DEFAULT_SERVER;
+use crate::failure::{Result, during};
+use crate::settings::tuning::Tuning;
 
 /// The kernel releases the port of a killed process within milliseconds, or later if it had much memory.
 const PORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,8 +36,8 @@ pub(crate) struct StartedServer {
 }
 
 /// `oprc up`.
-pub(crate) fn run(args: UpArgs) -> impl Future<Output = Result<(), Failure>> {
-    run_until(args, CancellationToken::new(), announce)
+pub(crate) fn run(args: UpArgs, tuning: Tuning) -> impl Future<Output = Result<()>> {
+    run_until(args, tuning, CancellationToken::new(), announce)
 }
 
 /// Runs the server until a signal arrives or the caller cancels `stop`, which is also cancelled when the server begins to drain.
@@ -44,22 +47,18 @@ pub(crate) fn run(args: UpArgs) -> impl Future<Output = Result<(), Failure>> {
 /// The server cannot start, or it fails later.
 pub(crate) async fn run_until(
     args: UpArgs,
+    tuning: Tuning,
     stop: CancellationToken,
     on_ready: impl FnOnce(&StartedServer),
-) -> Result<(), Failure> {
-    panic_hook::abort_on_mesh_panic();
-    let files = OpenFiles::raise_limit()?;
-    let secret_keys = secret_keys::read(&args.store)?;
-    let store = node::store_config(args.store, args.cluster, &args.gateway.mesh.links);
-    let store = files.limit_databases(store);
-    let data_dir = store.data_dir.clone();
-    let compiler = args.compiler;
+) -> Result<()> {
+    let data_dir = args.node.data_dir.clone();
+    let config = NodeConfig::new(args.node, &args.gateway.mesh.links, &tuning)?;
     let args = args.gateway;
     authentication::check(&args.access, args.listen)?;
     let mut signals = Signals::listen()?;
     let mesh = mesh_config::of_gateway(args.mesh, args.mesh_listen, args.access.auth, &args.tls)?;
     let tls = args.tls.files()?;
-    let limits = args.limits.config()?;
+    let limits = args.requests.config(tuning.gateway)?;
     let scheme = if tls.is_some() { "https" } else { "http" };
     check_port(args.listen).await?;
     let is_isolated =
@@ -69,13 +68,14 @@ pub(crate) async fn run_until(
     } else {
         RaftThreads::start()?
     };
-    let node = Node::start(store, &compiler, secret_keys, mesh, None, threads);
+    let node = Node::start(config, mesh, threads);
     let Some(node) = Node::join(node, &mut signals).await? else {
         return Ok(());
     };
     let started = async {
         // the data directory exists and is locked by now, so the root key can be created in it
-        let access = authentication::access(&args.access, args.listen, Some(&data_dir))?;
+        let access =
+            authentication::access(&args.access, args.listen, Some(&data_dir), tuning.jwt)?;
         let config = GatewayConfig {
             listen: args.listen,
             access,
@@ -83,7 +83,7 @@ pub(crate) async fn run_until(
             metric_sources: node.sources(),
             ..limits
         };
-        gateway::bind(files.limit_connections(config), node.mesh().clone()).await
+        roles::bind(config, node.mesh.clone()).await
     };
     let gateway = match started.await {
         Ok(gateway) => gateway,
@@ -96,7 +96,7 @@ pub(crate) async fn run_until(
         url: format!("{scheme}://{}", gateway.local_addr()),
         root_key_file: authentication::root_key_file(&args.access, Some(&data_dir)),
         data_dir,
-        odgm: node.odgm().clone(),
+        odgm: node.odgm.clone(),
     });
     let serving = gateway.run(stop.clone().cancelled_owned());
     let failed = node.failed();
@@ -105,7 +105,7 @@ pub(crate) async fn run_until(
 
 /// Fails if another process listens on the address, before a data directory is created. A server that was killed
 /// just before has [`PORT_TIMEOUT`] to release it.
-async fn check_port(listen: SocketAddr) -> Result<(), Failure> {
+async fn check_port(listen: SocketAddr) -> Result<()> {
     let deadline = Instant::now() + PORT_TIMEOUT;
     loop {
         match TcpListener::bind(listen) {
@@ -113,45 +113,24 @@ async fn check_port(listen: SocketAddr) -> Result<(), Failure> {
             Err(error) if error.kind() == ErrorKind::AddrInUse && Instant::now() < deadline => {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
-            Err(error) => {
-                return Err(Failure::operation(
-                    format!("cannot listen on {listen}"),
-                    error,
-                ));
-            }
+            Err(error) => return Err(during(&format!("cannot listen on {listen}"))(error)),
         }
     }
 }
 
 /// Prints on standard output that the server is ready, and the next commands to try.
 fn announce(server: &StartedServer) {
-    let StartedServer {
-        url,
-        data_dir,
-        root_key_file,
-        ..
-    } = server;
-    let absolute = |path: &Path| {
-        absolute(path)
-            .unwrap_or_else(|_| path.to_owned())
-            .display()
-            .to_string()
-    };
-    let mut text = format!(
-        "oprc {} is ready on {url}, data in {}\n",
-        env!("CARGO_PKG_VERSION"),
-        absolute(data_dir)
-    );
+    let absolute = |path: &Path| absolute(path).unwrap_or_else(|_| path.to_owned());
+    let url = &server.url;
+    let data_dir = absolute(&server.data_dir).display().to_string();
+    let mut text = format!("oprc {VERSION} is ready on {url}, data in {data_dir}\n");
     // writing to a String cannot fail
     if url != DEFAULT_SERVER {
         let _ = writeln!(text, "For client commands: export OPRC_SERVER={url}");
     }
-    if let Some(file) = root_key_file {
-        let _ = writeln!(
-            text,
-            "For client commands: export OPRC_KEY_FILE={}",
-            absolute(file)
-        );
+    if let Some(file) = &server.root_key_file {
+        let file = absolute(file).display().to_string();
+        let _ = writeln!(text, "For client commands: export OPRC_KEY_FILE={file}");
     }
     text.push_str(
         "Next: `oprc new` creates a class, `oprc deploy` deploys it. Ctrl-C stops the server.\n",

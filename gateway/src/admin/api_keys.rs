@@ -29,41 +29,41 @@ use crate::http::{Json, Listing, Path};
 const LIFETIME_S_MAX: u64 = 10 * 365 * 24 * 3_600;
 
 /// A key to create.
-#[derive(Deserialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct CreateKeyRequest {
+pub struct CreateKeyRequest {
     /// A letter, then up to 63 letters, digits, `_` or `-`.
-    name: String,
+    pub name: String,
     /// Each scope is `admin`, or one of `read`, `invoke` and `deploy`. The latter can be restricted to a
     /// class (`read:Counter`) or to classes with a common prefix (`read:Shop*`).
-    scopes: Vec<String>,
+    pub scopes: Vec<String>,
     /// Lifetime in seconds; by default the key does not expire.
-    expires_in_s: Option<u64>,
+    pub expires_in_s: Option<u64>,
     /// Limits at each gateway.
-    limits: Option<LimitsDocument>,
+    pub limits: Option<LimitsDocument>,
 }
 
 /// The limits of a key. They apply at each gateway separately. An absent member means no limit.
-#[derive(Default, Deserialize, Serialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 #[schema(as = KeyLimits)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct LimitsDocument {
+pub struct LimitsDocument {
     /// Average number of calls per second.
     #[schema(minimum = 1)]
     #[serde(skip_serializing_if = "Option::is_none")]
-    calls_per_s: Option<u64>,
+    pub calls_per_s: Option<u64>,
     /// Number of calls that may arrive at once; requires `calls_per_s`, which is also the default.
     #[schema(minimum = 1)]
     #[serde(skip_serializing_if = "Option::is_none")]
-    burst: Option<u64>,
+    pub burst: Option<u64>,
     /// Number of calls that may run at the same time.
     #[schema(minimum = 1)]
     #[serde(skip_serializing_if = "Option::is_none")]
-    concurrency: Option<u64>,
+    pub concurrency: Option<u64>,
     /// Size of a request body in KiB.
     #[schema(minimum = 1)]
     #[serde(skip_serializing_if = "Option::is_none")]
-    payload_kib: Option<u64>,
+    pub payload_kib: Option<u64>,
 }
 
 impl LimitsDocument {
@@ -119,34 +119,34 @@ pub(crate) struct RotateKeyRequest {
 }
 
 /// An API key.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Key)]
-pub(crate) struct KeyDocument<'a> {
-    name: &'a str,
-    scopes: &'a [String],
+pub struct KeyDocument {
+    pub name: String,
+    pub scopes: Vec<String>,
     /// Milliseconds since the Unix epoch.
-    created_at_ms: u64,
+    pub created_at_ms: u64,
     /// Milliseconds since the Unix epoch; null if the key does not expire.
-    expires_at_ms: Option<u64>,
-    limits: LimitsDocument,
+    pub expires_at_ms: Option<u64>,
+    pub limits: LimitsDocument,
     /// The valid tokens, newest first.
-    tokens: Vec<TokenDocument>,
+    pub tokens: Vec<TokenDocument>,
     /// The new token. Only the response that creates it contains it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    token: Option<&'a str>,
+    pub token: Option<String>,
 }
 
 /// A valid token of a key, without its secret part.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = KeyToken)]
-struct TokenDocument {
+pub struct TokenDocument {
     /// The first characters of the token.
-    id: String,
+    pub id: String,
     /// When the token becomes invalid, in milliseconds since the Unix epoch; null for the current token.
-    until_ms: Option<u64>,
+    pub until_ms: Option<u64>,
     /// The token was created without authentication, and is not valid until an administrator confirms the key.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    unconfirmed: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unconfirmed: bool,
 }
 
 /// `None` for 0, with which the catalog encodes an absent number.
@@ -154,21 +154,21 @@ const fn nonzero(value: u64) -> Option<u64> {
     if value == 0 { None } else { Some(value) }
 }
 
-impl<'a> KeyDocument<'a> {
-    fn new(key: &'a ApiKey, new_token: Option<&'a Token>) -> Self {
+impl KeyDocument {
+    fn new(key: &ApiKey, new_token: Option<&Token>) -> Self {
         let token = |token: &TokenHash| TokenDocument {
             id: token.public_part(),
             until_ms: nonzero(token.valid_until_ms),
             unconfirmed: token.is_unconfirmed,
         };
         Self {
-            name: &key.name,
-            scopes: &key.scopes,
+            name: key.name.clone(),
+            scopes: key.scopes.clone(),
             created_at_ms: key.created_at_ms,
             expires_at_ms: nonzero(key.expires_at_ms),
             limits: LimitsDocument::new(&key.rates.unwrap_or_default()),
             tokens: key.tokens.iter().map(token).collect(),
-            token: new_token.map(Token::reveal),
+            token: new_token.map(|token| token.reveal().to_owned()),
         }
     }
 }

@@ -14,42 +14,42 @@ use crate::error::{ApiError, Result};
 use crate::http::{Json, Listing, ListingKind, PageParams, Query, other_listing};
 
 /// An operation of an administrator or deployer that has changed the cluster. Members that do not apply are absent.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = AuditRecord)]
-pub(crate) struct AuditRecordDocument {
+pub struct AuditRecordDocument {
     /// Counts the records of the cluster from 1.
-    number: u64,
+    pub number: u64,
     /// Milliseconds since the Unix epoch; never less than in the record before.
-    at_ms: u64,
+    pub at_ms: u64,
     /// The authenticated client, such as `key:ci` or `jwt:alice`; null without authentication.
-    caller: Option<String>,
+    pub caller: Option<String>,
     /// The address of the client.
-    address: Option<String>,
+    pub address: Option<String>,
     /// The address of the gateway that has received the request.
-    gateway: Option<String>,
+    pub gateway: Option<String>,
     /// The name of the operation, such as `deploy` or `revoke-key`.
-    operation: String,
+    pub operation: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    class: Option<String>,
+    pub class: Option<String>,
     /// The object, whose turn was held.
     #[serde(skip_serializing_if = "Option::is_none")]
-    object: Option<String>,
+    pub object: Option<String>,
     /// The name of the API key.
     #[serde(skip_serializing_if = "Option::is_none")]
-    key: Option<String>,
+    pub key: Option<String>,
     /// The id of the host.
     #[serde(skip_serializing_if = "Option::is_none")]
-    host: Option<String>,
+    pub host: Option<String>,
     /// The version of the class that the operation has deployed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    version: Option<u64>,
+    pub version: Option<u64>,
     /// SHA-256 of its component.
     #[serde(skip_serializing_if = "Option::is_none")]
-    digest: Option<String>,
+    pub digest: Option<String>,
     /// Further properties of the operation, such as the `scopes` of a key or the `percent` of a canary.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
-    details: Option<Box<RawValue>>,
+    pub details: Option<Box<RawValue>>,
 }
 
 impl From<AuditRecord> for AuditRecordDocument {

@@ -8,7 +8,7 @@ pub(crate) mod idempotency_key;
 mod json;
 pub(crate) mod media_type;
 pub(crate) mod operation;
-mod page;
+pub(crate) mod page;
 pub(crate) mod page_token;
 pub(crate) mod path;
 mod prefer;

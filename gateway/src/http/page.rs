@@ -87,12 +87,12 @@ impl Page {
 }
 
 /// A page of a listing.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct Listing<T> {
-    items: Vec<T>,
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Listing<T> {
+    pub items: Vec<T>,
     /// The cursor of the next page; null on the last page.
     #[schema(required)]
-    next: Option<String>,
+    pub next: Option<String>,
 }
 
 impl<T> Listing<T> {

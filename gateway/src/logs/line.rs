@@ -2,37 +2,37 @@
 
 use oprc_types::id::{ClassName, NodeId};
 use oprc_types::wire::{LogLine, LogPage};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// A line that a guest printed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = LogLine)]
-pub(crate) struct LogLineDocument {
+pub struct LogLineDocument {
     /// The time on the host's clock, in microseconds since the Unix epoch.
-    time_us: u64,
+    pub time_us: u64,
     /// The host.
-    node: String,
-    class: String,
+    pub node: String,
+    pub class: String,
     /// The object's id; absent for a function.
     #[serde(skip_serializing_if = "Option::is_none")]
-    object: Option<String>,
+    pub object: Option<String>,
     /// The method or function.
-    method: String,
+    pub method: String,
     /// The invocation id.
-    invocation: String,
+    pub invocation: String,
     /// `host` if the line is the reason why the call failed.
     #[schema(pattern = "^(stdout|stderr|host)$")]
-    stream: &'static str,
+    pub stream: String,
     /// Absent if the call was not traced.
     #[serde(skip_serializing_if = "Option::is_none")]
-    trace_id: Option<String>,
+    pub trace_id: Option<String>,
     /// The text without the line break.
     #[serde(rename = "line")]
-    text: String,
+    pub text: String,
     /// The stack of a trap or an exception, in a line of the stream `host`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    backtrace: Option<String>,
+    pub backtrace: Option<String>,
 }
 
 impl LogLineDocument {
@@ -42,7 +42,7 @@ impl LogLineDocument {
             time_us: line.time_us,
             node: node.to_string(),
             class: class.as_str().to_owned(),
-            stream: line.stream().as_str(),
+            stream: line.stream().as_str().to_owned(),
             object: nonempty(line.object),
             method: line.method,
             invocation: line.invocation,

@@ -6,7 +6,7 @@
 mod call_output;
 mod follow;
 mod hosts;
-mod line;
+pub(crate) mod line;
 pub(crate) mod recent;
 
 pub(crate) use self::call_output::add_output;

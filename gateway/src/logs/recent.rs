@@ -46,12 +46,12 @@ impl LogParams {
 }
 
 /// The newest log lines of a class.
-#[derive(Debug, Serialize, ToSchema)]
-struct LogLineList {
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct LogLineList {
     /// Ordered by the time on the hosts' clocks, oldest first.
-    items: Vec<LogLineDocument>,
+    pub items: Vec<LogLineDocument>,
     /// Hosts that did not respond in time, so that their lines are missing.
-    missing: Vec<String>,
+    pub missing: Vec<String>,
 }
 
 /// Read the output of a class

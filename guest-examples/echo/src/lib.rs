@@ -1,4 +1,4 @@
-//! Functions that return their input. `oprc bench` uses them to measure calls.
+//! Functions that return their input. `oprc-bench` uses them to measure calls.
 
 wit_bindgen::generate!({ path: "echo.wit", world: "echo" });
 

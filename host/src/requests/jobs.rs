@@ -139,7 +139,7 @@ fn find(partition: &Partition, address: JobAddress<'_>) -> Result<JobRecord, Pro
         let (kind, name) = (address.kind.as_str(), address.name);
         let detail = format!("the object has no unfinished {kind} {name:?}");
         Problem::not_run(Code::NotFound, detail).hint(format!(
-            "`oprc {kind}s ls` lists the unfinished ones, with the names to use here"
+            "`oprc call {kind}s ls` lists the unfinished ones, with the names to use here"
         ))
     })
 }

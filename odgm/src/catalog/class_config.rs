@@ -45,7 +45,7 @@ fn remove(config: &mut Vec<ConfigEntry>, name: &str, change: &ChangeConfig) -> R
                 ("value", "config")
             };
             let detail = format!("no {kind} {name} is set for class {}", change.class);
-            let hint = format!("`oprc {command} ls {}` lists them", change.class);
+            let hint = format!("`oprc class {command} ls {}` lists them", change.class);
             return Err(Problem::new(Code::NotFound, detail).hint(hint));
         }
     }

@@ -38,8 +38,10 @@ hosts:
   resources:
     requests: { cpu: "1", memory: 8Gi }
     limits: { memory: 8Gi }
-  # More flags of `oprc host`, such as --logs=3.
+  # More flags of `oprc host`, such as --replicas=5.
   args: []
+  # Keys of the table [tuning], such as `logs: 3`: see docs/reference/settings.md.
+  tuning: {}
   # More fields of the pods, such as nodeSelector, tolerations or imagePullSecrets.
   podSpec: {}
 
@@ -61,6 +63,8 @@ gateways:
     limits: { memory: 6Gi }
   # More flags of `oprc gateway`, such as --trusted-proxy=10.0.0.0/8.
   args: []
+  # Other keys of the table [tuning], such as `idle-timeout: 2m`.
+  tuning: {}
   podSpec: {}
 
 # Lets the Prometheus Operator read the metrics of all pods.

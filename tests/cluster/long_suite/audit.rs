@@ -55,7 +55,7 @@ fn audit_log_is_complete_after_the_death_of_the_leader() {
         // Last, because a drained host gives up its vote for a while, and the catalog then cannot lose another host.
         let host = cluster.node_id(0).unwrap();
         for (action, operation) in [("drain", "drain-host"), ("undrain", "undrain-host")] {
-            cluster.cli(&["node", action, &host]).await.ok();
+            cluster.cli(&["cluster", action, &host]).await.ok();
             let last = records(&cluster).await.pop().unwrap();
             assert_eq!(last["operation"], operation);
             assert_eq!(last["host"], json!(host));

@@ -27,7 +27,7 @@ pub(crate) async fn logs(cluster: &Cluster) -> Vec<Value> {
 /// Begins to split a partition's log, once its hosts do not change.
 pub(crate) async fn begin_split(cluster: &Cluster, partition: &str) {
     within(PATIENCE, "a split begins", || async {
-        (cluster.cli(&["partition", "split", partition]).await.code == 0).then_some(())
+        (cluster.cli(&["cluster", "split", partition]).await.code == 0).then_some(())
     })
     .await;
 }
@@ -50,7 +50,7 @@ fn a_split_refuses_no_call() {
             (&["default/0-7"][..], "hint: name one partition"),
             (&["default/0", "default/1"], "unexpected argument"),
         ] {
-            let split = [&["partition", "split"], partitions].concat();
+            let split = [&["cluster", "split"], partitions].concat();
             let refused = cluster.cli(&split).await;
             assert!(refused.err.contains(expected), "{refused:?}");
         }
@@ -87,7 +87,7 @@ fn a_split_refuses_no_call() {
 fn large_log_splits_by_itself() {
     run(async {
         let plan = Plan::of(3);
-        let cluster = plan.host_args(&["--split-log-mib", "16"]).start().await;
+        let cluster = plan.env(&[("OPRC_SPLIT_LOG_MIB", "16")]).start().await;
         let _logs_on_panic = cluster.show_logs_on_panic();
         let ledger = Ledger::open(&cluster).await.deadline_ms(60_000);
         let class = Class::deploy(&cluster, "Blob", guests::prober(), "").await;
@@ -135,7 +135,7 @@ fn host_gets_the_old_log_after_the_new_one() {
             "the host has only the new log: {status:#?}"
         );
         let drained = status.partitions[0].replicas.keys().next().unwrap();
-        cluster.cli(&["node", "drain", drained]).await.ok();
+        cluster.cli(&["cluster", "drain", drained]).await.ok();
         cluster
             .wait_for_status("the host has both logs", |status| {
                 has(status, 0) && has(status, 15)
@@ -167,7 +167,7 @@ fn hosts_are_killed_while_logs_are_split() {
         load.stop().await;
         ledger.check().await;
         within(PATIENCE, "all replicas have the same state", || async {
-            (cluster.cli(&["verify"]).await.code == 0).then_some(())
+            (cluster.cli(&["cluster", "verify"]).await.code == 0).then_some(())
         })
         .await;
     });

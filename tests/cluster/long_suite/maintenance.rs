@@ -83,13 +83,13 @@ async fn drain(cluster: &Cluster, id: &str) {
         .await;
 }
 
-/// Repeats `oprc node COMMAND ID` until it succeeds: the catalog may be between two leaders.
+/// Repeats `oprc cluster COMMAND ID` until it succeeds: the catalog may be between two leaders.
 async fn node_command(cluster: &Cluster, command: &str, id: &str) {
     within(
         PATIENCE,
-        &format!("oprc node {command} succeeds"),
+        &format!("oprc cluster {command} succeeds"),
         || async {
-            let done = cluster.cli(&["node", command, id]).await;
+            let done = cluster.cli(&["cluster", command, id]).await;
             // An earlier attempt with an unknown outcome may have removed the host.
             (done.code == 0 || !cluster.status().await?.nodes.contains_key(id)).then_some(())
         },
@@ -130,7 +130,7 @@ pub(crate) async fn restart(cluster: &Cluster, host: usize, env: &[(&str, &str)]
 /// Compares the checksums of all replicas. The first difference fails the test, because the hosts would repair it.
 pub(crate) async fn check_replicas(cluster: &Cluster) {
     within(PATIENCE, "all replicas report their checksums", || async {
-        let verified = cluster.cli(&["verify"]).await;
+        let verified = cluster.cli(&["cluster", "verify"]).await;
         assert!(
             !verified.out.contains("differs") && !verified.out.contains("undecided"),
             "{verified:#?}"

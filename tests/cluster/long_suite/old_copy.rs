@@ -55,7 +55,7 @@ async fn check_refusal_is_named(cluster: &Cluster) {
     })
     .await;
     eventually("the doctor names the old copy", || async {
-        let found = cluster.cli(&["doctor"]).await;
+        let found = cluster.cli(&["cluster", "doctor"]).await;
         (found.code == 1 && found.out.contains(REASON)).then_some(())
     })
     .await;

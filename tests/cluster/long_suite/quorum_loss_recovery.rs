@@ -20,7 +20,7 @@ fn last_host_continues_the_cluster() {
         for host in [0, 2] {
             cluster.kill(Party::Host(host));
         }
-        let removal = cluster.cli(&["node", "remove", &lost]).await;
+        let removal = cluster.cli(&["cluster", "remove", &lost]).await;
         assert!(
             removal.code == 1 && removal.err.contains("the catalog has no leader"),
             "{removal:?}"
@@ -28,7 +28,7 @@ fn last_host_continues_the_cluster() {
 
         cluster.kill(Party::Host(1));
         let dir = cluster.data_dir(1);
-        let recover = ["recover", "--data-dir", dir.to_str().unwrap()];
+        let recover = ["cluster", "recover", "--data-dir", dir.to_str().unwrap()];
         let plan = cluster.cli(&recover).await;
         assert!(
             plan.out.contains(&lost) && plan.err.contains("--discard-other-hosts"),

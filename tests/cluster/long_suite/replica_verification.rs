@@ -16,7 +16,7 @@ const PATIENCE: Duration = Duration::from_mins(2);
 /// Waits until a verification finds that all replicas have the same state.
 async fn equal_replicas(cluster: &Cluster) {
     within(PATIENCE, "all replicas have the same state", || async {
-        let verified = cluster.cli(&["verify"]).await;
+        let verified = cluster.cli(&["cluster", "verify"]).await;
         (verified.code == 0).then_some(())
     })
     .await;
@@ -47,7 +47,7 @@ fn damaged_replicas_are_found_and_rebuilt_under_load() {
         let load = ledger.load(&cluster.gateways()[0], 4);
         ledger.progress(100).await;
 
-        let found = cluster.cli(&["verify"]).await;
+        let found = cluster.cli(&["cluster", "verify"]).await;
         let node = cluster.node_id(FAULTY).unwrap();
         let differing: Vec<&str> = found
             .out
@@ -92,7 +92,7 @@ fn replicas_have_the_same_state_after_kills() {
             cluster.start_host(host).await;
             cluster.settled(3).await;
         }
-        let verified = cluster.cli(&["verify"]).await;
+        let verified = cluster.cli(&["cluster", "verify"]).await;
         assert!(
             !verified.out.contains("differs") && !verified.out.contains("undecided"),
             "{verified:#?}"

@@ -31,7 +31,7 @@ fn rolling_restart_fails_no_call() {
             (cluster.cli(&["backup", "create", "backups"]).await.code == 0).then_some(())
         })
         .await;
-        let check = ["upgrade", "check", "--backups", "backups"];
+        let check = ["cluster", "check-upgrade", "--backups", "backups"];
         wait_for_check(&cluster, &check).await;
         for host in 0..3 {
             restart(&cluster, host, &counters).await;
@@ -62,7 +62,7 @@ async fn wait_for_check(cluster: &Cluster, args: &[&str]) {
 async fn restart(cluster: &Cluster, host: usize, counters: &Counters) {
     stop(cluster, host).await;
     eventually("no other host can be upgraded meanwhile", || async {
-        let found = cluster.cli(&["upgrade", "check"]).await;
+        let found = cluster.cli(&["cluster", "check-upgrade"]).await;
         (found.code == 1 && found.out.contains("error    hosts")).then_some(())
     })
     .await;
@@ -83,7 +83,7 @@ async fn start(cluster: &Cluster, host: usize) {
     };
     let before = joins();
     cluster.start_host(host).await;
-    wait_for_check(cluster, &["upgrade", "check"]).await;
+    wait_for_check(cluster, &["cluster", "check-upgrade"]).await;
     within(PATIENCE, "the host has joined again", || async {
         (joins() > before).then_some(())
     })

@@ -224,7 +224,7 @@ async fn drained_host_waits_up_to_its_limit(cluster: &Cluster, chat: &Object, mo
     let first = begin(chat, model).await;
     let host = cluster.leader_of(&chat.class.name, &chat.id).await;
     let id = cluster.node_id(host).unwrap();
-    cluster.cli(&["node", "drain", &id]).await.ok();
+    cluster.cli(&["cluster", "drain", &id]).await.ok();
     first.closed().await;
     model.request().await.finish().await;
     assert!(cluster.log(Party::Host(host)).contains(GAVE_UP));

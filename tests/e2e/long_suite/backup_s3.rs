@@ -58,7 +58,7 @@ fn backups_in_a_bucket_are_created_verified_and_restored() {
         oprc(&prune).await.ok();
         let pruned = oprc(&verify).await.ok();
         assert!(!pruned.contains("archive"), "{pruned}");
-        let check = oprc(&["upgrade", "check", "--backups", LOCATION]).await;
+        let check = oprc(&["cluster", "check-upgrade", "--backups", LOCATION]).await;
         assert!(check.out.contains("backup: the newest one is"), "{check:?}");
 
         let address = format!("{}/a", class.name);

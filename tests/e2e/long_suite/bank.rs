@@ -54,7 +54,7 @@ async fn transfers_through_crashes(name: &str, kind: TransferKind) {
 
 /// Splits the only log, and waits until there are two.
 async fn split_log(server: &Server) {
-    let command = &["partition", "split", "default/0"];
+    let command = &["cluster", "split", "default/0"];
     eventually("the split begins", || async {
         (server.cli(command).await.code == 0).then_some(())
     })

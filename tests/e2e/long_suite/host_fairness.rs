@@ -33,7 +33,7 @@ fn slow_calls_leave_slots_for_another_class() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         // the gateway is to admit more than the host runs
-        server.set_ingress_args(&["--max-concurrency", "4096"]);
+        server.tune("max-concurrency", "4096");
         server.launch().await;
         let _logs_on_panic = server.show_logs_on_panic();
         let greedy = Class::deploy(&server, "Greedy", guests::prober(), LONG_TURNS).await;
@@ -65,7 +65,7 @@ fn slow_asynchronous_calls_do_not_delay_another_class() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
         // the gateway is to admit more than the host runs
-        server.set_ingress_args(&["--max-concurrency", "4096"]);
+        server.tune("max-concurrency", "4096");
         server.launch().await;
         let _logs_on_panic = server.show_logs_on_panic();
         let greedy = Class::deploy(&server, "Greedy", guests::prober(), LONG_TURNS).await;

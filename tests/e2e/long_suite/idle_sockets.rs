@@ -119,7 +119,8 @@ async fn start(sockets: usize) -> (Server, Class) {
     let server = Server::prepare(Kind::Apart);
     let streams = (STREAMS_PER_SOCKET * sockets).to_string();
     let connections = (sockets + SPARE_CONNECTIONS).to_string();
-    server.set_ingress_args(&["--max-streams", &streams, "--max-connections", &connections]);
+    server.tune("max-streams", &streams);
+    server.tune("max-connections", &connections);
     server.launch().await;
     let class = Class::deploy(&server, "Idle", guests::counter(), "").await;
     (server, class)

@@ -29,9 +29,8 @@ fn unread_responses_count_for_their_subject_and_end_with_their_client() {
             ISSUER,
             "--jwt-audience",
             AUDIENCE,
-            "--jwt-concurrency",
-            "2",
         ];
+        server.tune("jwt-concurrency", "2");
         let root = close(&server, &args).await;
         let _logs_on_panic = server.show_logs_on_panic();
         let manifest = "[class.limits]\nwall_ms = 60000";

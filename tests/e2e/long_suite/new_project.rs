@@ -160,12 +160,14 @@ fn new_project_tests_builds_and_deploys() {
         assert!(at(most).await.fails(1).contains("function-error"));
         assert_eq!(at(&["get", "PageHits/alice", "count"]).await.ok(), "10");
         assert!(
-            at(&["describe", "PageHits"])
+            at(&["class", "describe", "PageHits"])
                 .await
                 .ok()
                 .contains("value: func() -> u64")
         );
-        at(&["config", "set", "PageHits", "START=100"]).await.ok();
+        at(&["class", "config", "set", "PageHits", "START=100"])
+            .await
+            .ok();
         assert_eq!(
             at(&["invoke", "PageHits/alice", "value"]).await.ok(),
             "110\n"

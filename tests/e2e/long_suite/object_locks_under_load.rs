@@ -22,7 +22,7 @@ const LOAD_MAX: usize = 400;
 /// Starts a server whose gateway admits all calls.
 async fn start() -> Server {
     let server = Server::prepare(Kind::Embedded);
-    server.set_ingress_args(&["--max-concurrency", "4096"]);
+    server.tune("max-concurrency", "4096");
     server.launch().await;
     server
 }

@@ -8,7 +8,7 @@ use object_store::{Error, ObjectStore, ObjectStoreExt as _};
 
 use super::bucket_url::BucketUrl;
 use super::{environment, store_error};
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 
 /// The files below a prefix in a bucket. Each is written by one request, which all providers apply as a whole or not at all.
 #[derive(Clone)]
@@ -19,7 +19,7 @@ pub(crate) struct Bucket {
 
 impl Bucket {
     /// Reads credentials and endpoint from the environment. It sends no request.
-    pub(crate) fn open(url: BucketUrl) -> Result<Self, Failure> {
+    pub(crate) fn open(url: BucketUrl) -> Result<Self> {
         environment::client(&url).map(|client| Self { url, client })
     }
 
@@ -27,19 +27,19 @@ impl Bucket {
         &self.url
     }
 
-    pub(crate) async fn put(&self, file: &str, content: Bytes) -> Result<(), Failure> {
+    pub(crate) async fn put(&self, file: &str, content: Bytes) -> Result<()> {
         let written = self.client.put(&self.path(file), content.into()).await;
         written
             .map(drop)
             .map_err(|error| self.failure("create", file, &error))
     }
 
-    pub(crate) async fn get(&self, file: &str) -> Result<Option<Bytes>, Failure> {
+    pub(crate) async fn get(&self, file: &str) -> Result<Option<Bytes>> {
         let content = async { self.client.get(&self.path(file)).await?.bytes().await };
         if_found(content.await).map_err(|error| self.failure("read", file, &error))
     }
 
-    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<String>, Failure> {
+    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<String>> {
         let path = self.path(folder);
         let listed = self.client.list_with_delimiter(Some(&path)).await;
         let listed = listed.map_err(|error| self.failure("list", folder, &error))?;
@@ -54,7 +54,7 @@ impl Bucket {
             .collect())
     }
 
-    pub(crate) async fn delete(&self, file: &str) -> Result<(), Failure> {
+    pub(crate) async fn delete(&self, file: &str) -> Result<()> {
         if_found(self.client.delete(&self.path(file)).await)
             .map(drop)
             .map_err(|error| self.failure("delete", file, &error))

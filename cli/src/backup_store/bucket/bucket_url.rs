@@ -1,10 +1,10 @@
 //! Locations such as `s3://BUCKET/PREFIX`.
 
-use std::fmt;
+use std::fmt::{self, Debug};
 
 use object_store::path::Path;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 
 /// A kind of object store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,16 +39,15 @@ impl BucketUrl {
     ///
     /// # Errors
     /// The URL is not that of a bucket. The message does not repeat it, because it may have a password or a token.
-    pub(crate) fn parse(location: &str) -> Result<Option<Self>, Failure> {
+    pub(crate) fn parse(location: &str) -> Result<Option<Self>> {
         let url = location.split_once("://");
         let Some((scheme, rest)) = url.filter(|(scheme, _)| !scheme.contains('/')) else {
             return Ok(None);
         };
         let invalid = || {
-            Failure::Usage(
+            Failure::usage(
                 "the location of backups must be a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or \
-                 az://CONTAINER/PREFIX; credentials and the endpoint belong in environment variables"
-                    .to_owned(),
+                 az://CONTAINER/PREFIX; credentials and the endpoint belong in environment variables",
             )
         };
         let provider = Provider::ALL.into_iter().find(|it| it.scheme() == scheme);

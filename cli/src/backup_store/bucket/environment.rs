@@ -12,7 +12,7 @@ use reqwest::Url;
 
 use super::bucket_url::{BucketUrl, Provider};
 use super::store_error::{credentials_hint, failure};
-use crate::failure::Failure;
+use crate::failure::{Failure, Result};
 
 /// By default, the library retries for three minutes.
 const RETRIES: RetryConfig = RetryConfig {
@@ -25,7 +25,7 @@ const RETRIES: RetryConfig = RetryConfig {
     retry_timeout: Duration::from_secs(10),
 };
 
-pub(super) fn client(url: &BucketUrl) -> Result<Arc<dyn ObjectStore>, Failure> {
+pub(super) fn client(url: &BucketUrl) -> Result<Arc<dyn ObjectStore>> {
     for name in checked_variables(url.provider) {
         env::var(name).map_or(Ok(()), |value| check(name, &value))?;
     }
@@ -89,7 +89,7 @@ fn checked_variables(provider: Provider) -> &'static [&'static str] {
 }
 
 /// The message does not have the value, which can be a secret.
-fn check(name: &str, value: &str) -> Result<(), Failure> {
+fn check(name: &str, value: &str) -> Result<()> {
     if !value.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(Failure::Usage(format!(
             "{name} must be printable ASCII, without spaces and line breaks"

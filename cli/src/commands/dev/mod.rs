@@ -9,9 +9,12 @@ mod prompt;
 mod prompt_line;
 mod watch_loop;
 
+use std::fmt::Debug;
+use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+use clap::Args;
 use oprc_types::loopback::is_loopback;
 use reqwest::Url;
 use tokio::net::TcpStream;
@@ -19,17 +22,32 @@ use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::deploy::DEFAULT_MANIFEST;
-use crate::args::{ClientArgs, DEFAULT_DATA_DIR, DevArgs, UpArgs};
-use crate::client::Client;
-use crate::default_data_dir;
-use crate::failure::Failure;
-use crate::message;
-use crate::server::{self, Signals};
-use crate::settings_file;
+use crate::client::{Client, ClientArgs};
+use crate::failure::{Failure, Result};
+use crate::server::command::ServerSettings;
+use crate::server::default_data_dir::{self, DEFAULT_DATA_DIR};
+use crate::server::flags::UpArgs;
+use crate::server::signals::Signals;
+use crate::server::up;
+use crate::settings::tuning::Tuning;
+use crate::terminal::message;
 
-/// Runs the command. `config` is the settings file, which also applies to the server.
-pub(crate) async fn run(args: DevArgs, config: Option<PathBuf>) -> Result<(), Failure> {
-    let DevArgs { dir, client } = args;
+/// `oprc dev`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "At the prompt:\n  alice.increment {\"by\": 5}    # calls a method of an object\n  \
+    total                        # calls a function of the class\n  \
+    Stock/tea.count              # calls another class of the project\n  \
+    :logs                        # shows recent output of the class\n  :quit"
+)]
+pub(crate) struct DevArgs {
+    /// Directory of the project, which contains its oprc.toml
+    #[arg(value_name = "DIR", default_value = ".")]
+    pub(crate) dir: PathBuf,
+}
+
+/// Runs the command. The settings also apply to the server that it starts.
+pub(crate) async fn run(dir: &Path, client: ClientArgs, settings: &ServerSettings) -> Result<()> {
     if !dir.join(DEFAULT_MANIFEST).is_file() {
         return Err(Failure::Usage(format!(
             "{} has no {DEFAULT_MANIFEST}: create a project with `oprc new`, or name its directory with `oprc dev DIR`",
@@ -40,11 +58,10 @@ pub(crate) async fn run(args: DevArgs, config: Option<PathBuf>) -> Result<(), Fa
         Some(listen) => {
             let data_dir = dir.join(DEFAULT_DATA_DIR);
             default_data_dir::check(&data_dir)?;
-            let server = settings_file::up_args(listen, &data_dir, config.as_deref())
-                .map_err(|error| Failure::operation("reading the settings of the server", error))?;
-            run_with_server(server, &dir, client).await
+            let (args, tuning) = settings.up(listen, data_dir)?;
+            run_with_server(args, tuning, dir, client).await
         }
-        None => run_without_server(&dir, &client).await,
+        None => run_without_server(dir, &Client::new(&client)?).await,
     }
 }
 
@@ -66,10 +83,15 @@ fn local_address(server: &Url) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip, server.port_or_known_default()?))
 }
 
-async fn run_with_server(args: UpArgs, dir: &Path, mut client: ClientArgs) -> Result<(), Failure> {
+async fn run_with_server(
+    args: UpArgs,
+    tuning: Tuning,
+    dir: &Path,
+    mut client: ClientArgs,
+) -> Result<()> {
     let stop = CancellationToken::new();
     let (ready, started) = oneshot::channel();
-    let server = Box::pin(server::up_until(args, stop.clone(), |started| {
+    let server = Box::pin(up::run_until(args, tuning, stop.clone(), |started| {
         message::print(&format!(
             "started a server on {}, data in {}",
             started.url,
@@ -86,22 +108,22 @@ async fn run_with_server(args: UpArgs, dir: &Path, mut client: ClientArgs) -> Re
         if client.key.is_none() && client.key_file.is_none() {
             client.key_file = root_key_file;
         }
-        run_session(dir, &client).await
+        run_session(dir, &Client::new(&client)?).await
     });
     run_together(server, session, &stop).await
 }
 
-async fn run_without_server(dir: &Path, client: &ClientArgs) -> Result<(), Failure> {
+async fn run_without_server(dir: &Path, client: &Client) -> Result<()> {
     let stop = CancellationToken::new();
     let session = Box::pin(async {
-        Client::new(client)?.check_ready().await?;
+        client.check_ready().await?;
         run_session(dir, client).await
     });
     run_together(wait_for_signal(&stop), session, &stop).await
 }
 
 /// Takes the place of a server in this process, which would handle the signals.
-async fn wait_for_signal(stop: &CancellationToken) -> Result<(), Failure> {
+async fn wait_for_signal(stop: &CancellationToken) -> Result<()> {
     let mut signals = Signals::listen()?;
     tokio::select! {
         _ = signals.next() => {}
@@ -112,10 +134,10 @@ async fn wait_for_signal(stop: &CancellationToken) -> Result<(), Failure> {
 
 /// Runs both until one ends or the server begins to drain. The session ends first, so that it sees no closed connections.
 async fn run_together(
-    server: impl Future<Output = Result<(), Failure>>,
-    session: impl Future<Output = Result<(), Failure>>,
+    server: impl Future<Output = Result<()>>,
+    session: impl Future<Output = Result<()>>,
     stop: &CancellationToken,
-) -> Result<(), Failure> {
+) -> Result<()> {
     let server = async {
         let result = server.await;
         stop.cancel();
@@ -132,7 +154,7 @@ async fn run_together(
 
 /// Runs the file watcher, the printer of guest output and the prompt. After each attempt to deploy, the watcher notifies the other two
 /// through a channel with the names of the deployed classes. That list is empty until a deployment succeeds.
-async fn run_session(dir: &Path, client: &ClientArgs) -> Result<(), Failure> {
+async fn run_session(dir: &Path, client: &Client) -> Result<()> {
     let (deployed, classes) = watch::channel(Vec::new());
     // the invocation id of the last call whose failure the prompt has printed
     let reported = watch::Sender::new(None);
@@ -176,7 +198,7 @@ mod tests {
             stop.cancelled().await;
             Ok(())
         };
-        let session = async { Err(Failure::Usage("ended".into())) };
+        let session = async { Err(Failure::usage("ended")) };
         let result = run_together(server, session, &stop).await;
         assert!(matches!(result, Err(Failure::Usage(why)) if why == "ended"));
     }

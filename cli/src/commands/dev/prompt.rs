@@ -12,16 +12,14 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::prompt_line::{Call, CallTarget, PromptLine};
-use crate::args::{ClientArgs, Format, InvokeArgs, LogsArgs};
-use crate::class_suggestion;
-use crate::client::Client;
-use crate::commands::method_table::Methods;
-use crate::commands::{invoke, logs};
-use crate::failure::Failure;
-use crate::message;
-use crate::object_address::Address;
-use crate::output;
-use crate::standard_input;
+use crate::arguments::address::Address;
+use crate::client::{Client, with_suggestion};
+use crate::commands::class::describe::read_class;
+use crate::commands::class::method_table;
+use crate::commands::objects::invoke::{self, InvokeArgs};
+use crate::commands::objects::logs::{self, LogsArgs};
+use crate::failure::{Failure, Result};
+use crate::terminal::{message, output, standard_input};
 
 /// Time for the output of a method, which arrives on another connection than its result, before the next prompt.
 const OUTPUT_DELAY: Duration = Duration::from_millis(100);
@@ -35,8 +33,8 @@ const OUTPUT_DELAY: Duration = Duration::from_millis(100);
 pub(super) async fn run(
     mut classes: watch::Receiver<Vec<ClassName>>,
     reported: &watch::Sender<Option<String>>,
-    client: &ClientArgs,
-) -> Result<(), Failure> {
+    client: &Client,
+) -> Result<()> {
     let is_terminal = io::stdin().is_terminal();
     if is_terminal && !is_in_foreground() {
         return pending().await;
@@ -81,9 +79,8 @@ pub(super) async fn run(
             if let Failure::Problem(problem) = &failure {
                 reported.send_replace(problem.invocation.clone());
             }
-            class_suggestion::explain(failure, client)
-                .await
-                .print(client.output == Format::Json);
+            let failure = with_suggestion(failure, client).await;
+            failure.print(client.prints_json);
         }
         if has_prompt {
             sleep(OUTPUT_DELAY).await;
@@ -96,31 +93,26 @@ fn is_in_foreground() -> bool {
     tcgetpgrp(io::stdin()).is_ok_and(|group| group == getpgrp())
 }
 
-async fn print_recent_output(classes: &[ClassName], client: &ClientArgs) -> Result<(), Failure> {
+async fn print_recent_output(classes: &[ClassName], client: &Client) -> Result<()> {
     for class in classes {
         if classes.len() > 1 {
             message::print(&format!("{class}:"));
         }
-        let args = LogsArgs {
-            class: class.clone(),
-            object: None,
-            tail: LOG_TAIL_DEFAULT as u32,
-            follow: false,
-            client: client.clone(),
-        };
-        logs::run(args).await?;
+        logs::run(client, LogsArgs::of_class(class, LOG_TAIL_DEFAULT as u32)).await?;
     }
     Ok(())
 }
 
-async fn run_call(class: ClassName, call: Call, client: &ClientArgs) -> Result<(), Failure> {
+async fn run_call(class: ClassName, call: Call, client: &Client) -> Result<()> {
     // without the description, the last dot separates the object from the method
-    let methods = describe_methods(&class, client).await.ok();
-    let names = methods.iter().flat_map(Methods::names_with_interface);
+    let described = read_class(client, &class).await;
+    let names = described
+        .iter()
+        .flat_map(method_table::names_with_interface);
     let CallTarget { object, method } = call
         .target(names)
         .map_err(|error| Failure::Usage(error.to_string()))?;
-    invoke::run(InvokeArgs {
+    let args = InvokeArgs {
         address: Address { class, object },
         method,
         payload: call.arguments,
@@ -129,12 +121,6 @@ async fn run_call(class: ClassName, call: Call, client: &ClientArgs) -> Result<(
         timeout: None,
         asynchronous: false,
         consistency: None,
-        client: client.clone(),
-    })
-    .await
-}
-
-async fn describe_methods(class: &ClassName, client: &ClientArgs) -> Result<Methods, Failure> {
-    let client = Client::new(client)?;
-    client.parse(&client.get(&["classes", class.as_str()], &[]).await?.body)
+    };
+    invoke::run(client, args).await
 }

@@ -8,11 +8,11 @@ use oprc_types::manifest::Manifest;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::args::{ClientArgs, DeployArgs, Format};
-use crate::commands::deploy::{self, DEFAULT_MANIFEST};
-use crate::failure::Failure;
-use crate::message;
+use crate::client::Client;
+use crate::commands::deploy::{self, DEFAULT_MANIFEST, Purpose};
+use crate::failure::Result;
 use crate::project::{SourceFiles, build_for_dev};
+use crate::terminal::message;
 
 /// Shortest pause between two readings of the files. A build starts after two equal ones.
 const PAUSE_MIN: Duration = Duration::from_millis(40);
@@ -26,9 +26,9 @@ const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// The project has too many files.
 pub(super) async fn run(
     dir: &Path,
-    client: &ClientArgs,
+    client: &Client,
     deployed: &watch::Sender<Vec<ClassName>>,
-) -> Result<(), Failure> {
+) -> Result<()> {
     let manifest_file = dir.join(DEFAULT_MANIFEST);
     loop {
         // read before the build, so that a change during the build starts another one
@@ -42,16 +42,16 @@ pub(super) async fn run(
         for component in &components {
             files.add(component.clone());
         }
-        let result = match classes {
-            Ok(classes) => build_and_deploy(dir, &classes, client).await,
-            Err(failure) => Err(failure),
+        let result = async {
+            build_for_dev(dir, &classes?).await?;
+            deploy::deploy_project(client, dir, Purpose::Development).await
         };
-        match result {
+        match result.await {
             Ok(names) => {
                 deployed.send_replace(names);
             }
             Err(failure) => {
-                failure.print(client.output == Format::Json);
+                failure.print(client.prints_json);
                 deployed.send_modify(|_| ()); // the receivers learn of the attempt
             }
         }
@@ -72,25 +72,8 @@ fn prebuilt_component(dir: &Path, manifest: &Manifest) -> Option<PathBuf> {
     component.map(|component| dir.join(component))
 }
 
-async fn build_and_deploy(
-    dir: &Path,
-    classes: &[Manifest],
-    client: &ClientArgs,
-) -> Result<Vec<ClassName>, Failure> {
-    build_for_dev(dir, classes).await?;
-    let args = DeployArgs {
-        force: true, // methods come and go while a class is developed
-        ..DeployArgs::of_manifest(dir.join(DEFAULT_MANIFEST), client.clone())
-    };
-    deploy::publish(args).await
-}
-
 /// Waits until files differ from `before` and nothing writes to them any more. Returns one of them.
-async fn next_change(
-    dir: &Path,
-    components: &[PathBuf],
-    before: &SourceFiles,
-) -> Result<PathBuf, Failure> {
+async fn next_change(dir: &Path, components: &[PathBuf], before: &SourceFiles) -> Result<PathBuf> {
     let mut previous: Option<SourceFiles> = None;
     loop {
         let started = Instant::now();

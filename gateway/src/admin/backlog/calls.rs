@@ -8,7 +8,7 @@ use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::invocation_id::split_invocation_id;
 use oprc_types::wire::{Answer, CallListing, ListCalls, ListedCall, Op, PurgeInbox};
 use prost::Message as _;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::pager::Pager;
@@ -24,46 +24,46 @@ use crate::rest::objects::whole::ObjectPath;
 type CallsResult = Result<Json<Listing<ListedCallDocument>>>;
 
 /// A call, a write or a message, without its arguments and its result.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = ListedCall)]
-pub(crate) struct ListedCallDocument {
+pub struct ListedCallDocument {
     /// The id of the call or message, or the client's `Idempotency-Key`.
-    invocation: String,
+    pub invocation: String,
     /// The id for `POST /api/v1/invocations/{id}/cancel`. Only an asynchronous call in the inbox has one, and only for clients that
     /// may cancel it.
-    id: Option<String>,
+    pub id: Option<String>,
     /// Null for a function.
-    object: Option<String>,
+    pub object: Option<String>,
     /// Null for a write, and for a stored outcome.
-    method: Option<String>,
+    pub method: Option<String>,
     /// `task` or `workflow` for a message in the inbox that runs one. It stays there until that has ended.
-    job: Option<&'static str>,
+    pub job: Option<String>,
     /// The authenticated client, if it is known.
-    caller: Option<String>,
+    pub caller: Option<String>,
     /// The sender of a message, or the caller of a nested call. Null for a stored outcome.
-    sender: Option<CallSenderDocument>,
+    pub sender: Option<CallSenderDocument>,
     /// A message in the inbox is `pending` also while it runs.
     #[schema(pattern = "^(pending|running|done|failed)$")]
-    state: &'static str,
+    pub state: String,
     /// The error code of a failed call, or of the last attempt of a pending asynchronous call.
-    code: Option<String>,
+    pub code: Option<String>,
     /// The failed attempts of a pending asynchronous call; otherwise 0.
-    attempts: u32,
+    pub attempts: u32,
     /// When it was sent, reached the mailbox, or got its outcome, in milliseconds since the Unix epoch.
-    since_ms: Option<u64>,
+    pub since_ms: Option<u64>,
     /// When a stored outcome expires, in milliseconds since the Unix epoch.
-    expires_at_ms: Option<u64>,
+    pub expires_at_ms: Option<u64>,
     /// The object's version after the call of a stored outcome.
-    version: Option<u64>,
+    pub version: Option<u64>,
 }
 
 /// The class that has sent a message or made a call.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = CallSender)]
-struct CallSenderDocument {
-    class: String,
+pub struct CallSenderDocument {
+    pub class: String,
     /// Null for a function, and for a message in a mailbox.
-    object: Option<String>,
+    pub object: Option<String>,
 }
 
 impl ListedCallDocument {
@@ -76,8 +76,8 @@ impl ListedCallDocument {
             invocation: key.to_owned(),
             id: id_to_cancel(class, reader, &call),
             caller: caller.map(str::to_owned),
-            state: call.state().as_str(),
-            job: call.job.map(|_| call.job().as_str()),
+            state: call.state().as_str().to_owned(),
+            job: call.job.map(|_| call.job().as_str().to_owned()),
             object: call.object,
             method: call.method,
             sender: call.sender.map(|sender| CallSenderDocument {
@@ -214,10 +214,10 @@ async fn list(
 }
 
 /// The result of a purge of an inbox.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct PurgedCount {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct PurgedCount {
     /// The number of deleted messages and asynchronous calls.
-    count: u64,
+    pub count: u64,
 }
 
 /// Delete the messages and asynchronous calls that wait for a class

@@ -13,8 +13,8 @@ use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
 use oprc_types::wire::{Answer, ChangeDeadLetters, DeadLetter, DeadLetterId, ListDeadLetters, Op};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
-use serde_json::{Value, json};
+use serde_json::json;
+use serde_json::value::{RawValue, to_raw_value};
 use utoipa::{IntoParams, ToSchema};
 
 use super::pager::Pager;
@@ -50,80 +50,78 @@ impl GlobalDeadLetterId {
 }
 
 /// A message that used up its attempts, or a released turn.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = DeadLetter)]
-pub(crate) struct DeadLetterDocument {
-    id: String,
+pub struct DeadLetterDocument {
+    pub id: String,
     /// The message id, as in the hosts' logs; the invocation id for a synchronous call.
-    message: String,
+    pub message: String,
     /// The receiver's id; null for a function.
-    object: Option<String>,
-    method: String,
+    pub object: Option<String>,
+    pub method: String,
     /// JSON payloads as they are, others in the form of field values.
     #[schema(value_type = Value)]
-    payload: PayloadDocument,
+    pub payload: PayloadDocument,
     /// The object that sent the message; null for a call by a client.
-    sender: Option<SenderDocument>,
+    pub sender: Option<SenderDocument>,
     /// Whether a trigger sent the message.
-    triggered: bool,
-    attempts: u32,
+    pub triggered: bool,
+    pub attempts: u32,
     /// The error of the last attempt.
-    problem: DeadLetterProblemDocument,
+    pub problem: DeadLetterProblemDocument,
     /// Milliseconds since the Unix epoch.
-    sent_at_ms: u64,
+    pub sent_at_ms: u64,
     /// The time of the last attempt, in milliseconds since the Unix epoch.
-    dead_at_ms: u64,
+    pub dead_at_ms: u64,
     /// Null unless its durable turn was released. Then it is retried only by its id, because a retry repeats the effects.
-    effects: Option<TurnEffectsDocument>,
+    pub effects: Option<TurnEffectsDocument>,
     /// Whether it records a released synchronous call. Such a dead letter cannot be retried.
-    is_synchronous: bool,
+    pub is_synchronous: bool,
 }
 
 /// Why a message failed.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = DeadLetterProblem)]
-struct DeadLetterProblemDocument {
+pub struct DeadLetterProblemDocument {
     /// The error code, as in `Problem`.
-    code: &'static str,
-    detail: String,
+    pub code: String,
+    pub detail: String,
     /// The stack of a trap or an exception, innermost frame first.
     #[serde(skip_serializing_if = "Option::is_none")]
-    backtrace: Option<String>,
+    pub backtrace: Option<String>,
     /// The function's own error.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Value>)]
-    error: Option<Box<RawValue>>, // a `Value` can take 85 times the size of its text
+    pub error: Option<Box<RawValue>>, // a `Value` can take 85 times the size of its text
 }
 
 /// An object that sent a message.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Sender)]
-struct SenderDocument {
-    class: String,
-    object: String,
+pub struct SenderDocument {
+    pub class: String,
+    pub object: String,
 }
 
 /// JSON text as it is; other bytes as `{"$text": "..."}` or `{"$base64": "..."}`, like field values. Text that is
 /// larger than any field value is `$base64` if escapes would more than double it, because an escape can have six bytes.
-#[derive(Serialize)]
-#[serde(untagged)]
-enum PayloadDocument {
-    Json(Box<RawValue>),
-    Wrapped(Value),
-}
+#[derive(Serialize, Deserialize)]
+pub struct PayloadDocument(Box<RawValue>);
 
 impl PayloadDocument {
     fn new(bytes: &Bytes) -> Self {
-        let base64 = || Self::Wrapped(json!({ "$base64": STANDARD.encode(bytes) }));
+        let base64 = || {
+            Self(to_raw_value(&json!({ "$base64": STANDARD.encode(bytes) })).unwrap_or_default())
+        };
         let Ok(text) = std::str::from_utf8(bytes) else {
             return base64();
         };
         let escapes_too_much =
             || text.len() > FIELD_VALUE_BYTES_MAX && string_bytes(text) > 2 * text.len();
         match RawValue::from_string(text.to_owned()) {
-            Ok(json) => Self::Json(json),
+            Ok(json) => Self(json),
             Err(_) if escapes_too_much() => base64(),
-            Err(_) => Self::Wrapped(json!({ "$text": text })),
+            Err(_) => Self(to_raw_value(&json!({ "$text": text })).unwrap_or_default()),
         }
     }
 }
@@ -141,7 +139,7 @@ impl DeadLetterDocument {
             triggered: letter.triggered,
             attempts: letter.attempts,
             problem: DeadLetterProblemDocument {
-                code: letter.problem.kind().as_str(),
+                code: letter.problem.kind().as_str().to_owned(),
                 detail: letter.problem.detail,
                 backtrace: Some(letter.problem.backtrace).filter(|stack| !stack.is_empty()),
                 error: serde_json::from_str(&letter.problem.error).ok(),
@@ -197,10 +195,10 @@ pub(crate) struct Selection {
 }
 
 /// The result of an action on dead letters.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct DeadLetterCount {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct DeadLetterCount {
     /// The number of retried or deleted dead letters.
-    count: u64,
+    pub count: u64,
 }
 
 /// Retry dead letters

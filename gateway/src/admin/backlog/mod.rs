@@ -6,4 +6,4 @@ pub(crate) mod job_documents;
 pub(crate) mod jobs;
 pub(crate) mod object_locks;
 mod pager;
-mod turn_effects;
+pub(crate) mod turn_effects;

@@ -25,59 +25,59 @@ use crate::rest::objects::whole::ObjectPath;
 type TurnResult = Result<Json<ObjectLockDocument>>;
 
 /// A turn that holds its object, because it called others.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = ObjectLock)]
-pub(crate) struct ObjectLockDocument {
-    object: String,
-    method: String,
+pub struct ObjectLockDocument {
+    pub object: String,
+    pub method: String,
     /// The id of the call, or the client's `Idempotency-Key`.
-    invocation: String,
+    pub invocation: String,
     /// The authenticated client; null without authentication.
-    caller: Option<String>,
+    pub caller: Option<String>,
     /// The turn or function that waits for this call.
-    called_by: Option<WaitingCallerDocument>,
+    pub called_by: Option<WaitingCallerDocument>,
     /// Whether the turn runs for a message or an asynchronous call.
-    is_message: bool,
+    pub is_message: bool,
     /// The version of the class whose code runs.
-    class_version: u64,
+    pub class_version: u64,
     /// Milliseconds since the Unix epoch.
-    held_since_ms: u64,
+    pub held_since_ms: u64,
     /// `waiting`: runs again soon. `stuck`: waits for an operator.
     #[schema(pattern = "^(running|waiting|stuck)$")]
-    state: &'static str,
+    pub state: String,
     /// Runs that did not finish the turn, since its host found it.
-    failed_runs: u32,
+    pub failed_runs: u32,
     /// Why the last of them did not.
-    problem: Option<ObjectLockProblemDocument>,
+    pub problem: Option<ObjectLockProblemDocument>,
     /// Null in listings, and if the object waits for the decision of an atomic method.
-    effects: Option<TurnEffectsDocument>,
+    pub effects: Option<TurnEffectsDocument>,
 }
 
 /// A turn or function that waits for a call.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = WaitingCaller)]
-struct WaitingCallerDocument {
-    class: String,
+pub struct WaitingCallerDocument {
+    pub class: String,
     /// Null for a function.
-    object: Option<String>,
+    pub object: Option<String>,
 }
 
 /// Why a run did not finish its turn.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = ObjectLockProblem)]
-struct ObjectLockProblemDocument {
+pub struct ObjectLockProblemDocument {
     /// The error code, as in `Problem`.
-    code: &'static str,
-    detail: String,
+    pub code: String,
+    pub detail: String,
 }
 
 impl From<ObjectLockStatus> for ObjectLockDocument {
     fn from(turn: ObjectLockStatus) -> Self {
-        let state = turn.state().as_str();
+        let state = turn.state().as_str().to_owned();
         let called_by =
             |WaitingCaller { class, object, .. }| WaitingCallerDocument { class, object };
         let problem = |problem: Problem| ObjectLockProblemDocument {
-            code: problem.kind().as_str(),
+            code: problem.kind().as_str().to_owned(),
             detail: problem.detail,
         };
         Self {

@@ -1,37 +1,37 @@
 //! The effects of a turn, in the documents of durable turns and of dead letters.
 
 use oprc_types::wire::{TurnEffect, TurnEffects};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// The calls and HTTP requests of a turn that may have changed something.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = TurnEffects)]
-pub(crate) struct TurnEffectsDocument {
+pub struct TurnEffectsDocument {
     /// In the order in which they began.
-    items: Vec<TurnEffectDocument>,
+    pub items: Vec<TurnEffectDocument>,
     /// False if the turn may have had further effects: it had too many, or its partition has had another leader since it began.
-    is_complete: bool,
+    pub is_complete: bool,
 }
 
 /// A call or an HTTP request of a turn.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = TurnEffect)]
-struct TurnEffectDocument {
+pub struct TurnEffectDocument {
     /// `CLASS/OBJECT.METHOD`, `CLASS.FUNCTION`, or an HTTP method and a URL without its query.
-    target: String,
+    pub target: String,
     /// The invocation id of the call, or the `Idempotency-Key` of the request.
-    id: String,
+    pub id: String,
     /// `done`: it took effect. `unknown`: it may have, or may still. `failed`: the called object is unchanged, but effects of
     /// the called code may stand.
     #[schema(pattern = "^(done|unknown|failed)$")]
-    state: &'static str,
+    pub state: String,
 }
 
 impl From<TurnEffects> for TurnEffectsDocument {
     fn from(effects: TurnEffects) -> Self {
         let document = |effect: TurnEffect| TurnEffectDocument {
-            state: effect.state().as_str(),
+            state: effect.state().as_str().to_owned(),
             target: effect.target,
             id: effect.id,
         };

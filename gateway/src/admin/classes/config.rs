@@ -10,7 +10,7 @@ use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use oprc_types::limits::{CONFIG_BYTES_MAX, CONFIG_VALUES_MAX};
 use oprc_types::wire::{Answer, ChangeConfig, ClassAddress, Op};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::admin::requests::{await_revision, send};
@@ -26,25 +26,25 @@ pub(crate) const BODY_BYTES_MAX: usize = 8 * CONFIG_BYTES_MAX;
 const ENTRIES_MAX: usize = 2 * CONFIG_VALUES_MAX;
 
 /// A value that is not secret.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = ConfigValue)]
-pub(crate) struct ValueDocument {
-    name: String,
-    value: String,
+pub struct ValueDocument {
+    pub name: String,
+    pub value: String,
     /// When the value was set, in milliseconds since the Unix epoch; null if it is from the manifest.
-    changed_at_ms: Option<u64>,
+    pub changed_at_ms: Option<u64>,
 }
 
 /// A secret, without its value.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Secret)]
-pub(crate) struct SecretDocument {
-    name: String,
+pub struct SecretDocument {
+    pub name: String,
     /// When the secret was set, in milliseconds since the Unix epoch.
-    changed_at_ms: u64,
+    pub changed_at_ms: u64,
     /// Identifies the key that encrypts the secret.
     #[schema(pattern = "^[0-9a-f]{16}$")]
-    key_id: String,
+    pub key_id: String,
 }
 
 /// List the configuration of a class, ordered by name

@@ -1,50 +1,51 @@
 //! The documents that describe a class.
 
 use oprc_types::access::ClassPatterns;
+use std::collections::BTreeMap;
+
 use oprc_types::catalog::{
-    CatalogView, Class, ClassLimits, Colocation, InstancePolicy, Method, MethodKind, Param,
-    Schedule,
+    CatalogView, Class, Colocation, InstancePolicy, Method, MethodKind, Param, Schedule,
 };
 use oprc_types::clock::now_ms;
 use oprc_types::limits::LIMIT_SETTINGS;
 use oprc_types::schedules::Timetable;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use utoipa::openapi::{ObjectBuilder, Type};
 
 use super::indexes::IndexDocument;
-use crate::admin::text::hex;
+use crate::admin::text::{hex, non_empty};
 
 /// A version of a class.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct ClassSummary {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct ClassSummary {
     /// The class's name.
-    pub(super) class: String,
+    pub class: String,
     /// The number of the deployment, from 1.
-    pub(super) version: u64,
+    pub version: u64,
     /// SHA-256 of the component.
     #[schema(pattern = "^[0-9a-f]{64}$")]
-    digest: String,
+    pub digest: String,
     /// Milliseconds since the Unix epoch.
-    deployed_at_ms: u64,
+    pub deployed_at_ms: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
-    canary: Option<CanaryDocument>,
+    pub canary: Option<CanaryDocument>,
 }
 
 /// A version that serves a percentage of the class's objects; absent for a class without a canary.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Canary)]
-pub(crate) struct CanaryDocument {
+pub struct CanaryDocument {
     /// The version number, which the class gets when the canary is promoted.
-    version: u64,
+    pub version: u64,
     /// SHA-256 of the component.
     #[schema(pattern = "^[0-9a-f]{64}$")]
-    digest: String,
+    pub digest: String,
     /// The percentage of objects that it serves.
     #[schema(minimum = 1, maximum = 99)]
-    share: u32,
+    pub share: u32,
     /// The first deployment of this component as the canary, in milliseconds since the Unix epoch.
-    deployed_at_ms: u64,
+    pub deployed_at_ms: u64,
 }
 
 impl CanaryDocument {
@@ -72,174 +73,166 @@ impl From<&Class> for ClassSummary {
 }
 
 /// A class with its settings and methods.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Class)]
-pub(crate) struct ClassDocument<'a> {
+pub struct ClassDocument {
     /// The class's name.
-    class: &'a str,
+    pub class: String,
     /// The documentation in the source; absent if the component declares none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    doc: Option<&'a str>,
+    pub doc: Option<String>,
     /// The number of the deployment, from 1.
-    version: u64,
+    pub version: u64,
     /// SHA-256 of the component.
     #[schema(pattern = "^[0-9a-f]{64}$")]
-    digest: String,
+    pub digest: String,
     /// Milliseconds since the Unix epoch.
-    deployed_at_ms: u64,
+    pub deployed_at_ms: u64,
     /// The grid that stores the objects.
-    grid: &'a str,
+    pub grid: String,
     /// The component has a generic handler, which accepts every method name.
-    generic: bool,
+    pub generic: bool,
     /// The component has an HTTP handler for requests to `/api/v1/classes/{class}/http`.
-    serves_http: bool,
+    pub serves_http: bool,
     /// The version of the state that the objects store; absent if the component does not declare its state.
     #[serde(skip_serializing_if = "Option::is_none")]
-    state_version: Option<u32>,
+    pub state_version: Option<u32>,
     /// Origins to which the class may send HTTP requests.
-    http_origins: &'a [String],
+    pub http_origins: Vec<String>,
     /// Private networks to which the class may send HTTP requests. The public Internet is always allowed.
-    http_networks: &'a [String],
+    pub http_networks: Vec<String>,
     /// Classes that the class may use, as in `allow.classes` of its manifest; absent for all.
     #[serde(skip_serializing_if = "Option::is_none")]
-    allowed_classes: Option<&'a [String]>,
+    pub allowed_classes: Option<Vec<String>>,
     /// Classes that may use the class, as in `allow.callers` of its manifest; absent for all.
     #[serde(skip_serializing_if = "Option::is_none")]
-    allowed_callers: Option<&'a [String]>,
+    pub allowed_callers: Option<Vec<String>>,
     /// Classes of other owners whose atomic methods may call the class, as in `allow.atomic_callers`; absent for none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    allowed_atomic_callers: Option<&'a [String]>,
+    pub allowed_atomic_callers: Option<Vec<String>>,
     /// Methods that other teams and clients with only the scope `call` may call, as in `allow.methods`; absent for all.
     #[serde(skip_serializing_if = "Option::is_none")]
-    public_methods: Option<&'a [String]>,
+    pub public_methods: Option<Vec<String>>,
     /// Functions that they may call, as in `allow.functions`; absent for none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    public_functions: Option<&'a [String]>,
+    pub public_functions: Option<Vec<String>>,
     /// What the key that deployed the class may use, so that the class may use no more; absent for everything.
     #[serde(skip_serializing_if = "Option::is_none")]
-    reach: Option<ReachDocument<'a>>,
+    pub reach: Option<ReachDocument>,
     /// The read-only methods.
-    readonly: &'a [String],
+    pub readonly: Vec<String>,
     /// The methods that commit together with everything that they call.
-    atomic: &'a [String],
+    pub atomic: Vec<String>,
     /// `prefix` if objects whose ids have the same text before the first `:` are stored together.
     #[serde(skip_serializing_if = "Option::is_none")]
-    colocate: Option<&'static str>,
+    pub colocate: Option<String>,
     /// Hours without a write after which an object is deleted; absent if objects remain.
     #[serde(skip_serializing_if = "Option::is_none")]
-    expire_after_hours: Option<u32>,
+    pub expire_after_hours: Option<u32>,
     /// `reused` if hosts run several turns in one instance; absent if each turn gets a fresh one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    instances: Option<&'static str>,
+    pub instances: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    mcp: Option<McpDocument<'a>>,
+    pub mcp: Option<McpDocument>,
     /// The indexes for queries.
-    indexes: Vec<IndexDocument>,
+    pub indexes: Vec<IndexDocument>,
     /// The calls at fixed times.
-    schedules: Vec<ScheduleDocument<'a>>,
+    pub schedules: Vec<ScheduleDocument>,
     /// The limits, with the keys of the manifest.
-    #[serde(serialize_with = "serialize_limits")]
     #[schema(schema_with = limits_schema)]
-    limits: ClassLimits,
-    methods: Vec<MethodDocument<'a>>,
+    pub limits: BTreeMap<String, u64>,
+    pub methods: Vec<MethodDocument>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    canary: Option<CanaryDocument>,
+    pub canary: Option<CanaryDocument>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    suspension: Option<SuspensionDocument<'a>>,
+    pub suspension: Option<SuspensionDocument>,
 }
 
-impl<'a> ClassDocument<'a> {
-    pub(super) fn new(
-        view: &'a CatalogView,
-        class: &'a Class,
-        indexes: Vec<IndexDocument>,
-    ) -> Self {
+impl ClassDocument {
+    pub(super) fn new(view: &CatalogView, class: &Class, indexes: Vec<IndexDocument>) -> Self {
         let settings = &class.settings;
         let access = settings.access.as_ref();
-        let patterns = |classes: Option<&'a ClassPatterns>| Some(&*classes?.patterns);
+        let patterns = |classes: Option<&ClassPatterns>| Some(classes?.patterns.clone());
         let reach = access.and_then(|access| access.reach.as_ref());
+        let keys = LIMIT_SETTINGS.iter().map(|limit| limit.key.to_owned());
         let suspension = view.suspension(&class.name);
         Self {
-            class: &class.name,
-            doc: Some(class.doc.as_str()).filter(|doc| !doc.is_empty()),
+            class: class.name.clone(),
+            doc: non_empty(class.doc.clone()),
             version: class.version,
             digest: hex(&class.digest),
             deployed_at_ms: class.deployed_at_ms,
-            grid: &class.grid,
+            grid: class.grid.clone(),
             generic: class.generic,
             serves_http: class.serves_http,
             state_version: class.state.as_ref().map(|state| state.version),
-            http_origins: &settings.http_origins,
-            http_networks: &settings.http_networks,
+            http_origins: settings.http_origins.clone(),
+            http_networks: settings.http_networks.clone(),
             allowed_classes: patterns(access.and_then(|own| own.classes.as_ref())),
             allowed_callers: patterns(access.and_then(|own| own.callers.as_ref())),
             allowed_atomic_callers: patterns(access.and_then(|own| own.atomic_callers.as_ref())),
-            public_methods: settings.public_methods.as_ref().map(|list| &*list.names),
-            public_functions: Some(&*settings.public_functions).filter(|names| !names.is_empty()),
+            public_methods: settings.public_methods.clone().map(|list| list.names),
+            public_functions: Some(settings.public_functions.clone())
+                .filter(|names| !names.is_empty()),
             reach: reach.map(|reach| ReachDocument {
-                callable: &reach.callable.patterns,
-                readable: &reach.readable.patterns,
+                callable: reach.callable.patterns.clone(),
+                readable: reach.readable.patterns.clone(),
                 deployable: patterns(reach.deployable.as_ref()),
             }),
-            readonly: &settings.readonly,
-            atomic: &settings.atomic,
-            colocate: (settings.colocate() == Colocation::Prefix).then_some("prefix"),
+            readonly: settings.readonly.clone(),
+            atomic: settings.atomic.clone(),
+            colocate: (settings.colocate() == Colocation::Prefix).then(|| "prefix".to_owned()),
             expire_after_hours: Some(settings.expire_after_hours).filter(|hours| *hours > 0),
-            instances: (settings.instances() == InstancePolicy::Reused).then_some("reused"),
+            instances: (settings.instances() == InstancePolicy::Reused)
+                .then(|| "reused".to_owned()),
             mcp: settings.mcp.as_ref().map(|mcp| McpDocument {
-                object: mcp.object().as_str(),
-                tools: &mcp.tools,
+                object: mcp.object().as_str().to_owned(),
+                tools: mcp.tools.clone(),
             }),
             indexes,
             schedules: settings.schedules.iter().map(Into::into).collect(),
-            limits: settings.limits,
+            limits: keys.zip(settings.limits.values()).collect(),
             methods: methods(class),
             canary: CanaryDocument::new(class),
             suspension: suspension.map(|suspension| SuspensionDocument {
                 read_only: suspension.read_only,
-                quarantined: &suspension.quarantined,
+                quarantined: suspension.quarantined.clone(),
             }),
         }
     }
 }
 
 /// What `/api/v1/classes/{class}/mcp` serves; absent if the manifest has no `[class.mcp]`.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = McpTools)]
-struct McpDocument<'a> {
+pub struct McpDocument {
     /// `caller` if each caller has its own object, `argument` if the tools take its id.
-    object: &'static str,
+    pub object: String,
     /// The methods that are tools.
-    tools: &'a [String],
+    pub tools: Vec<String>,
 }
 
 /// What an administrator has suspended; absent if nothing is.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = ClassSuspension)]
-struct SuspensionDocument<'a> {
+pub struct SuspensionDocument {
     /// Writes and methods that may write are refused.
-    read_only: bool,
+    pub read_only: bool,
     /// Methods and functions that do not run.
-    quarantined: &'a [String],
+    pub quarantined: Vec<String>,
 }
 
 /// The classes that the deployer of a class may use.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = ClassReach)]
-struct ReachDocument<'a> {
+pub struct ReachDocument {
     /// Classes whose methods and functions the class may call.
-    callable: &'a [String],
+    pub callable: Vec<String>,
     /// Classes whose objects the class may read.
-    readable: &'a [String],
+    pub readable: Vec<String>,
     /// Classes that the deployer can deploy too, so that they have the same owner.
     #[serde(skip_serializing_if = "Option::is_none")]
-    deployable: Option<&'a [String]>,
-}
-
-/// Serializes limits as an object with the keys of the manifest.
-fn serialize_limits<S: Serializer>(limits: &ClassLimits, serializer: S) -> Result<S::Ok, S::Error> {
-    let keys = LIMIT_SETTINGS.iter().map(|setting| setting.key);
-    serializer.collect_map(keys.zip(limits.values()))
+    pub deployable: Option<Vec<String>>,
 }
 
 /// The schema of what [`serialize_limits`] writes.
@@ -256,82 +249,82 @@ fn limits_schema() -> ObjectBuilder {
 }
 
 /// A schedule of a class.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Schedule)]
-struct ScheduleDocument<'a> {
-    name: &'a str,
+pub struct ScheduleDocument {
+    pub name: String,
     /// The cron expression.
-    cron: &'a str,
+    pub cron: String,
     /// The IANA name of its time zone.
-    timezone: &'a str,
+    pub timezone: String,
     /// The object that it calls; null for a function.
-    object: Option<&'a str>,
-    method: &'a str,
+    pub object: Option<String>,
+    pub method: String,
     /// What happens to missed times: `run-once` or `skip`.
-    missed: &'static str,
+    pub missed: String,
     /// The next time in milliseconds since the Unix epoch; null if there is none.
-    next_at_ms: Option<u64>,
+    pub next_at_ms: Option<u64>,
 }
 
-impl<'a> From<&'a Schedule> for ScheduleDocument<'a> {
-    fn from(schedule: &'a Schedule) -> Self {
+impl From<&Schedule> for ScheduleDocument {
+    fn from(schedule: &Schedule) -> Self {
         let timetable = Timetable::of(schedule).ok();
         Self {
-            name: &schedule.name,
-            cron: &schedule.cron,
-            timezone: &schedule.timezone,
-            object: schedule.object.as_deref(),
-            method: &schedule.method,
-            missed: schedule.missed().as_str(),
+            name: schedule.name.clone(),
+            cron: schedule.cron.clone(),
+            timezone: schedule.timezone.clone(),
+            object: schedule.object.clone(),
+            method: schedule.method.clone(),
+            missed: schedule.missed().as_str().to_owned(),
             next_at_ms: timetable.and_then(|timetable| timetable.next_after(now_ms())),
         }
     }
 }
 
 /// A method with its WIT types.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Method)]
 #[allow(clippy::struct_excessive_bools, reason = "the members of the JSON")]
-pub(crate) struct MethodDocument<'a> {
-    name: &'a str,
+pub struct MethodDocument {
+    pub name: String,
     /// The documentation in the source; absent if the component declares none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    doc: Option<&'a str>,
+    pub doc: Option<String>,
     /// The whole signature in WIT.
-    signature: String,
-    params: Vec<ParamDocument<'a>>,
+    pub signature: String,
+    pub params: Vec<ParamDocument>,
     /// The WIT type of the result; null if there is none.
-    result: Option<&'a str>,
-    readonly: bool,
+    pub result: Option<String>,
+    pub readonly: bool,
     /// The method commits together with everything that it calls.
-    atomic: bool,
+    pub atomic: bool,
     /// Only a method of the class can start it. Absent unless it is true.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    task: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub task: bool,
     /// Each call is asynchronous, and needs an object. Absent unless it is true.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    workflow: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub workflow: bool,
 }
 
 /// A parameter of a method.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Parameter)]
-struct ParamDocument<'a> {
-    name: &'a str,
+pub struct ParamDocument {
+    pub name: String,
     /// The WIT type.
     #[serde(rename = "type")]
-    ty: &'a str,
+    pub ty: String,
 }
 
 /// The methods of a class.
-pub(crate) fn methods<'a>(class: &'a Class) -> Vec<MethodDocument<'a>> {
-    let param = |Param { name, ty }: &'a Param| ParamDocument { name, ty };
-    let document = |method: &'a Method| MethodDocument {
-        name: &method.name,
-        doc: Some(method.doc.as_str()).filter(|doc| !doc.is_empty()),
+pub(crate) fn methods(class: &Class) -> Vec<MethodDocument> {
+    let param = |Param { name, ty }| ParamDocument { name, ty };
+    let document = |method: &Method| MethodDocument {
+        name: method.name.clone(),
+        doc: non_empty(method.doc.clone()),
         signature: method.signature(),
-        params: method.params.iter().map(param).collect(),
-        result: Some(method.result.as_str()).filter(|result| !result.is_empty()),
+        params: method.params.iter().cloned().map(param).collect(),
+        result: non_empty(method.result.clone()),
         readonly: method.readonly,
         atomic: class.settings.is_atomic(&method.name),
         task: class.settings.kind_of(&method.name) == MethodKind::Task,

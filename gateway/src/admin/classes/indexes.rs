@@ -7,7 +7,7 @@ use oprc_mesh::listings::{PARALLEL_QUERIES_MAX, partition_sets, read_partitions}
 use oprc_types::catalog::{CatalogView, Class, Grid, Index};
 use oprc_types::id::ClassName;
 use oprc_types::wire::QueryObjects;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
@@ -20,22 +20,22 @@ use crate::rest::objects::query::query_log;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An index of a class.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Index)]
-pub(crate) struct IndexDocument {
-    name: String,
+pub struct IndexDocument {
+    pub name: String,
     /// The fields that it orders objects by, as in the manifest.
-    fields: Vec<String>,
+    pub fields: Vec<String>,
     /// Those of the fields that it compares as times; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    times: Vec<String>,
-    state: IndexState,
+    pub times: Vec<String>,
+    pub state: IndexState,
 }
 
 /// Whether queries can use an index.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-enum IndexState {
+pub enum IndexState {
     /// All partitions have built it.
     Ready,
     /// Some partitions still build it, so queries fail.

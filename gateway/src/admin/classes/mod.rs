@@ -2,7 +2,7 @@
 
 pub(crate) mod catalog;
 pub(crate) mod config;
-pub(super) mod documents;
-mod indexes;
+pub(crate) mod documents;
+pub(crate) mod indexes;
 pub(crate) mod statistics;
 pub(crate) mod suspension;

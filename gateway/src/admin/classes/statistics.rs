@@ -8,7 +8,7 @@ use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use oprc_types::limits::STATISTICS_INTERVAL_MS;
 use oprc_types::wire::{Answer, CallInterval, ClassAddress, ClassStatistics, Op, StorageLimit};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::admin::requests::ask_hosts;
@@ -20,67 +20,67 @@ use crate::http::{Json, Path};
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The calls of a class's methods in the last hour.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = ClassStatistics)]
-pub(crate) struct StatisticsDocument {
+pub struct StatisticsDocument {
     /// The length of the intervals.
-    interval_ms: u64,
+    pub interval_ms: u64,
     /// The methods that were called, ordered by name. `_other` stands for those that the class does not list.
-    items: Vec<MethodStatisticsDocument>,
+    pub items: Vec<MethodStatisticsDocument>,
     /// Hosts that did not respond in time, so that their calls are missing.
-    missing: Vec<String>,
+    pub missing: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    storage: Option<StorageDocument>,
+    pub storage: Option<StorageDocument>,
 }
 
 /// What the class stores, and its limits. Each pair is from the host on which the least is left.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = ClassStorage)]
-struct StorageDocument {
+pub struct StorageDocument {
     /// Objects, messages, timers, dead letters and outcomes, before compression.
-    used_bytes: u64,
+    pub used_bytes: u64,
     /// From this size on, the class cannot store more.
-    quota_bytes: u64,
+    pub quota_bytes: u64,
     /// Waiting messages from the class, and waiting asynchronous calls of it.
-    backlog: u64,
-    backlog_max: u64,
+    pub backlog: u64,
+    pub backlog_max: u64,
     /// Outcomes under the keys of clients.
-    outcomes: u64,
-    outcomes_max: u64,
+    pub outcomes: u64,
+    pub outcomes_max: u64,
 }
 
 /// The calls of one method.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = MethodStatistics)]
-struct MethodStatisticsDocument {
-    method: String,
+pub struct MethodStatisticsDocument {
+    pub method: String,
     #[serde(flatten)]
-    total: CallSummary,
+    pub total: CallSummary,
     /// The number of failed calls by error code.
-    errors: BTreeMap<&'static str, u64>,
+    pub errors: BTreeMap<String, u64>,
     /// The intervals with calls, oldest first.
-    intervals: Vec<IntervalDocument>,
+    pub intervals: Vec<IntervalDocument>,
 }
 
 /// The calls of one interval.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = CallInterval)]
-struct IntervalDocument {
+pub struct IntervalDocument {
     /// The beginning, in milliseconds since the Unix epoch.
-    start_ms: u64,
+    pub start_ms: u64,
     #[serde(flatten)]
-    calls: CallSummary,
+    pub calls: CallSummary,
 }
 
 /// Durations are rounded up to a bucket of the histogram, and null above 10 seconds.
-#[derive(Debug, PartialEq, Serialize, ToSchema)]
-struct CallSummary {
-    calls: u64,
-    failed: u64,
+#[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct CallSummary {
+    pub calls: u64,
+    pub failed: u64,
     /// The duration in microseconds that half of the calls did not exceed.
-    p50_us: Option<u64>,
+    pub p50_us: Option<u64>,
     /// The duration in microseconds that 99 % of the calls did not exceed.
-    p99_us: Option<u64>,
+    pub p99_us: Option<u64>,
 }
 
 /// The calls of several hosts or intervals.
@@ -88,7 +88,7 @@ struct CallSummary {
 struct CallCounts {
     /// By the longest duration in nanoseconds.
     durations: BTreeMap<u64, u64>,
-    errors: BTreeMap<&'static str, u64>,
+    errors: BTreeMap<String, u64>,
 }
 
 impl CallCounts {
@@ -98,7 +98,7 @@ impl CallCounts {
         }
         for error in &interval.errors {
             let code = Code::try_from(error.code).map_or("unknown", Code::as_str);
-            *self.errors.entry(code).or_default() += error.count;
+            *self.errors.entry(code.to_owned()).or_default() += error.count;
         }
     }
 

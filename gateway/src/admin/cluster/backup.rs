@@ -42,43 +42,43 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const PIECE_END: HeaderName = HeaderName::from_static("oprc-piece-end");
 
 /// States that the hosts keep for a backup, until no piece was read for five minutes.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Backup)]
-pub(crate) struct BackupDocument {
+pub struct BackupDocument {
     /// The number of the backup.
-    backup: u64,
+    pub backup: u64,
     #[serde(flatten)]
-    mark: MarkDocument,
+    pub mark: MarkDocument,
 }
 
 /// The states of all logs as of one time.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Mark)]
-pub(crate) struct MarkDocument {
+pub struct MarkDocument {
     /// The id of the cluster. A restore or recovery changes it.
-    cluster: String,
+    pub cluster: String,
     /// The time, by the clock of the host that leads the catalog, in milliseconds since the Unix epoch.
-    time_ms: u64,
+    pub time_ms: u64,
     /// The cluster version of the hosts. Only a program with this version can restore the backup.
-    cluster_version: u32,
+    pub cluster_version: u32,
     /// One state for each log. All are of the same time.
-    logs: Vec<LogDocument>,
+    pub logs: Vec<MarkedLog>,
     /// The SHA-256 digests of all components.
-    components: Vec<String>,
+    pub components: Vec<String>,
 }
 
 /// The state of one log.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = BackupLog)]
-struct LogDocument {
+pub struct MarkedLog {
     /// The Raft group; 0 is the catalog.
-    log: u64,
+    pub log: u64,
     /// The host that keeps the state.
-    host: String,
+    pub host: String,
     /// The term of the last entry that the state contains.
-    term: u64,
+    pub term: u64,
     /// The index of this entry.
-    index: u64,
+    pub index: u64,
 }
 
 /// Let the hosts keep their states for a backup
@@ -130,7 +130,7 @@ pub(super) async fn take_states(
     for (host, answer) in ask_hosts(context, paused, report, STEP_MAX).await {
         match answer.map(step_result) {
             Ok(Some(BackupStepResult::Kept(kept))) => {
-                let document = |state: &KeptState| LogDocument {
+                let document = |state: &KeptState| MarkedLog {
                     log: state.log,
                     host: host.to_string(),
                     term: state.term,

@@ -7,7 +7,7 @@ use oprc_mesh::cluster_client::Idempotency;
 use oprc_types::catalog::{CatalogView, Node, NodeState};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{Answer, Empty, NodeStatus, Op, SetHost};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::admin::requests::{ask_hosts, await_revision};
@@ -24,15 +24,15 @@ type NodeResult = Result<Json<NodeStateDocument>>;
 pub(super) type Reports = HashMap<NodeId, NodeStatus>;
 
 /// The new state of a host.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = NodeState)]
-pub(crate) struct NodeStateDocument {
-    id: String,
+pub struct NodeStateDocument {
+    pub id: String,
     /// The state in the catalog. `GET /api/v1/cluster` shows the progress, such as moved partitions.
     #[schema(pattern = "^(draining|live|removed)$")]
-    state: &'static str,
+    pub state: String,
     /// False if the host had this state before the request.
-    changed: bool,
+    pub changed: bool,
 }
 
 /// Move all partitions of a host to other hosts
@@ -75,7 +75,7 @@ async fn change(
     await_revision(context, set.revision, None).await;
     Ok(Json(NodeStateDocument {
         id: node.to_string(),
-        state: name,
+        state: name.to_owned(),
         changed: before != Some(wanted),
     }))
 }

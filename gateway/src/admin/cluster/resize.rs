@@ -24,13 +24,13 @@ pub(crate) struct SplitParams {
 }
 
 /// A split that has begun.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = BegunSplit)]
-pub(crate) struct BegunSplitDocument {
+pub struct BegunSplitDocument {
     /// The number of the log that is split.
-    log: u64,
+    pub log: u64,
     /// The number of partitions that shared it. Half of them move to a new log.
-    partitions: u64,
+    pub partitions: u64,
 }
 
 /// Give half of the partitions that share a log a new one

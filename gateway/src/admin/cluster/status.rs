@@ -9,7 +9,7 @@ use oprc_types::id::NodeId;
 use oprc_types::wire::{
     ConditionKind, HealthCondition, NodeStatus, ReplicaStatus, Severity, StalledReplica,
 };
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::hosts::{Reports, log_sizes, read_statuses};
@@ -24,71 +24,71 @@ const CATALOG_GROUP: u64 = 0;
 const OLD_COPY: &str = "it has started from an old copy of its data directory, and is refused";
 
 /// The state of the cluster.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = Cluster)]
-pub(crate) struct ClusterDocument {
+pub struct ClusterDocument {
     /// A random id, chosen when the cluster was created; null until then.
-    id: Option<String>,
+    pub id: Option<String>,
     /// The revision of the catalog at this gateway.
-    revision: u64,
-    nodes: Vec<NodeDocument>,
-    grids: Vec<GridDocument>,
+    pub revision: u64,
+    pub nodes: Vec<NodeDocument>,
+    pub grids: Vec<GridDocument>,
     /// The Raft group that stores the catalog.
-    catalog: GroupDocument,
-    logs: Vec<LogDocument>,
-    partitions: Vec<PartitionDocument>,
+    pub catalog: GroupDocument,
+    pub logs: Vec<LogDocument>,
+    pub partitions: Vec<PartitionDocument>,
     /// Further hosts that can be lost, whichever they are, so that all partitions still accept writes.
-    spare_hosts: usize,
+    pub spare_hosts: usize,
     /// Partitions that accept no writes or lose data if one more host is lost, or already now.
-    warnings: Vec<String>,
+    pub warnings: Vec<String>,
     /// Read-only classes and quarantined methods, each with the command that ends this.
-    suspended: Vec<String>,
+    pub suspended: Vec<String>,
     /// Classes that have reached their storage quota, or their limit of waiting messages or of outcomes, for each host.
-    exceeded_quotas: Vec<String>,
+    pub exceeded_quotas: Vec<String>,
 }
 
 /// A host.
-#[derive(Debug, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Node)]
-struct NodeDocument {
-    id: String,
-    zone: String,
+pub struct NodeDocument {
+    pub id: String,
+    pub zone: String,
     /// - `alive`
     /// - `draining`: alive, but its partitions move to other hosts
     /// - `lost`: does not respond, or is refused
     /// - `down`: lost for so long that other hosts take over its replicas
     /// - `stopping`: hands over its leaderships before it stops
     /// - `failed`: responds, but no longer serves after an error of its disk
-    state: HostState,
+    pub state: HostState,
     /// The number of partitions that it leads; absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
-    leads: Option<usize>,
+    pub leads: Option<usize>,
     /// The number of its replicas; absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
-    holds: Option<usize>,
+    pub holds: Option<usize>,
     /// Processor time that all processes of its machine have used in the last minute, in percent; absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
-    processor_percent: Option<u32>,
+    pub processor_percent: Option<u32>,
     /// Its release of oprc, such as `0.1.0`; absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
-    version: Option<String>,
+    pub version: Option<String>,
     /// The version of the formats that it stores and replicates.
-    cluster_version: u32,
+    pub cluster_version: u32,
     /// What is wrong with the whole host, such as `disk-full`; absent if nothing is. It leads only where no healthier host can.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    conditions: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<String>,
     /// The conditions in words, or why the host is refused.
     #[serde(skip_serializing_if = "Option::is_none")]
-    reason: Option<String>,
+    pub reason: Option<String>,
     /// Counters since the host's start; absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
-    work: Option<NodeCounters>,
+    pub work: Option<NodeCounters>,
 }
 
 /// Whether a host serves.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-enum HostState {
+pub enum HostState {
     Alive,
     Draining,
     Lost,
@@ -98,98 +98,98 @@ enum HostState {
 }
 
 /// Counters of a host's log. Commits that arrive at the same time share entries and synced writes.
-#[derive(Debug, PartialEq, Serialize, ToSchema)]
-struct NodeCounters {
+#[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct NodeCounters {
     /// Committed turns.
-    commits: u64,
+    pub commits: u64,
     /// Synced writes of the log.
-    fsyncs: u64,
+    pub fsyncs: u64,
     /// Raft entries in these writes.
-    entries: u64,
+    pub entries: u64,
     /// Bytes in these writes.
-    bytes: u64,
+    pub bytes: u64,
 }
 
 /// A grid.
-#[derive(Debug, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Grid)]
-struct GridDocument {
-    name: String,
+pub struct GridDocument {
+    pub name: String,
     /// The number of partitions.
-    partitions: usize,
+    pub partitions: usize,
     /// The number of replicas of each partition.
-    replicas: u32,
+    pub replicas: u32,
 }
 
 /// A log, which orders the commits of one or more partitions.
-#[derive(Debug, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Log)]
-struct LogDocument {
+pub struct LogDocument {
     /// The number of its Raft group.
-    group: u64,
+    pub group: u64,
     /// The grid of its partitions.
-    grid: String,
+    pub grid: String,
     /// The indexes of its partitions in the grid.
-    partitions: Vec<usize>,
+    pub partitions: Vec<usize>,
     /// The host of the leader; null if unknown.
-    leader: Option<String>,
+    pub leader: Option<String>,
     /// The commits of the last minute.
-    commits_per_minute: u64,
+    pub commits_per_minute: u64,
     /// An estimate of the disk space of its partitions on one host; null if unknown.
-    size_bytes: Option<u64>,
+    pub size_bytes: Option<u64>,
 }
 
 /// A partition of a grid.
-#[derive(Debug, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Partition)]
-struct PartitionDocument {
+pub struct PartitionDocument {
     /// The grid's name.
-    grid: String,
+    pub grid: String,
     /// The index in the grid, from 0.
     #[serde(rename = "partition")]
-    index: usize,
+    pub index: usize,
     /// The Raft group of its log. Partitions with the same group share the log, so they have the same leader.
-    group: u64,
+    pub group: u64,
     /// The Raft group of the log that it moves to; absent unless its log is being split.
     #[serde(skip_serializing_if = "Option::is_none")]
-    next_group: Option<u64>,
+    pub next_group: Option<u64>,
     #[serde(flatten)]
-    status: GroupDocument,
+    pub status: GroupDocument,
 }
 
 /// The state of a Raft group.
-#[derive(Debug, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Group)]
-struct GroupDocument {
+pub struct GroupDocument {
     /// The host of the leader; null if unknown.
-    leader: Option<String>,
+    pub leader: Option<String>,
     /// The leader's term; null if unknown.
-    term: Option<u64>,
+    pub term: Option<u64>,
     /// The index of the last log entry that the leader applied; null if unknown.
-    applied: Option<u64>,
+    pub applied: Option<u64>,
     /// The last verification of the replicas; absent if there was none, or if the leader is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
-    verification: Option<VerificationDocument>,
-    replicas: Vec<ReplicaDocument>,
+    pub verification: Option<VerificationDocument>,
+    pub replicas: Vec<ReplicaDocument>,
 }
 
 /// A replica of a Raft group.
-#[derive(Debug, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Replica)]
-struct ReplicaDocument {
+pub struct ReplicaDocument {
     /// The host.
-    node: String,
+    pub node: String,
     /// The number of the leader's log entries that this replica has not applied; null if unknown.
-    lag: Option<u64>,
+    pub lag: Option<u64>,
     /// Why the replica has halted; absent if it runs.
     #[serde(skip_serializing_if = "Option::is_none")]
-    halted: Option<String>,
+    pub halted: Option<String>,
     /// True while the replica is rebuilt, because its state differed from the others; otherwise absent.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    quarantined: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub quarantined: bool,
     /// True while the replica does not catch up with its leader, although its host responds and reports no cause; otherwise absent.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    stalled: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stalled: bool,
 }
 
 /// Read the state of hosts, grids and partitions

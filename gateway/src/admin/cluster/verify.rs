@@ -17,41 +17,41 @@ use crate::error::{ApiError, Result};
 use crate::http::{Json, Query, Segment};
 
 /// The verifications that were demanded. Each host begins a few at a time.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = BegunVerifications)]
-pub(crate) struct BegunVerificationsDocument {
+pub struct BegunVerificationsDocument {
     /// One for each Raft group with a leader and several replicas.
-    items: Vec<BegunVerification>,
+    pub items: Vec<BegunVerification>,
 }
 
 /// A verification that was demanded. It has ended when `verification.index` of the group in `GET /api/v1/cluster` is at
 /// least `index`.
-#[derive(Serialize, ToSchema)]
-struct BegunVerification {
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct BegunVerification {
     /// The id of the Raft group; 0 is that of the catalog.
-    group: u64,
+    pub group: u64,
     /// The least index of the log entry after which the replicas are compared.
-    index: u64,
+    pub index: u64,
 }
 
 /// The last verification of a group's replicas.
-#[derive(Debug, PartialEq, Serialize, ToSchema)]
+#[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Verification)]
-pub(crate) struct VerificationDocument {
+pub struct VerificationDocument {
     /// The index of the log entry after which the replicas were compared.
-    index: u64,
+    pub index: u64,
     /// When it ended, in milliseconds since the Unix epoch.
-    at_ms: u64,
+    pub at_ms: u64,
     /// - `equal`: all replicas have the same state
     /// - `differs`: some differ from the majority or from the trusted host, and are rebuilt
     /// - `undecided`: replicas differ, and no majority has the same state
     /// - `incomplete`: the state of a replica is not known, and the others have the same
     #[schema(pattern = "^(equal|differs|undecided|incomplete)$")]
-    result: &'static str,
+    pub result: String,
     /// The hosts whose replicas differed from the right state. If the result is `undecided`, all whose state is known.
-    differing: Vec<String>,
+    pub differing: Vec<String>,
     /// The hosts that did not report the state of their replicas.
-    silent: Vec<String>,
+    pub silent: Vec<String>,
 }
 
 impl From<&Verification> for VerificationDocument {
@@ -65,7 +65,8 @@ impl From<&Verification> for VerificationDocument {
                 VerificationResult::Differs => "differs",
                 VerificationResult::Undecided => "undecided",
                 VerificationResult::Incomplete => "incomplete",
-            },
+            }
+            .to_owned(),
             differing: names(verification.differing()),
             silent: names(verification.silent()),
         }

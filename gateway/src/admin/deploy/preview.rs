@@ -8,7 +8,7 @@ use oprc_types::catalog::{
     SocketMethods, StuckTurnPolicy, Trigger,
 };
 use oprc_types::limits::LIMIT_SETTINGS;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::admin::text::{hex, non_empty};
@@ -17,25 +17,25 @@ use crate::admin::text::{hex, non_empty};
 type Settings = BTreeMap<String, String>;
 
 /// What a deployment would change.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct DeploymentPreview {
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct DeploymentPreview {
     /// The class's name.
-    class: String,
+    pub class: String,
     /// The version that the deployment would create; the current one if nothing would change.
-    version: u64,
+    pub version: u64,
     /// The differences to the current version, ordered by name. All settings if the class is new.
-    changes: Vec<SettingChange>,
+    pub changes: Vec<SettingChange>,
 }
 
 /// A difference between two versions of a class.
-#[derive(Debug, PartialEq, Serialize, ToSchema)]
-struct SettingChange {
+#[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct SettingChange {
     /// `component`, `method NAME`, `field NAME`, `state version`, a key of the manifest, or a limit from the deploying key, such as `key calls`.
-    name: String,
+    pub name: String,
     /// Null if only the new version has it.
-    before: Option<String>,
+    pub before: Option<String>,
     /// Null if the new version does not have it.
-    after: Option<String>,
+    pub after: Option<String>,
 }
 
 impl DeploymentPreview {

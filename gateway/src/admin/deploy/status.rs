@@ -10,7 +10,7 @@ use oprc_types::catalog::NodeState;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, NodeId};
 use oprc_types::wire::{Answer, DeploymentState, DeploymentStatus, Op, ReadDeployment};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
@@ -47,27 +47,27 @@ impl fmt::Display for DeploymentId {
 }
 
 /// A deployment that runs without a request.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Deployment)]
-pub(crate) struct DeploymentDocument<'a> {
+pub struct DeploymentDocument {
     /// The id for `GET /api/v1/classes/{class}/deployments/{deployment}`.
-    id: String,
+    pub id: String,
     /// `done`, `failed` and `lost` are final. A lost deployment may have taken effect: its host has restarted or was removed.
     #[schema(pattern = "^(waiting|compiling|distributing|done|failed|lost)$")]
-    state: &'static str,
+    pub state: String,
     /// The time from the end of the upload until now, or until the end of the deployment. Absent if it is lost.
     #[serde(skip_serializing_if = "Option::is_none")]
-    elapsed_ms: Option<u64>,
+    pub elapsed_ms: Option<u64>,
     /// What was deployed, in the state `done`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    result: Option<DeployResult<'a>>,
+    pub result: Option<DeployResult>,
     /// In the state `done`, whether the class had this component and manifest already.
     #[serde(skip_serializing_if = "Option::is_none")]
-    unchanged: Option<bool>,
+    pub unchanged: Option<bool>,
     /// The error in the states `failed` and `lost`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<ProblemDocument>)]
-    problem: Option<Box<RawValue>>,
+    pub problem: Option<Box<RawValue>>,
 }
 
 /// Read the state of a deployment with `Prefer: respond-async`
@@ -125,7 +125,7 @@ pub(super) async fn respond(
     let deployed = status.deployed.as_ref();
     let document = DeploymentDocument {
         id: id.to_string(),
-        state: status.state().as_str(),
+        state: status.state().as_str().to_owned(),
         elapsed_ms: (!is_lost).then_some(status.elapsed_ms),
         result: deployed.map(DeployResult::new),
         unchanged: deployed.map(|deployed| deployed.unchanged),

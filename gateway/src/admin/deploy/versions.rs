@@ -48,8 +48,8 @@ const SHUTDOWN_TIME: Duration = Duration::from_secs(3);
 /// What a deployment has deployed, or what it would change.
 #[derive(Serialize, ToSchema)]
 #[serde(untagged)]
-enum DeployOutcome<'a> {
-    Deployed(DeployResult<'a>),
+enum DeployOutcome {
+    Deployed(DeployResult),
     Preview(DeploymentPreview),
 }
 

@@ -14,8 +14,8 @@ use oprc_types::wire::{
     Answer, Consistency, Invocation, Invoked, Op, PayloadForm, ReadInvocation, Submit,
 };
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
-use serde_json::{Value, json};
+use serde_json::json;
+use serde_json::value::{RawValue, to_raw_value};
 use tokio::time::Instant;
 use utoipa::{IntoParams, ToSchema};
 
@@ -221,46 +221,42 @@ fn of_another_caller() -> ApiError {
 }
 
 /// An asynchronous call.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Invocation)]
-pub(crate) struct InvocationDocument {
+pub struct InvocationDocument {
     /// The id for `GET /api/v1/invocations/{id}`.
-    id: String,
+    pub id: String,
     /// `pending` until the call runs and between attempts, or `running`. `done` and `failed` are final.
-    state: &'static str,
+    pub state: String,
     /// The object's version after the call.
     #[serde(skip_serializing_if = "Option::is_none")]
-    version: Option<u64>,
+    pub version: Option<u64>,
     /// The result of a successful call. Absent if the method has none, or if it was too large to store.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Value>)]
-    result: Option<ResultDocument>,
+    pub result: Option<ResultDocument>,
     /// The error of a failed call, or of the last attempt of a pending one. Also present if the result was too large to store.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<ProblemDocument>, nullable = false)]
-    problem: Option<Box<RawValue>>,
+    pub problem: Option<Box<RawValue>>,
     /// The number of failed attempts of a pending call, or of one that failed because it used them up.
     #[serde(skip_serializing_if = "Option::is_none")]
-    attempts: Option<u32>,
+    pub attempts: Option<u32>,
     /// The id of the workflow that the call runs, until the call has finished. The response that accepts the call can lack it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    workflow: Option<String>,
+    pub workflow: Option<String>,
 }
 
 /// JSON results as they are; other bytes as `{"$base64": "..."}`, like field values.
-#[derive(Serialize)]
-#[serde(untagged)]
-pub(crate) enum ResultDocument {
-    Json(Box<RawValue>),
-    Bytes(Value),
-}
+#[derive(Serialize, Deserialize)]
+pub struct ResultDocument(Box<RawValue>);
 
 impl InvocationDocument {
     fn new(id: &AsyncInvocationId, invocation: &Invocation) -> Self {
         let invoked = invocation.invoked.as_ref();
         Self {
             id: id.to_string(),
-            state: invocation.state().as_str(),
+            state: invocation.state().as_str().to_owned(),
             version: invoked.and_then(|invoked| invoked.version),
             result: invoked.and_then(ResultDocument::new),
             problem: invocation.problem.as_ref().and_then(problem_document),
@@ -278,8 +274,8 @@ impl ResultDocument {
             .ok()
             .filter(|_| invoked.form() == PayloadForm::Json);
         let json = text.and_then(|text| RawValue::from_string(text.to_owned()).ok());
-        let bytes = || Self::Bytes(json!({ "$base64": STANDARD.encode(payload) }));
-        Some(json.map_or_else(bytes, Self::Json))
+        let bytes = || to_raw_value(&json!({ "$base64": STANDARD.encode(payload) })).ok();
+        json.or_else(bytes).map(Self)
     }
 }
 

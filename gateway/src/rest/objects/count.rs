@@ -12,7 +12,7 @@ use oprc_types::id::ClassName;
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::limits::QUERY_COUNT_MAX;
 use oprc_types::wire::{Answer, Consistency, Op, QueryCount, QueryObjects};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::query::{ClassQuery, WhereParam, index_not_ready};
@@ -21,11 +21,11 @@ use crate::error::{ApiError, Result};
 use crate::http::{ConsistencyParam, Json, Path, Query, with_staleness};
 
 /// The number of objects that a query finds.
-#[derive(Debug, PartialEq, Eq, Serialize, ToSchema)]
-pub(crate) struct ObjectCount {
-    pub(crate) count: u64,
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ObjectCount {
+    pub count: u64,
     /// There are more objects: a request counts at most 100,000.
-    pub(crate) more: bool,
+    pub more: bool,
 }
 
 /// Count objects

@@ -43,15 +43,15 @@ impl FieldValue {
 }
 
 /// An object with all its fields.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = StoredObject)]
-pub(crate) struct ObjectDocument<'a> {
-    class: &'a str,
-    id: &'a str,
+pub struct ObjectDocument<'a> {
+    pub class: Cow<'a, str>,
+    pub id: Cow<'a, str>,
     /// The number of commits.
-    version: u64,
+    pub version: u64,
     #[schema(value_type = HashMap<String, FieldValue>)]
-    fields: Box<RawValue>,
+    pub fields: Box<RawValue>,
 }
 
 impl<'a> ObjectDocument<'a> {
@@ -64,8 +64,8 @@ impl<'a> ObjectDocument<'a> {
         fields: &[Field],
     ) -> Result<Self> {
         Ok(Self {
-            class: class.as_str(),
-            id: object.as_str(),
+            class: class.as_str().into(),
+            id: object.as_str().into(),
             version,
             fields: field_map(fields)?,
         })

@@ -7,7 +7,7 @@ use oprc_types::error::Code;
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::OBJECT_ID_BYTES_MAX;
 use oprc_types::wire::{Answer, ListObjects, ObjectEntry, ObjectPage, Op, QueryMatch};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
@@ -17,18 +17,18 @@ use crate::error::{ApiError, Result};
 use crate::http::Page;
 
 /// An object in a listing.
-#[derive(Serialize, ToSchema)]
-pub(crate) struct ObjectSummary {
-    pub(super) id: String,
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct ObjectSummary {
+    pub id: String,
     /// The number of commits.
-    version: u64,
+    pub version: u64,
     /// The requested fields that the object has; absent if the request names no fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<HashMap<String, FieldValue>>, nullable = false)]
-    fields: Option<Box<RawValue>>,
+    pub fields: Option<Box<RawValue>>,
     /// Requested fields that are too large for a listing.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    omitted: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omitted: Vec<String>,
 }
 
 impl From<ObjectEntry> for ObjectSummary {

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::wire::{Answer, CancelTimer, ListTimers, Op, Timer};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::whole::ObjectPath;
@@ -13,17 +13,17 @@ use crate::error::{ApiError, Result};
 use crate::http::{Json, Listing, ListingKind, PageParams, Path, Query};
 
 /// A message with a name that is not due yet.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Timer)]
-pub(crate) struct TimerDocument {
-    name: String,
+pub struct TimerDocument {
+    pub name: String,
     /// Milliseconds since the Unix epoch.
-    due_at_ms: u64,
+    pub due_at_ms: u64,
     /// The receiving class.
-    class: String,
+    pub class: String,
     /// The receiving object; null for a function.
-    object: Option<String>,
-    method: String,
+    pub object: Option<String>,
+    pub method: String,
 }
 
 impl From<Timer> for TimerDocument {

@@ -6,10 +6,12 @@ networkPolicy:
   restrictMeshEgress: true
 hosts:
   storage: { className: fast }
-  args: [--logs=3]
+  args: [--replicas=5]
+  tuning: { logs: 3 }
   podSpec: { tolerations: [{ key: oprc, operator: Exists }] }
 gateways:
   tlsSecret: gateway-tls
   service: { type: LoadBalancer, annotations: { example.com/internal: "true" } }
   args: [--trusted-proxy=10.0.0.0/8]
+  tuning: { idle-timeout: 2m }
   podSpec: { nodeSelector: { kubernetes.io/arch: amd64 } }

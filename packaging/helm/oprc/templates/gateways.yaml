@@ -71,6 +71,9 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - { name: OPRC_MAX_CONNECTIONS, value: {{ .Values.gateways.maxConnections | default 1024 | int | quote }} }
             - { name: OPRC_MAX_STREAMS, value: {{ .Values.gateways.maxStreams | default 768 | int | quote }} }
+            {{- range $key, $value := .Values.gateways.tuning }}
+            - { name: OPRC_{{ $key | upper | replace "-" "_" }}, value: {{ toJson $value | trimAll "\"" | quote }} }
+            {{- end }}
           ports:
             - { name: http, containerPort: 8080 }
           lifecycle:

@@ -76,6 +76,9 @@ spec:
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             - name: TOKIO_WORKER_THREADS
               value: {{ .Values.hosts.threads | default 4 | quote }}
+            {{- range $key, $value := .Values.hosts.tuning }}
+            - { name: OPRC_{{ $key | upper | replace "-" "_" }}, value: {{ toJson $value | trimAll "\"" | quote }} }
+            {{- end }}
           ports:
             - { name: mesh, containerPort: 7447, protocol: {{ include "oprc.meshProtocol" . }} }
             - { name: health, containerPort: 8081 }

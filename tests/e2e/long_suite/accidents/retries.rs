@@ -139,6 +139,13 @@ fn kill_host_during_each_run(method: &str, code: &str) {
 
 /// Retries all dead letters that are safe to retry, and returns their number.
 async fn retry_all(server: &Server, class: &Class) -> Value {
-    let command = ["dead-letters", "retry", &class.name, "--output", "json"];
+    let command = [
+        "call",
+        "dead-letters",
+        "retry",
+        &class.name,
+        "--output",
+        "json",
+    ];
     server.cli(&command).await.json()["count"].take()
 }

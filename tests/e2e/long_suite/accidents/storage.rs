@@ -70,7 +70,7 @@ fn messages_that_each_send_two_more_stop_at_the_backlog_limit_and_can_be_purged(
             (object.invoke("spread", json!([])).await.status == 429).then_some(())
         })
         .await;
-        let listed = server.cli(&["calls", "inbox", &class.name]).await.ok();
+        let listed = server.cli(&["call", "inbox", &class.name]).await.ok();
         assert!(listed.contains("spread"), "{listed}");
         let mistyped = class.http.post("/api/v1/classes/Mistyped/inbox/purge");
         mistyped.send().await.problem(Code::NotFound);
@@ -78,7 +78,7 @@ fn messages_that_each_send_two_more_stop_at_the_backlog_limit_and_can_be_purged(
         set_read_only(server, class, "on").await;
         eventually("the backlog is purged", || async {
             server
-                .cli(&["calls", "inbox", &class.name, "--purge"])
+                .cli(&["call", "inbox", &class.name, "--purge"])
                 .await
                 .ok();
             (storage(class).await["backlog"] == 0).then_some(())
@@ -104,12 +104,12 @@ fn writes_without_end_stop_at_the_quota_and_the_class_can_delete() {
             .await
             .problem(Code::DiskFull);
         assert_eq!(problem["outcome"], "not-run");
-        let described = server.cli(&["describe", &class.name]).await.ok();
+        let described = server.cli(&["class", "describe", &class.name]).await.ok();
         assert!(described.contains("of 16 MiB: only reads"), "{described}");
 
         eventually("the waiting message is purged", || async {
             server
-                .cli(&["calls", "inbox", &class.name, "--purge"])
+                .cli(&["call", "inbox", &class.name, "--purge"])
                 .await
                 .ok();
             (storage(class).await["backlog"] == 0).then_some(())
@@ -132,7 +132,7 @@ fn keys_without_end_are_refused_and_stored_outcomes_stay() {
         with_key(100).await.problem(Code::Overloaded);
         let later = bump().header("prefer", "respond-async");
         later.send().await.problem(Code::Overloaded);
-        let described = server.cli(&["describe", &class.name]).await.ok();
+        let described = server.cli(&["class", "describe", &class.name]).await.ok();
         assert!(described.contains("outcomes 100 of 100"), "{described}");
         let again = with_key(0).await.expect(204);
         assert_eq!(again.header("idempotency-replayed"), Some("true"));

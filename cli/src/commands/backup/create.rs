@@ -1,0 +1,230 @@
+//! `oprc backup create`: copies the states of all logs, and the components.
+
+use std::collections::HashMap;
+use std::fmt::Debug;
+use std::path::PathBuf;
+use std::{io, mem};
+
+use bytes::Bytes;
+use clap::Args;
+use indicatif::HumanBytes;
+use oprc_gateway::documents::{BackupDocument, MarkDocument, MarkedLog};
+use oprc_types::clock::now_ms;
+use oprc_types::id::Digest;
+use tokio::task::JoinSet;
+
+use crate::arguments::past_time::PastTime;
+use crate::backup_store::{
+    BackupStore, BackupWriter, LogState, Manifest, Origin, Piece, TRANSFERS_MAX,
+};
+use crate::client::Client;
+use crate::failure::{Failure, Result};
+use crate::terminal::output;
+
+/// The header that says where the next piece begins. It is absent if the state or component ends before this piece.
+pub(super) const PIECE_END: &str = "oprc-piece-end";
+
+/// The only argument of a command about all backups.
+#[derive(Debug, Args)]
+pub(crate) struct InLocation {
+    /// Location of the backups: a directory, which is created if it does not exist, or a bucket as `s3://BUCKET/PREFIX`,
+    /// `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`
+    pub(super) location: PathBuf,
+}
+
+/// The state of a log that a host keeps, without pieces at first.
+struct LogCopy {
+    host: String,
+    state: LogState,
+    is_complete: bool,
+    /// The pieces of the backup before, by where they begin.
+    known: HashMap<String, Piece>,
+}
+
+pub(super) async fn run(client: &Client, args: InLocation) -> Result<()> {
+    let backup = BegunBackup::begin(client, &BackupStore::open(&args.location)?).await?;
+    backup.finish(client).await
+}
+
+/// A backup whose states the hosts keep, and that is not copied yet.
+pub(super) struct BegunBackup {
+    number: u64,
+    /// Without the pieces.
+    pub(super) manifest: Manifest,
+    logs: Vec<LogCopy>,
+    writer: BackupWriter,
+}
+
+impl BegunBackup {
+    /// Makes the hosts keep their states.
+    pub(super) async fn begin(client: &Client, dir: &BackupStore) -> Result<Self> {
+        let created_at_ms = now_ms();
+        let last = match dir.names().await?.pop() {
+            Some(last) => dir.manifest(&last).await.ok(),
+            None => None,
+        };
+        let before = last.into_iter().flat_map(|last| last.logs);
+        let mut known: HashMap<_, _> = before.map(|log| (log.log, log.pieces)).collect();
+        let writer = BackupWriter::begin(dir).await?;
+        let BackupDocument { backup, mark } = client.post(&["cluster", "backup"]).read().await?;
+        let logs = mark.logs.iter().map(|log| LogCopy {
+            host: log.host.clone(),
+            state: state_of(log),
+            is_complete: false,
+            known: by_begin(known.remove(&log.log).unwrap_or_default()),
+        });
+        Ok(Self {
+            number: backup,
+            logs: logs.collect(),
+            manifest: manifest_of(mark, created_at_ms),
+            writer,
+        })
+    }
+
+    /// Copies the states and components, and prints the name of the backup.
+    pub(super) async fn finish(mut self, client: &Client) -> Result<()> {
+        let mut manifest = self.manifest;
+        let of_components = self.writer.fork();
+        // At the same time, because neither can wait long: hosts give up states that no client reads, and delete unused components.
+        tokio::try_join!(
+            copy_states(client, &mut self.writer, self.number, &mut self.logs),
+            copy_components(client, of_components, &manifest.components)
+        )?;
+        manifest.logs = self.logs.into_iter().map(|log| log.state).collect();
+        let time = PastTime(manifest.created_at_ms);
+        let name = time.to_string().replace([':', '.'], "-");
+        self.writer.finish(&name, &manifest).await?;
+        let size = HumanBytes(manifest.bytes());
+        output::line(&format!("created backup {name} with {size}"))
+    }
+}
+
+/// Copies one piece of each log in turn, so that each host sees reads.
+async fn copy_states(
+    client: &Client,
+    writer: &mut BackupWriter,
+    backup: u64,
+    logs: &mut [LogCopy],
+) -> Result<()> {
+    while logs.iter().any(|log| !log.is_complete) {
+        for log in logs.iter_mut().filter(|log| !log.is_complete) {
+            copy_piece(client, writer, backup, log).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn copy_components(
+    client: &Client,
+    mut writer: BackupWriter,
+    digests: &[String],
+) -> Result<()> {
+    let mut missing = Vec::new();
+    for digest in digests {
+        if !writer.can_reuse(digest).await {
+            missing.push(digest.clone());
+        }
+    }
+    // In tasks, so that no download runs into its timeout while the store is slow.
+    let mut downloads = JoinSet::new();
+    loop {
+        while downloads.len() < TRANSFERS_MAX
+            && let Some(digest) = missing.pop()
+        {
+            let client = client.clone();
+            downloads.spawn(async move { download_component(&client, &digest).await });
+        }
+        let Some(component) = downloads.join_next().await else {
+            return writer.flush().await;
+        };
+        writer.put(component.map_err(io::Error::from)??).await?;
+    }
+}
+
+/// Copies the next piece of a log's state.
+async fn copy_piece(
+    client: &Client,
+    writer: &mut BackupWriter,
+    backup: u64,
+    log: &mut LogCopy,
+) -> Result<()> {
+    let after = log.state.pieces.last().map_or("", |last| &last.end);
+    let known = match log.known.get(after) {
+        Some(piece) if writer.can_reuse(&piece.digest).await => Some(piece),
+        _ => None,
+    };
+    let response = client
+        .get(&["cluster", "backup"])
+        .query("backup", [backup])
+        .query("host", [&log.host])
+        .query("log", [log.state.log])
+        .query("after", [after])
+        .query("known", known.map(|piece| &piece.digest))
+        .send()
+        .await?;
+    let piece = match (response.header(PIECE_END).map(str::to_owned), known) {
+        (None, _) => {
+            log.is_complete = true;
+            return Ok(());
+        }
+        (Some(_), Some(known)) if response.body.is_empty() => known.clone(),
+        (Some(end), _) => Piece {
+            digest: writer.put(response.body.clone()).await?,
+            end,
+            bytes: response.body.len() as u64,
+        },
+    };
+    log.state.pieces.push(piece);
+    Ok(())
+}
+
+pub(super) async fn download_component(client: &Client, digest: &str) -> Result<Bytes> {
+    let mut component = Vec::new();
+    let mut after = "0".to_owned();
+    loop {
+        let request = client.get(&["cluster", "backup"]).query("after", [&after]);
+        let response = request.query("component", [digest]).send().await?;
+        component.extend_from_slice(&response.body);
+        let Some(end) = response.header(PIECE_END).map(str::to_owned) else {
+            break;
+        };
+        after = end;
+    }
+    if Digest::of(&component).to_string() == digest {
+        return Ok(component.into());
+    }
+    Err(Failure::unexpected(format!(
+        "component {digest} has another content"
+    )))
+}
+
+fn by_begin(pieces: Vec<Piece>) -> HashMap<String, Piece> {
+    let mut begin = String::new();
+    pieces
+        .into_iter()
+        .map(|piece| (mem::replace(&mut begin, piece.end.clone()), piece))
+        .collect()
+}
+
+/// The manifest of a mark, without pieces.
+pub(super) fn manifest_of(mark: MarkDocument, created_at_ms: u64) -> Manifest {
+    Manifest {
+        cluster_version: mark.cluster_version,
+        created_at_ms,
+        origin: Origin {
+            cluster: mark.cluster,
+            time_ms: mark.time_ms,
+        },
+        logs: mark.logs.iter().map(state_of).collect(),
+        components: mark.components,
+    }
+}
+
+fn state_of(log: &MarkedLog) -> LogState {
+    LogState {
+        log: log.log,
+        term: log.term,
+        index: log.index,
+        pieces: Vec::new(),
+    }
+}

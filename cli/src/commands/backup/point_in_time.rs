@@ -1,0 +1,415 @@
+//! Turns a time into a backup: applies the archive to the backup before that time, and stores the result as a temporary backup.
+//! So the commands that read backups need not know about archives. Also lists, checks and prunes the archive.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fmt::Debug;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::Args;
+use futures::TryStreamExt as _;
+use indicatif::ProgressBar;
+use oprc_odgm::{OdgmConfig, OdgmError, ReplayedLogs, RestoredCluster};
+
+use crate::arguments::past_time::PastTime;
+use crate::backup_store::{
+    BackupStore, LogState, Manifest, Piece, ReplayPlan, SegmentName, TimeRange, Timeline,
+};
+use crate::failure::{Failure, Result, cannot_create};
+use crate::terminal::message;
+use crate::terminal::output::{self, counted};
+
+/// The arguments that choose a backup or a time.
+#[derive(Debug, Args)]
+pub(crate) struct BackupChoice {
+    /// Location of the backups, as for `oprc backup create`
+    pub(super) location: PathBuf,
+    /// Name of the backup, as `oprc backup ls` shows it [default: the newest]
+    #[arg(long, value_name = "NAME")]
+    pub(super) backup: Option<String>,
+    /// Restore the state of this time from the archive, such as 2026-12-01T14:05:00Z or '10m ago'
+    #[arg(long, value_name = "TIME")]
+    pub(super) at: Option<PastTime>,
+}
+
+/// A mark that is older at the requested time is restored only if no log has changed until the next mark.
+const MARK_AGE_MS_MAX: u64 = 60_000;
+
+/// `oprc backup prune-archive`.
+#[derive(Debug, Args)]
+pub(crate) struct PruneArchiveArgs {
+    /// Location of the backups and their archive
+    #[arg(value_name = "LOCATION")]
+    pub(crate) dir: PathBuf,
+    /// The earliest time that must remain, such as '7d ago'
+    #[arg(long, value_name = "TIME")]
+    pub(crate) before: PastTime,
+}
+
+/// The backup that a command reads.
+pub(crate) struct SelectedBackup {
+    pub(super) store: BackupStore,
+    /// For messages: "the backup NAME", or "the state of TIME".
+    pub(crate) title: String,
+    pub(super) manifest: Manifest,
+    _temporary: Option<tempfile::TempDir>,
+}
+
+impl SelectedBackup {
+    /// Without a time, selects the backup with this name, or the newest. With a time, makes a backup of the last mark up to it;
+    /// the name then restricts which backup is continued. Prints a note if no time is named and the archive has later changes.
+    ///
+    /// # Errors
+    /// The time cannot be restored; a file is missing or damaged.
+    pub(crate) async fn open(
+        location: &Path,
+        name: Option<String>,
+        time: Option<PastTime>,
+    ) -> Result<Self> {
+        let store = BackupStore::open(location)?;
+        let Some(time) = time else {
+            let selected = Self::stored(store, name.clone()).await?;
+            selected.note_later_changes(name.as_deref()).await;
+            return Ok(selected);
+        };
+        let timeline = timeline_from(&store, name.as_deref()).await?;
+        let Some(plan) = timeline.plan(time.0) else {
+            let ranges = restorable_times(&timeline);
+            return Err(Failure::Usage(format!(
+                "{} cannot restore {time}; {ranges}",
+                store.files
+            )));
+        };
+        check_mark_age(&store, &plan, time).await?;
+        let base = Self::stored(store, Some(plan.base.name.clone())).await?;
+        match plan.segments.last() {
+            None => Ok(base),
+            Some(last) => Box::pin(base.continued(&plan.segments, last)).await,
+        }
+    }
+
+    async fn stored(store: BackupStore, name: Option<String>) -> Result<Self> {
+        let (name, manifest) = store.select(name).await?;
+        Ok(Self {
+            store,
+            title: format!("the backup {name}"),
+            manifest,
+            _temporary: None,
+        })
+    }
+
+    /// Names the newest archived time if it is after this backup. An unreadable archive must not prevent a restore of the backup.
+    async fn note_later_changes(&self, name: Option<&str>) {
+        let newest = match timeline_from(&self.store, name).await {
+            Ok(timeline) => timeline.ranges().pop(),
+            Err(failure) => {
+                let reason = failure.with_sources();
+                return message::print(&format!("warning: the archive is not checked: {reason}"));
+            }
+        };
+        if let Some(newest) = newest
+            && newest.last_ms > self.manifest.origin.time_ms
+        {
+            let time = PastTime(newest.last_ms);
+            message::print(&format!(
+                "note: the archive continues after {}, up to {time}; to restore these changes too, add --at {time}",
+                self.title
+            ));
+        }
+    }
+
+    /// Applies segments, which end with `last`, to this backup.
+    async fn continued(&self, segments: &[&SegmentName], last: &SegmentName) -> Result<Self> {
+        let mut manifest = self.store.segment(last).await?.mark;
+        let temporary = tempfile::Builder::new()
+            .prefix("oprc-replay-")
+            .permissions(fs::Permissions::from_mode(0o700))
+            .tempdir()
+            .map_err(cannot_create("a temporary directory"))?;
+        let data_dir = temporary.path().join("data");
+        let replayed = self.replay(segments, &manifest, &data_dir).await?;
+        let store = BackupStore::open(&temporary.path().join("backup"))?;
+        for log in &mut manifest.logs {
+            replayed
+                .check_end(log.log, log.term, log.index)
+                .map_err(|error| self.failed(error))?;
+            let mut after = Bytes::new();
+            while let Some(piece) = replayed
+                .next_piece(log.log, &mut after)
+                .map_err(|error| self.failed(error))?
+            {
+                log.pieces.push(Piece {
+                    bytes: piece.len() as u64,
+                    digest: store.put(piece).await?,
+                    end: String::new(), // No later backup is compared with this one.
+                });
+            }
+        }
+        for digest in &manifest.components {
+            store
+                .put(self.store.archived_component(digest).await?)
+                .await?;
+        }
+        Ok(Self {
+            store,
+            title: format!("the state of {}", PastTime(last.to_ms)),
+            manifest,
+            _temporary: Some(temporary),
+        })
+    }
+
+    /// Restores the logs that still exist at `mark` into `data_dir`, and applies segments to them.
+    async fn replay(
+        &self,
+        segments: &[&SegmentName],
+        mark: &Manifest,
+        data_dir: &Path,
+    ) -> Result<ReplayedLogs> {
+        let failed = |error| self.failed(error);
+        let cluster = RestoredCluster::begin(OdgmConfig::new(data_dir), Duration::ZERO).await;
+        let mut cluster = cluster.map_err(failed)?;
+        let logs: Vec<u64> = mark.logs.iter().map(|log| log.log).collect();
+        let steps = self.manifest.pieces().count() + segments.len();
+        let progress = output::step_progress("replaying", steps as u64);
+        for log in self
+            .manifest
+            .logs
+            .iter()
+            .filter(|log| logs.contains(&log.log))
+        {
+            self.restore_log(log, &mut cluster, &progress, failed)
+                .await?;
+        }
+        let mut replayed = cluster.replay(&logs).map_err(failed)?;
+        for name in segments {
+            for digest in self.store.segment(name).await?.entries {
+                replayed
+                    .apply(self.store.entries(name, &digest).await?)
+                    .map_err(failed)?;
+            }
+            progress.inc(1);
+        }
+        progress.finish_and_clear();
+        Ok(replayed)
+    }
+
+    /// Gives a new cluster the state of one of this backup's logs. Each piece is a step of `progress`.
+    pub(super) async fn restore_log(
+        &self,
+        log: &LogState,
+        cluster: &mut RestoredCluster,
+        progress: &ProgressBar,
+        failed: impl Fn(OdgmError) -> Failure,
+    ) -> Result<()> {
+        let mut state = cluster.begin_log(log.log).await.map_err(&failed)?;
+        let mut pieces = self.store.read_all(log.digests());
+        while let Some(piece) = pieces.try_next().await? {
+            state.add(piece).await.map_err(&failed)?;
+            progress.inc(1);
+        }
+        state.finish(log.term, log.index).await.map_err(failed)
+    }
+
+    fn failed(&self, error: OdgmError) -> Failure {
+        Failure::operation(format!("applying the archive to {}", self.title), error)
+    }
+}
+
+/// The timeline of a store. With a name, only this backup is continued.
+async fn timeline_from(store: &BackupStore, name: Option<&str>) -> Result<Timeline> {
+    let mut timeline = store.timeline().await?;
+    timeline
+        .bases
+        .retain(|base| name.is_none_or(|name| name == base.name));
+    Ok(timeline)
+}
+
+/// Fails if the state of a plan may lack much of what happened before `time`, as when the archiver was not running.
+async fn check_mark_age(store: &BackupStore, plan: &ReplayPlan<'_>, time: PastTime) -> Result<()> {
+    let last = plan.segments.last();
+    let mark_ms = last.map_or(plan.base.origin.time_ms, |last| last.to_ms);
+    let Some(next) = plan.next.filter(|_| time.0 - mark_ms > MARK_AGE_MS_MAX) else {
+        return Ok(());
+    };
+    // Not the entries of the next segment: they may begin before a backup.
+    let mark = match last {
+        Some(last) => store.segment(last).await?.mark,
+        None => store.manifest(&plan.base.name).await?,
+    };
+    let indexes = |mark: Manifest| -> BTreeMap<u64, u64> {
+        mark.logs.iter().map(|log| (log.log, log.index)).collect()
+    };
+    if indexes(mark) == indexes(store.segment(next).await?.mark) {
+        return Ok(());
+    }
+    Err(Failure::Usage(format!(
+        "{} cannot restore {time}: the last state before it is more than a minute older, and changes followed; \
+         name the time of that state, {}, or of the next mark, {}",
+        store.files,
+        PastTime(mark_ms),
+        PastTime(next.to_ms)
+    )))
+}
+
+/// Says which times can be restored.
+pub(super) fn restorable_times(timeline: &Timeline) -> String {
+    let text = |&TimeRange { first_ms, last_ms }: &TimeRange| {
+        if first_ms == last_ms {
+            format!("  {}", PastTime(first_ms))
+        } else {
+            format!("  {} to {}", PastTime(first_ms), PastTime(last_ms))
+        }
+    };
+    if timeline.bases.is_empty() {
+        return "there is no backup that an archive can continue".to_owned();
+    }
+    let ranges: Vec<String> = timeline.ranges().iter().map(text).collect();
+    format!("these times can be restored:\n{}", ranges.join("\n"))
+}
+
+/// `oprc backup prune-archive`.
+pub(super) async fn prune_archive(args: &PruneArchiveArgs) -> Result<()> {
+    let store = BackupStore::open(&args.dir)?;
+    store.existing_names().await?;
+    let deleted = match store.timeline().await?.first_needed(args.before.0) {
+        Some(base) => {
+            // If this backup is damaged, only the older segments lead to the times after it.
+            store.verify(&base.name, &mut HashSet::new()).await?;
+            store.delete_segments(base.origin.time_ms).await?
+        }
+        None => 0,
+    };
+    let times = restorable_times(&store.timeline().await?);
+    let segments = counted(deleted as u64, "segment");
+    output::line(&format!("deleted {segments} of the archive; {times}"))
+}
+
+/// Checks all files of the archive, if there is one, and prints the result. Fails with the last damage.
+pub(super) async fn verify_archive(store: &BackupStore) -> Result<()> {
+    let segments = store.timeline().await?.segments;
+    let mut components = HashSet::new();
+    let mut damage = None;
+    for name in &segments {
+        if let Err(failure) = verify_segment(store, name, &mut components).await {
+            if matches!(failure, Failure::ObjectStore { .. }) {
+                return Err(failure);
+            }
+            output::line(&format!("archive at {}: {failure}", PastTime(name.to_ms)))?;
+            damage = Some(failure);
+        }
+    }
+    match damage {
+        Some(damage) => Err(damage),
+        None if segments.is_empty() => Ok(()),
+        None => output::line("archive: intact"),
+    }
+}
+
+/// `components` are those that were checked already.
+async fn verify_segment(
+    store: &BackupStore,
+    name: &SegmentName,
+    components: &mut HashSet<String>,
+) -> Result<()> {
+    let segment = store.segment(name).await?;
+    for digest in &segment.entries {
+        store.entries(name, digest).await?;
+    }
+    for digest in segment.mark.components {
+        if components.insert(digest.clone()) {
+            store.archived_component(&digest).await?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use oprc_types::id::Digest;
+
+    use super::*;
+    use crate::backup_store::{Origin, Segment};
+
+    const HOUR_MS: u64 = 3_600_000;
+
+    fn manifest(time_ms: u64, index: u64) -> Manifest {
+        let cluster = "a".to_owned();
+        Manifest {
+            cluster_version: oprc_types::catalog::CLUSTER_VERSION,
+            created_at_ms: time_ms,
+            origin: Origin { cluster, time_ms },
+            logs: vec![LogState {
+                log: 0,
+                term: 1,
+                index,
+                pieces: Vec::new(),
+            }],
+            components: Vec::new(),
+        }
+    }
+
+    /// A backup at the time 0, and a mark after each of three hours. The log does not change in the second hour.
+    async fn hourly_archive(dir: &Path) -> BackupStore {
+        let store = BackupStore::open(dir).unwrap();
+        store.add("first", &manifest(0, 5)).await.unwrap();
+        for (hour, index) in [(1, 6), (2, 6), (3, 7)] {
+            let to_ms = hour * HOUR_MS;
+            let name = SegmentName {
+                to_ms,
+                from_ms: to_ms - HOUR_MS,
+                cluster: "a".to_owned(),
+            };
+            let segment = Segment {
+                mark: manifest(to_ms, index),
+                entries: Vec::new(),
+            };
+            store.add_segment(&name, &segment).await.unwrap();
+        }
+        store
+    }
+
+    #[tokio::test]
+    async fn old_mark_is_refused_if_changes_followed() {
+        let temp = tempfile::tempdir().unwrap();
+        let store = hourly_archive(temp.path()).await;
+        let timeline = store.timeline().await.unwrap();
+        for time_ms in [
+            MARK_AGE_MS_MAX,
+            2 * HOUR_MS - 1,
+            2 * HOUR_MS + MARK_AGE_MS_MAX,
+            3 * HOUR_MS,
+        ] {
+            let plan = timeline.plan(time_ms).unwrap();
+            check_mark_age(&store, &plan, PastTime(time_ms))
+                .await
+                .unwrap();
+        }
+        for mark_ms in [0, 2 * HOUR_MS] {
+            let time = PastTime(mark_ms + MARK_AGE_MS_MAX + 1);
+            let opened = SelectedBackup::open(temp.path(), None, Some(time)).await;
+            let error = opened.err().unwrap().to_string();
+            let advice = format!("name the time of that state, {}", PastTime(mark_ms));
+            assert!(error.contains(&advice), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn segments_before_a_damaged_backup_are_not_pruned() {
+        let temp = tempfile::tempdir().unwrap();
+        let store = hourly_archive(temp.path()).await;
+        let mut damaged = manifest(3 * HOUR_MS, 7);
+        damaged.components.push(Digest::of(b"missing").to_string());
+        store.add("second", &damaged).await.unwrap();
+        let args = PruneArchiveArgs {
+            dir: temp.path().to_owned(),
+            before: PastTime(3 * HOUR_MS),
+        };
+        let pruned = prune_archive(&args).await;
+        assert!(matches!(pruned, Err(Failure::DamagedBackup(_))));
+        assert_eq!(store.timeline().await.unwrap().segments.len(), 3);
+    }
+}

@@ -1,0 +1,237 @@
+//! `oprc backup restore-objects` and `oprc backup rewind`: write objects of a backup into a running cluster, as a client would.
+
+use std::fmt::Debug;
+use std::path::PathBuf;
+
+use clap::Args;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use oprc_odgm::ObjectPart;
+use oprc_types::catalog::STATE_VERSION_FIELD;
+use oprc_types::id::ClassName;
+use reqwest::Method;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use super::point_in_time::{BackupChoice, SelectedBackup};
+use super::stored_objects::read_objects;
+use crate::arguments::address::{Address, class_path};
+use crate::arguments::past_time::PastTime;
+use crate::backup_store::bucket::store_error::failure;
+use crate::client::Client;
+use crate::commands::class::describe::read_class;
+use crate::commands::objects::set::exact_value;
+use crate::failure::{Failure, Result};
+use crate::terminal::output::counted;
+
+/// Objects that are written at the same time.
+const CONCURRENT_OBJECTS: usize = 16;
+
+/// `oprc backup restore-objects`.
+#[derive(Debug, Args)]
+pub(crate) struct RestoreObjectsArgs {
+    #[command(flatten)]
+    source: BackupChoice,
+    /// An object, or a class for all its objects
+    #[arg(value_name = "CLASS[/ID]")]
+    pub(crate) address: Address,
+
+    /// Replace objects that exist by those of the backup
+    #[arg(long)]
+    pub(crate) overwrite: bool,
+}
+
+/// `oprc backup rewind`.
+#[derive(Debug, Args)]
+pub(crate) struct RewindArgs {
+    /// An object, or a class for all its objects
+    #[arg(value_name = "CLASS[/ID]")]
+    address: Address,
+    /// The time, such as 2026-12-01T14:05:00Z or '10m ago'
+    #[arg(long, value_name = "TIME")]
+    to: PastTime,
+    /// Location of the backups and their archive
+    #[arg(long, value_name = "LOCATION")]
+    backups: PathBuf,
+}
+
+/// Writes objects of one class.
+struct ObjectWriter {
+    client: Client,
+    class: ClassName,
+    overwrite: bool,
+    /// The class has a state version above 1, so each write must say which one its values have.
+    needs_state_version: bool,
+
+    /// Of the object that was written last. Its next part may follow, so it is not counted yet.
+    last: Option<Progress>,
+    counts: Counts,
+}
+
+/// What has become of the parts of an object so far.
+#[derive(Clone)]
+enum Progress {
+    /// With the `ETag` after the last part.
+    Written(String),
+    /// It existed, and was not changed.
+    Existing,
+    /// The error was printed.
+    Failed,
+}
+
+/// What has become of the objects.
+#[derive(Debug, Default, Serialize)]
+struct Counts {
+    restored: u64,
+    /// They existed, and were not changed.
+    existing: u64,
+    failed: u64,
+}
+
+impl Counts {
+    fn add(&mut self, object: Option<&Progress>) {
+        match object {
+            Some(Progress::Written(_)) => self.restored += 1,
+            Some(Progress::Existing) => self.existing += 1,
+            Some(Progress::Failed) => self.failed += 1,
+            None => {}
+        }
+    }
+}
+
+pub(super) async fn run(client: &Client, args: RestoreObjectsArgs) -> Result<()> {
+    let source = args.source;
+    let selected = SelectedBackup::open(&source.location, source.backup, source.at).await?;
+    restore(client, &selected, &args.address, args.overwrite).await
+}
+
+pub(super) async fn rewind(client: &Client, args: RewindArgs) -> Result<()> {
+    let selected = SelectedBackup::open(&args.backups, None, Some(args.to)).await?;
+    restore(client, &selected, &args.address, true).await
+}
+
+async fn restore(
+    client: &Client,
+    from: &SelectedBackup,
+    address: &Address,
+    overwrite: bool,
+) -> Result<()> {
+    let class = read_class(client, &address.class).await;
+    let mut writer = ObjectWriter {
+        client: client.clone(),
+        class: address.class.clone(),
+        overwrite,
+        needs_state_version: class.is_ok_and(|class| class.state_version > Some(1)),
+        last: None,
+        counts: Counts::default(),
+    };
+    read_objects(from, address, async |parts| writer.write(&parts).await).await?;
+    let mut counts = writer.counts;
+    counts.add(writer.last.as_ref());
+    let objects = counted(counts.restored, "object");
+    client.print(&counts, &format!("restored {objects} from {}", from.title))?;
+    let existing = counts.existing;
+    let unchanged = Failure::Unsuccessful(
+        format!("{existing} objects exist already, and were not changed"),
+        "--overwrite replaces them by those of the backup",
+    );
+    match (counts.failed, existing) {
+        (0, 0) => return Ok(()),
+        (0, _) => return Err(unchanged),
+        (_, 0) => {}
+        _ => unchanged.print(client.prints_json),
+    }
+    Err(Failure::Unsuccessful(
+        format!("{} of the objects could not be restored", counts.failed),
+        "remove the causes of the errors above, then restore each of these objects with --overwrite",
+    ))
+}
+
+impl ObjectWriter {
+    /// Writes parts of objects, which follow those of the call before.
+    async fn write(&mut self, parts: &[ObjectPart]) -> Result<()> {
+        let objects: Vec<&[ObjectPart]> = parts.chunk_by(|_, next| !next.is_first).collect();
+        let writes: Vec<_> = objects
+            .iter()
+            .map(|parts| self.write_object(parts))
+            .collect();
+        let written: Vec<Option<Progress>> = stream::iter(writes)
+            .buffered(CONCURRENT_OBJECTS)
+            .try_collect()
+            .await?;
+        for (parts, progress) in objects.iter().zip(written) {
+            if parts.first().is_some_and(|part| part.is_first) {
+                self.counts.add(self.last.as_ref());
+            }
+            self.last = progress;
+        }
+        Ok(())
+    }
+
+    /// Writes consecutive parts of one object. Prints a failure that may concern only this object, and skips its other parts.
+    async fn write_object(&self, parts: &[ObjectPart]) -> Result<Option<Progress>> {
+        let mut progress = self.last.clone();
+        for part in parts {
+            let etag = match &progress {
+                _ if part.is_first => None,
+                Some(Progress::Written(etag)) => Some(etag.clone()),
+                _ => break,
+            };
+            progress = Some(match self.write_part(part, etag).await {
+                Ok(written) => written,
+                Err(failure) if concerns_all_objects(&failure) => return Err(failure),
+                Err(failure) => {
+                    let object = format!("{}/{}", self.class.as_str(), part.object.as_str());
+                    let operation = if part.is_first {
+                        format!("cannot restore {object}")
+                    } else {
+                        format!("{object} is restored only in part")
+                    };
+                    Failure::operation(operation, failure).print(self.client.prints_json);
+                    Progress::Failed
+                }
+            });
+        }
+        Ok(progress)
+    }
+
+    /// Writes one part. `etag` is that after the part before; `None` for the first part.
+    async fn write_part(&self, part: &ObjectPart, etag: Option<String>) -> Result<Progress> {
+        let path = class_path(&self.class, &["objects", part.object.as_str()]);
+        let request = |method| self.client.request(method, &path);
+        let request = match etag {
+            None => request(Method::PUT).header("if-none-match", (!self.overwrite).then_some("*")),
+            // No other client may have changed the object since its first part.
+            Some(_) => request(Method::PATCH).header("if-match", etag),
+        };
+        let mut fields: Map<String, Value> = part
+            .fields
+            .iter()
+            .map(|field| (field.key.clone(), exact_value(&field.value)))
+            .collect();
+        if self.needs_state_version {
+            let version = Value::from(part.state_version);
+            fields.insert(STATE_VERSION_FIELD.to_owned(), version);
+        }
+        let body = json!({ "fields": fields, "expires_at_ms": part.expires_at_ms });
+        match request.json(&body).send().await {
+            Ok(response) => match response.header("etag") {
+                Some(etag) => Ok(Progress::Written(etag.to_owned())),
+                None => Err(Failure::unexpected("a write has no ETag")),
+            },
+            Err(failure) if part.is_first && failure.code() == "version-mismatch" => {
+                Ok(Progress::Existing)
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+}
+
+/// Whether the writes of other objects would fail alike.
+fn concerns_all_objects(failure: &Failure) -> bool {
+    match failure {
+        Failure::Problem(_) => failure.concerns_class(),
+        // A server can close the connection while it receives a body that is too large.
+        Failure::Transport { .. } => false,
+        _ => true,
+    }
+}

@@ -1,0 +1,119 @@
+//! `oprc class`: the deployed classes, their versions and their configuration.
+
+mod config;
+pub(crate) mod describe;
+pub(crate) mod method_table;
+mod typed_client;
+mod upgrade;
+mod versions;
+
+use std::fmt::Debug;
+
+use clap::{Args, Subcommand, ValueEnum};
+use oprc_types::id::{ClassName, MethodName};
+use reqwest::Method;
+
+use self::config::{ConfigArgs, SecretArgs};
+use self::typed_client::ClientCodeArgs;
+use self::upgrade::ClassUpgradeArgs;
+use self::versions::RollbackArgs;
+use crate::arguments::address::{OfClass, class_path};
+use crate::client::Client;
+use crate::failure::Result;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClassCommand {
+    /// List the deployed classes
+    Ls,
+    /// Show a class with its limits and methods
+    Describe(OfClass),
+    /// List the versions of a class
+    Versions(OfClass),
+    /// Promote the canary of a class to all its objects
+    Promote(OfClass),
+    /// Restore an earlier version of a class, or end its canary
+    Rollback(RollbackArgs),
+    /// Set, list or remove values that the code of a class reads as its configuration
+    Config(ConfigArgs),
+    /// Set, list or remove secrets that the code of a class reads, such as API keys
+    Secret(SecretArgs),
+    /// Generate a typed client for the callers of a class
+    ///
+    /// Prints one source file, with a function for each exported method. Generate it again when the methods have changed.
+    Client(ClientCodeArgs),
+    /// Bring all objects of a class to its state version, and store the initial values of new fields
+    ///
+    /// Calls go on meanwhile, and each object is upgraded in a turn of its own. Afterwards queries find the new values. It is safe to
+    /// interrupt and to repeat: an object that is up to date is not written.
+    Upgrade(ClassUpgradeArgs),
+    /// Refuse writes of a class's objects and calls of methods that may write, or permit them again
+    ///
+    /// Reads, read-only methods, queries, events and backups go on. Messages, asynchronous calls and timers wait.
+    ReadOnly(ReadOnlyArgs),
+    /// Refuse the calls of a method or function, or permit them again
+    ///
+    /// Messages to it wait.
+    Quarantine(QuarantineArgs),
+}
+
+/// `oprc class read-only`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  oprc class read-only Order on")]
+pub(crate) struct ReadOnlyArgs {
+    /// The class
+    pub(crate) class: ClassName,
+    /// Whether the class is read-only
+    #[arg(value_name = "on|off")]
+    pub(crate) state: SuspensionState,
+}
+
+/// `oprc class quarantine`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  oprc class quarantine Order charge on")]
+pub(crate) struct QuarantineArgs {
+    /// The class
+    pub(crate) class: ClassName,
+    /// The method or function
+    pub(crate) method: MethodName,
+    /// Whether the method is quarantined
+    #[arg(value_name = "on|off")]
+    pub(crate) state: SuspensionState,
+}
+
+/// Whether something is suspended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum SuspensionState {
+    /// Refuse
+    On,
+    /// Permit again
+    Off,
+}
+
+pub(crate) async fn run(client: &Client, command: ClassCommand) -> Result<()> {
+    match command {
+        ClassCommand::Ls => versions::list_classes(client).await,
+        ClassCommand::Describe(of) => describe::run(client, &of.class).await,
+        ClassCommand::Versions(of) => versions::list(client, &of.class).await,
+        ClassCommand::Promote(of) => versions::promote(client, &of.class).await,
+        ClassCommand::Rollback(args) => versions::roll_back(client, args).await,
+        ClassCommand::Config(args) => config::config(client, args).await,
+        ClassCommand::Secret(args) => config::secret(client, args).await,
+        ClassCommand::Client(args) => typed_client::run(client, args).await,
+        ClassCommand::Upgrade(args) => upgrade::run(client, args).await,
+        ClassCommand::ReadOnly(args) => {
+            suspend(client, &class_path(&args.class, &["read-only"]), args.state).await
+        }
+        ClassCommand::Quarantine(args) => {
+            let path = class_path(&args.class, &["quarantine", args.method.as_str()]);
+            suspend(client, &path, args.state).await
+        }
+    }
+}
+
+async fn suspend(client: &Client, path: &[&str], state: SuspensionState) -> Result<()> {
+    let method = match state {
+        SuspensionState::On => Method::PUT,
+        SuspensionState::Off => Method::DELETE,
+    };
+    client.request(method, path).send().await.map(drop)
+}

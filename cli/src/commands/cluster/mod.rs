@@ -1,0 +1,104 @@
+//! `oprc cluster` and `oprc status`: the hosts and replicas of a cluster.
+
+mod audit;
+mod doctor;
+mod recover;
+pub(crate) mod status;
+mod verify;
+
+use std::fmt::Debug;
+
+use clap::{Args, Subcommand};
+use oprc_gateway::documents::{BegunSplitDocument, NodeStateDocument};
+
+use self::audit::AuditArgs;
+use self::doctor::DoctorArgs;
+use self::doctor::upgrade::UpgradeArgs;
+use self::recover::RecoverArgs;
+use self::verify::VerifyArgs;
+use crate::client::{Client, Remote};
+use crate::failure::Result;
+use crate::server::command::ServerSettings;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// Check a data directory, the settings of a server, this machine and a cluster, and say what to do
+    ///
+    /// Changes nothing. The exit code is 1 if there is an error, and 0 with warnings only.
+    Doctor(Remote<DoctorArgs>),
+    /// Verify that the replicas of each partition have the same state
+    ///
+    /// The hosts also do this by themselves. A replica that differs from the majority is rebuilt.
+    Verify(Remote<VerifyArgs>),
+    /// Continue a cluster with one host after most of its hosts were lost for good
+    Recover(RecoverArgs),
+    /// Show which operations have changed the cluster, and who requested them
+    ///
+    /// Calls and writes of objects are not recorded. With `--output json`, each line is one record.
+    Audit(Remote<AuditArgs>),
+    /// Move the partitions of a host to other hosts
+    Drain(Remote<OfHost>),
+    /// Let a drained host hold partitions again
+    Undrain(Remote<OfHost>),
+    /// Remove a host for good; it must be drained, or dead with all its data replicated elsewhere
+    Remove(Remote<OfHost>),
+    /// Split the log of a partition, so that another host can lead half of the partitions that share it
+    Split(Remote<OfPartition>),
+    /// Check whether the hosts of the cluster can be replaced by this version of oprc now, one after the other
+    ///
+    /// Changes nothing. The exit code is 1 if a problem must be solved first.
+    CheckUpgrade(Remote<UpgradeArgs>),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OfHost {
+    /// Id of the host, as `oprc status` shows it
+    host: String,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OfPartition {
+    /// A partition, such as `default/3`
+    partition: String,
+}
+
+pub(crate) async fn run(command: ClusterCommand, settings: &ServerSettings) -> Result<()> {
+    match command {
+        ClusterCommand::Doctor(command) => doctor::run(command, settings).await,
+        ClusterCommand::Verify(command) => command.run(verify::run).await,
+        ClusterCommand::Recover(args) => recover::run(args).await,
+        ClusterCommand::Audit(command) => command.run(audit::run).await,
+        ClusterCommand::Drain(command) => change_host(command, "drain").await,
+        ClusterCommand::Undrain(command) => change_host(command, "undrain").await,
+        ClusterCommand::Remove(command) => change_host(command, "remove").await,
+        ClusterCommand::Split(command) => command.run(split).await,
+        ClusterCommand::CheckUpgrade(command) => command.run(doctor::upgrade::run).await,
+    }
+}
+
+async fn change_host(command: Remote<OfHost>, action: &str) -> Result<()> {
+    let client = Client::new(&command.client)?;
+    let host = &command.args.host;
+    let request = client.post(&["cluster", "nodes", host, action]);
+    let node: NodeStateDocument = request.read().await?;
+    let result = match (node.state.as_str(), node.changed) {
+        ("draining", true) => {
+            "its partitions move to other hosts; `oprc status` shows how many it still holds"
+        }
+        ("draining", false) => "nothing has changed; it is draining already",
+        ("removed", true) => "removed from the cluster; its data directory cannot join again",
+        ("removed", false) => "nothing has changed; it has left the cluster before",
+        (_, true) => "it receives partitions again",
+        (_, false) => "nothing has changed; it is not draining",
+    };
+    client.print(&node, &format!("{host}: {result}"))
+}
+
+async fn split(client: &Client, of: OfPartition) -> Result<()> {
+    let text = |BegunSplitDocument { log, partitions }| {
+        let moved = format!("{} of its {partitions} partitions", partitions.div_ceil(2));
+        format!("log {log}: {moved} move to a new log; see `oprc status`")
+    };
+    let request = client.post(&["cluster", "split"]);
+    request.query("partition", [of.partition]).show(text).await
+}

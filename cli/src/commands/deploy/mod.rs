@@ -1,0 +1,420 @@
+//! `oprc deploy`: uploads a component as a class, or deploys all classes of a manifest.
+
+mod preview;
+mod progress;
+
+use std::fmt::Debug;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::Args;
+use oprc_gateway::documents::DeployResult;
+use oprc_types::canary::CANARY_PERCENT_MAX;
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::ClassName;
+use oprc_types::limits::{COMPONENT_BYTES_MAX, DEPLOY_MS_MAX, MANIFEST_BYTES_MAX};
+use oprc_types::manifest::Manifest;
+use reqwest::{Method, StatusCode};
+
+use super::class::method_table;
+use crate::arguments::address::class_path;
+use crate::arguments::input_file;
+use crate::client::{Client, Response, Upload};
+use crate::download::{self, DownloadArgs, Reference};
+use crate::failure::{Failure, Result};
+use crate::project::is_development_build;
+use crate::terminal::output;
+
+pub(crate) const DEFAULT_MANIFEST: &str = "oprc.toml";
+
+/// The server compiles the component before it responds: longer than that can take.
+pub(crate) const DEPLOY_TIMEOUT: Duration =
+    Duration::from_millis(DEPLOY_MS_MAX).saturating_add(Duration::from_mins(1));
+
+/// The time for the upload, which the server limits to ten minutes, and for the deployment.
+const UPLOAD_TIMEOUT: Duration = DEPLOY_TIMEOUT.saturating_add(Duration::from_mins(10));
+
+/// `oprc deploy`.
+#[derive(Debug, Default, Args)]
+#[command(
+    after_help = "Examples:\n  oprc deploy                                # reads oprc.toml in the current directory\n  \
+    oprc deploy counter.wasm --class Counter\n  oprc deploy oci://ghcr.io/acme/counter:1.2\n  \
+    oprc deploy --manifest counter/oprc.toml\n  \
+    oprc deploy --dry-run                      # shows what would change\n  \
+    oprc deploy --canary 10                    # for 10% of the objects, until oprc class promote or oprc class rollback"
+)]
+pub(crate) struct DeployArgs {
+    /// The component: a file, `https://HOST/PATH.wasm` or `oci://HOST/REPOSITORY:TAG` [default: the one that the
+    /// manifest names]
+    ///
+    /// With `@sha256:DIGEST` at the end, a remote component is deployed only if it has this digest.
+    #[arg(value_name = "FILE.wasm|URL")]
+    pub(crate) component: Option<PathBuf>,
+    /// Name of the class [default: all classes of the manifest, or the name of the file]
+    #[arg(long, value_name = "CLASS")]
+    pub(crate) class: Option<ClassName>,
+    /// The manifest [default: oprc.toml in the current directory, if it exists]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) manifest: Option<PathBuf>,
+    /// Deploy even if methods of the running version are missing or have other types, or stored values would be lost
+    ///
+    /// Also compiles a component again that the server refused before.
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// Deploy as a canary for this percentage of the class's objects, 1 to 99; repeat with another number to
+    /// change it
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=i64::from(CANARY_PERCENT_MAX)))]
+    pub(crate) canary: Option<u32>,
+    /// Check the deployment, show what it would change, and deploy nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) download: DownloadArgs,
+}
+
+/// What to deploy, from flags and manifest.
+#[derive(Debug)]
+struct Deployment {
+    class: ClassName,
+    component: ComponentSource,
+    manifest: Option<String>,
+}
+
+/// Where the component is.
+#[derive(Debug, PartialEq, Eq)]
+enum ComponentSource {
+    File(PathBuf),
+    Remote(Reference),
+}
+
+/// A deployment whose component has been read or downloaded.
+struct LoadedDeployment {
+    deployment: Deployment,
+    component: Bytes,
+    /// The path of the component, or its reference with the digest.
+    origin: String,
+}
+
+pub(crate) async fn run(client: &Client, args: DeployArgs) -> Result<()> {
+    let classes = load(&args).await?;
+    if !args.dry_run {
+        let is_slow = |class: &&LoadedDeployment| is_development_build(&class.component);
+        if let Some(LoadedDeployment { origin, .. }) = classes.iter().find(is_slow) {
+            return Err(Failure::Usage(format!(
+                "{origin} is a development build of `oprc dev`, whose calls are slow; run the build command of the project, and deploy again"
+            )));
+        }
+        // No class changes before all are checked. The deployment of the first one is its check.
+        for class in classes.iter().skip(1) {
+            class.submit(client, &args, true).await?;
+        }
+    }
+    publish(client, &classes, &args).await
+}
+
+/// Deploys or previews each class, and prints the results.
+async fn publish(client: &Client, classes: &[LoadedDeployment], args: &DeployArgs) -> Result<()> {
+    for (index, class) in classes.iter().enumerate() {
+        let response = class.submit(client, args, args.dry_run).await?;
+        if index > 0 {
+            client.report("")?;
+        }
+        if args.dry_run {
+            client.show(&response, preview::text)?;
+        } else {
+            class.print(client, &response)?;
+        }
+    }
+    Ok(())
+}
+
+/// For whom [`deploy_project`] works.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// Results are printed. Incompatible versions are deployed too, because methods come and go while a class is developed.
+    Development,
+    /// Nothing is printed on standard output.
+    Tests,
+}
+
+/// Deploys the classes of the project in `dir`, and returns their names. Unlike [`run`], it does not check all classes first,
+/// which would take further uploads.
+pub(crate) async fn deploy_project(
+    client: &Client,
+    dir: &Path,
+    purpose: Purpose,
+) -> Result<Vec<ClassName>> {
+    let args = DeployArgs {
+        manifest: Some(dir.join(DEFAULT_MANIFEST)),
+        force: purpose == Purpose::Development,
+        ..DeployArgs::default()
+    };
+    let classes = load(&args).await?;
+    if purpose == Purpose::Development {
+        publish(client, &classes, &args).await?;
+    } else {
+        for class in &classes {
+            class.submit(client, &args, false).await?;
+        }
+    }
+    Ok(classes.into_iter().map(|it| it.deployment.class).collect())
+}
+
+/// Reads the manifest and the components. Classes with the same source get the same bytes, even if a tag moves meanwhile.
+async fn load(args: &DeployArgs) -> Result<Vec<LoadedDeployment>> {
+    let mut classes: Vec<LoadedDeployment> = Vec::new();
+    for deployment in resolve_all(args)? {
+        let source = &deployment.component;
+        let earlier = classes
+            .iter()
+            .find(|class| class.deployment.component == *source);
+        let (component, origin) = match (earlier, source) {
+            (Some(earlier), _) => (earlier.component.clone(), earlier.origin.clone()),
+            (None, ComponentSource::File(path)) => {
+                let component = input_file::bounded_file(path, COMPONENT_BYTES_MAX)?;
+                (component, path.display().to_string())
+            }
+            (None, ComponentSource::Remote(reference)) => {
+                let download = Box::pin(download::download(reference, &args.download)).await?;
+                (download.component, download.pinned.to_string())
+            }
+        };
+        classes.push(LoadedDeployment {
+            deployment,
+            component,
+            origin,
+        });
+    }
+    Ok(classes)
+}
+
+/// Determines the deployment of each class in the manifest. Among several classes, `--class` selects one.
+fn resolve_all(args: &DeployArgs) -> Result<Vec<Deployment>> {
+    let default = Some(Path::new(DEFAULT_MANIFEST)).filter(|file| file.is_file());
+    let Some(path) = args.manifest.as_deref().or(default) else {
+        return Ok(vec![resolve(
+            args,
+            Path::new(""),
+            None,
+            Manifest::default(),
+        )?]);
+    };
+    let (text, mut classes) = read_manifest(path)?;
+    if let Some(class) = &args.class
+        && classes.len() > 1
+    {
+        let selected = Manifest::select(classes, class)
+            .map_err(|problem| Failure::Problem(Box::new(problem.on("deploy", class).into())))?;
+        classes = vec![selected];
+    }
+    let folder = path.parent().unwrap_or(Path::new(""));
+    let resolve_class = |class| resolve(args, folder, Some(text.clone()), class);
+    classes.into_iter().map(resolve_class).collect()
+}
+
+impl LoadedDeployment {
+    /// Uploads the component and waits until it is deployed or checked. Shows the progress of both.
+    async fn submit(&self, client: &Client, args: &DeployArgs, dry_run: bool) -> Result<Response> {
+        let class = &self.deployment.class;
+        let manifest = self.deployment.manifest.clone();
+        let bar = output::byte_progress(&format!("uploading {class}"));
+        let upload = Upload::new(self.component.clone(), manifest, bar.clone());
+        let response = client
+            .request(Method::PUT, &class_path(class, &[]))
+            .switch("force", args.force)
+            .switch("dry_run", dry_run)
+            .query("canary", args.canary)
+            .header("prefer", Some("respond-async"))
+            .timeout(UPLOAD_TIMEOUT)
+            .send_with(|request| upload.attach_to(request))
+            .await;
+        bar.finish_and_clear();
+        let response = response?;
+        // a dry run has no state
+        if response.status != StatusCode::ACCEPTED {
+            return Ok(response);
+        }
+        Box::pin(progress::follow(client, class, response)).await
+    }
+
+    fn print(&self, client: &Client, response: &Response) -> Result<()> {
+        let origin = &self.origin;
+        let result = match response.status {
+            StatusCode::OK => "unchanged:",
+            _ => "deployed",
+        };
+        client.show(response, |deployed: DeployResult| {
+            let DeployResult { class, version, .. } = &deployed;
+            let share = |share| format!(" as a canary for {share}% of its objects");
+            let canary = deployed.canary.map(share).unwrap_or_default();
+            let methods = method_table::of_deployment(&deployed);
+            format!("{result} {class} version {version}{canary} from {origin}\n\n{methods}")
+        })?;
+        if matches!(&self.deployment.component, ComponentSource::Remote(at) if !at.is_pinned()) {
+            client.note(&format!(
+                "hint: to deploy the same component again, name it with its digest: {origin}"
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Reads a manifest. Returns its text, which the server gets, and its classes.
+pub(crate) fn read_manifest(path: &Path) -> Result<(String, Vec<Manifest>)> {
+    let bytes = input_file::bounded_file(path, MANIFEST_BYTES_MAX)?;
+    let invalid = |problem: Problem| {
+        let problem = Problem {
+            subject: path.display().to_string(),
+            operation: "read".to_owned(),
+            ..problem
+        };
+        Failure::Problem(Box::new(problem.into()))
+    };
+    let text = std::str::from_utf8(&bytes).map_err(|error| {
+        invalid(Problem::new(
+            Code::Invalid,
+            format!("the manifest is not text: {error}"),
+        ))
+    })?;
+    let classes = Manifest::parse_all(text).map_err(invalid)?;
+    Ok((text.to_owned(), classes))
+}
+
+/// Determines the name of the class and the source of the component. Flags override the manifest, which is in `folder`.
+fn resolve(
+    args: &DeployArgs,
+    folder: &Path,
+    text: Option<String>,
+    manifest: Manifest,
+) -> Result<Deployment> {
+    let none =
+        "no component is given: use `oprc deploy FILE.wasm`, or set `component` in oprc.toml";
+    let component = match (&args.component, &manifest.component) {
+        (Some(given), _) => ComponentSource::parse(given, Path::new(""))?,
+        (None, Some(named)) => ComponentSource::parse(named, folder)?,
+        (None, None) => return Err(Failure::usage(none)),
+    };
+    let class = args.class.clone().or(manifest.name);
+    Ok(Deployment {
+        class: class.map_or_else(|| component.class_name(), Ok)?,
+        component,
+        manifest: text,
+    })
+}
+
+impl ComponentSource {
+    /// Parses a reference, or a path relative to `folder`.
+    fn parse(text: &Path, folder: &Path) -> Result<Self> {
+        match text.to_str().filter(|text| text.contains("://")) {
+            Some(text) => {
+                let reference = text.parse::<Reference>();
+                reference
+                    .map(Self::Remote)
+                    .map_err(|error| Failure::Usage(error.to_string()))
+            }
+            None => Ok(Self::File(folder.join(text))),
+        }
+    }
+
+    /// The name of the component as the name of a class.
+    fn class_name(&self) -> Result<ClassName> {
+        let name = match self {
+            Self::File(path) => path
+                .file_stem()
+                .and_then(|stem| stem.to_str())
+                .unwrap_or_default(),
+            Self::Remote(reference) => reference.name(),
+        };
+        ClassName::parse(name).map_err(|error| {
+            Failure::Usage(format!(
+                "the name of the component is not a class name: {error}; use --class"
+            ))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn resolved(
+        component: Option<&str>,
+        class: Option<&str>,
+        manifest: Option<&str>,
+    ) -> Result<Deployment> {
+        let class = class.map(|class| ClassName::parse(class).unwrap());
+        let args = DeployArgs {
+            component: component.map(Into::into),
+            class,
+            ..DeployArgs::default()
+        };
+        let parsed = Manifest::parse(manifest.unwrap_or_default()).unwrap();
+        resolve(
+            &args,
+            Path::new("guest"),
+            manifest.map(str::to_owned),
+            parsed,
+        )
+    }
+
+    #[test]
+    fn class_name_is_from_flag_manifest_or_file() {
+        let manifest = Some("[class]\nname = \"FromManifest\"\ncomponent = \"target/c.wasm\"");
+        let name =
+            |file, class, manifest| resolved(file, class, manifest).unwrap().class.to_string();
+        assert_eq!(
+            name(Some("a/counter.wasm"), Some("FromFlag"), manifest),
+            "FromFlag"
+        );
+        assert_eq!(name(Some("a/counter.wasm"), None, manifest), "FromManifest");
+        assert_eq!(name(Some("a/counter.wasm"), None, None), "counter");
+        assert_eq!(name(Some("a/counter.wasm"), None, Some("")), "counter");
+    }
+
+    #[test]
+    fn component_is_from_argument_or_manifest() {
+        let manifest = Some("[class]\nname = \"C\"\ncomponent = \"target/c.wasm\"");
+        let component = |file| resolved(file, None, manifest).unwrap().component;
+        let file = |path: &str| ComponentSource::File(path.into());
+        assert_eq!(component(Some("other.wasm")), file("other.wasm"));
+        assert_eq!(
+            component(None),
+            file("guest/target/c.wasm"),
+            "relative to the manifest"
+        );
+        assert!(matches!(
+            resolved(None, None, Some("[class]\nname = \"C\"")),
+            Err(Failure::Usage(_))
+        ));
+    }
+
+    #[test]
+    fn argument_and_manifest_can_name_a_remote_component() {
+        let reference = "oci://ghcr.io/acme/counter:1.2";
+        let manifest = format!("[class]\ncomponent = \"{reference}\"");
+        for deployment in [
+            resolved(Some(reference), None, None),
+            resolved(None, None, Some(&manifest)),
+        ] {
+            let deployment = deployment.unwrap();
+            assert_eq!(
+                deployment.component,
+                ComponentSource::Remote(reference.parse().unwrap())
+            );
+            assert_eq!(deployment.class.as_str(), "counter");
+        }
+        assert!(matches!(
+            resolved(Some("ftp://h/c.wasm"), None, None),
+            Err(Failure::Usage(_))
+        ));
+    }
+
+    #[test]
+    fn file_name_that_is_no_class_name_needs_the_flag() {
+        assert!(
+            matches!(resolved(Some("1.wasm"), None, None), Err(Failure::Usage(why)) if why.contains("--class"))
+        );
+    }
+}

@@ -1,0 +1,125 @@
+//! Follows a deployment that the server has accepted until it ends, and shows its state.
+
+use std::io;
+use std::time::Duration;
+
+use oprc_gateway::documents::DeploymentDocument;
+use oprc_types::id::ClassName;
+use reqwest::StatusCode;
+use tokio::time::sleep;
+
+use crate::arguments::address::class_path;
+use crate::client::{Client, Response, parse_json, retried};
+use crate::failure::{Failure, Result};
+use crate::problem::Problem;
+use crate::terminal::output;
+
+/// The pause between two readings is 2 % of the deployment's time so far, within these bounds.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+/// How long the command repeats requests that fail, for example while a gateway restarts.
+const RETRY_TIME: Duration = Duration::from_secs(30);
+/// Without a terminal, the command prints a line for each new state, and repeats it after this time.
+const LINE_INTERVAL_MS: u64 = 30_000;
+
+/// Decides which states get a line of their own.
+#[derive(Default)]
+struct PlainLines {
+    state: String,
+    elapsed_ms: u64,
+}
+
+/// Waits for the end of the deployment that `response` describes. Returns the response that a request without
+/// `Prefer: respond-async` would have got.
+///
+/// # Errors
+/// The problem of the deployment, or its state cannot be read for [`RETRY_TIME`].
+pub(super) async fn follow(
+    client: &Client,
+    class: &ClassName,
+    mut response: Response,
+) -> Result<Response> {
+    // It is cleared when it is dropped.
+    let status_line = output::status_line();
+    let mut lines = PlainLines::default();
+    loop {
+        let deployment: DeploymentDocument = parse_json(&response.body)?;
+        if let Some(problem) = &deployment.problem {
+            let absent = || Failure::unexpected("the deployment failed without a problem document");
+            let problem = Problem::parse(problem.get().as_bytes()).ok_or_else(absent)?;
+            return Err(Failure::Problem(Box::new(problem)));
+        }
+        if let Some(result) = &deployment.result {
+            response.body = serde_json::to_vec(result).map_err(io::Error::from)?.into();
+            response.status = match deployment.unchanged {
+                Some(true) => StatusCode::OK,
+                _ => StatusCode::CREATED,
+            };
+            return Ok(response);
+        }
+        let text = text(&deployment, class);
+        if status_line.is_hidden() && lines.is_due(&deployment) {
+            client.note(&text);
+        }
+        status_line.set_message(text);
+        let elapsed = Duration::from_millis(deployment.elapsed_ms.unwrap_or(0));
+        sleep((elapsed / 50).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        let request = client.get(&class_path(class, &["deployments", &deployment.id]));
+        response = retried(RETRY_TIME, Failure::is_transient, || request.send()).await?;
+    }
+}
+
+fn text(deployment: &DeploymentDocument, class: &ClassName) -> String {
+    let state = match deployment.state.as_str() {
+        "waiting" => "waiting for the compiler",
+        state => state,
+    };
+    let seconds = deployment.elapsed_ms.unwrap_or(0) / 1_000;
+    format!("deploying {class}: {state} ({seconds} s)")
+}
+
+impl PlainLines {
+    fn is_due(&mut self, deployment: &DeploymentDocument) -> bool {
+        let elapsed_ms = deployment.elapsed_ms.unwrap_or(0);
+        let is_due = deployment.state != self.state
+            || elapsed_ms.saturating_sub(self.elapsed_ms) >= LINE_INTERVAL_MS;
+        if is_due {
+            self.state.clone_from(&deployment.state);
+            self.elapsed_ms = elapsed_ms;
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn line_is_printed_for_a_new_state_and_after_a_long_time() {
+        let class = ClassName::parse("Cart").unwrap();
+        let mut lines = PlainLines::default();
+        let states = [
+            ("waiting", 1_000),
+            ("compiling", 2_000),
+            ("compiling", 1_999 + LINE_INTERVAL_MS),
+            ("compiling", 2_000 + LINE_INTERVAL_MS),
+            ("distributing", 33_000),
+        ];
+        let deployments = states.map(|(state, ms)| {
+            let document = format!(r#"{{"id": "1", "state": "{state}", "elapsed_ms": {ms}}}"#);
+            serde_json::from_str::<DeploymentDocument>(&document).unwrap()
+        });
+        let due = deployments.iter().filter(|state| lines.is_due(state));
+        assert_eq!(
+            due.map(|state| text(state, &class)).collect::<Vec<_>>(),
+            [
+                "deploying Cart: waiting for the compiler (1 s)",
+                "deploying Cart: compiling (2 s)",
+                "deploying Cart: compiling (32 s)",
+                "deploying Cart: distributing (33 s)",
+            ]
+        );
+    }
+}

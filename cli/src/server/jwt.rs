@@ -1,0 +1,156 @@
+//! Flags about JWTs that a gateway accepts in addition to API keys.
+
+use std::fmt::Debug;
+
+use clap::Args;
+use oprc_gateway::{JwtConfig, KeySource};
+use oprc_types::rate_limits::RateLimits;
+
+use crate::failure::{Failure, Result};
+
+const SUBJECT_CLAIM: &str = "sub";
+/// RFC 8693, 4.2.
+const SCOPES_CLAIM: &str = "scope";
+
+/// Which JWTs a gateway accepts.
+#[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = "JWT")]
+#[allow(clippy::struct_field_names, reason = "named after the flags")]
+pub(crate) struct JwtArgs {
+    /// JSON Web Key Set of the issuer: a file or an https URL; enables JWTs
+    ///
+    /// A file is checked for changes every second.
+    #[arg(long, value_name = "FILE|URL")]
+    pub(crate) jwt_jwks: Option<KeySource>,
+    /// Required value of the claim `iss`
+    #[arg(long, value_name = "ISSUER")]
+    pub(crate) jwt_issuer: Option<String>,
+    /// Required value of the claim `aud`; rejects JWTs that the issuer made for other services
+    #[arg(long, value_name = "AUDIENCE")]
+    pub(crate) jwt_audience: Option<String>,
+    /// Claim with the scopes, as an array or a text with spaces [default: scope]
+    ///
+    /// Dots select a nested claim, such as `realm_access.roles`.
+    #[arg(long, value_name = "CLAIM")]
+    pub(crate) jwt_scopes_claim: Option<String>,
+    /// Prefix of the scopes for this service, such as `oprc:` in oprc:read:Counter; other scopes are ignored
+    #[arg(long, value_name = "PREFIX")]
+    pub(crate) jwt_scope_prefix: Option<String>,
+    /// Claim with the name of the caller [default: sub]
+    #[arg(long, value_name = "CLAIM")]
+    pub(crate) jwt_subject_claim: Option<String>,
+}
+
+impl JwtArgs {
+    /// The gateway's settings, or `None` if it accepts no JWTs. Checked here because the parser of flags does
+    /// not see values from the settings file.
+    ///
+    /// # Errors
+    /// A flag is given without the ones that it needs.
+    pub(crate) fn config(&self, rate_limits: RateLimits) -> Result<Option<JwtConfig>> {
+        let Some(keys) = self.jwt_jwks.clone() else {
+            return match self.first_flag() {
+                None => Ok(None),
+                Some(flag) => Err(Failure::Usage(format!("{flag} needs --jwt-jwks"))),
+            };
+        };
+
+        let required = |value: Option<&str>, flag: &str, why: &str| match value {
+            None | Some("") => Err(Failure::Usage(format!("--jwt-jwks needs {flag}: {why}"))),
+            Some(value) => Ok(value.to_owned()),
+        };
+        let or_default = |value: Option<&str>, default: &str| value.unwrap_or(default).to_owned();
+        let issuer = "only JWTs whose claim iss has exactly this value are accepted";
+        let audience = "without it, this server would accept a JWT that the issuer made for another service, and that \
+                        service could use it here";
+        Ok(Some(JwtConfig {
+            keys,
+            issuer: required(self.jwt_issuer.as_deref(), "--jwt-issuer", issuer)?,
+            audience: required(self.jwt_audience.as_deref(), "--jwt-audience", audience)?,
+            subject_claim: or_default(self.jwt_subject_claim.as_deref(), SUBJECT_CLAIM),
+            scopes_claim: or_default(self.jwt_scopes_claim.as_deref(), SCOPES_CLAIM),
+            scope_prefix: or_default(self.jwt_scope_prefix.as_deref(), ""),
+            rate_limits,
+        }))
+    }
+
+    /// The name of the first flag that is set.
+    pub(crate) fn first_flag(&self) -> Option<&'static str> {
+        let flags = [
+            (self.jwt_jwks.is_some(), "--jwt-jwks"),
+            (self.jwt_issuer.is_some(), "--jwt-issuer"),
+            (self.jwt_audience.is_some(), "--jwt-audience"),
+            (self.jwt_scopes_claim.is_some(), "--jwt-scopes-claim"),
+            (self.jwt_scope_prefix.is_some(), "--jwt-scope-prefix"),
+            (self.jwt_subject_claim.is_some(), "--jwt-subject-claim"),
+        ];
+        flags
+            .into_iter()
+            .find_map(|(is_set, flag)| is_set.then_some(flag))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn claims_have_defaults_and_issuer_and_audience_are_required() {
+        assert!(
+            JwtArgs::default()
+                .config(RateLimits::default())
+                .unwrap()
+                .is_none()
+        );
+        let args = JwtArgs {
+            jwt_jwks: Some("keys.json".parse().unwrap()),
+            jwt_issuer: Some("https://issuer.example".into()),
+            jwt_audience: Some("oprc".into()),
+            ..JwtArgs::default()
+        };
+        let config = args.config(RateLimits::default()).unwrap().unwrap();
+        assert_eq!(
+            (config.subject_claim.as_str(), config.scopes_claim.as_str()),
+            ("sub", "scope")
+        );
+        assert_eq!(
+            (config.scope_prefix.as_str(), config.audience.as_str()),
+            ("", "oprc")
+        );
+        let error = |args: JwtArgs| args.config(RateLimits::default()).unwrap_err().to_string();
+        assert!(
+            error(JwtArgs {
+                jwt_issuer: None,
+                ..args.clone()
+            })
+            .contains("--jwt-issuer")
+        );
+        assert!(
+            error(JwtArgs {
+                jwt_audience: None,
+                ..args.clone()
+            })
+            .contains("another service")
+        );
+        assert!(
+            error(JwtArgs {
+                jwt_audience: Some(String::new()),
+                ..args.clone()
+            })
+            .contains("--jwt-audience")
+        );
+        assert!(
+            error(JwtArgs {
+                jwt_jwks: None,
+                ..args
+            })
+            .contains("--jwt-jwks")
+        );
+        let prefix_alone = JwtArgs {
+            jwt_scope_prefix: Some("oprc:".into()),
+            ..JwtArgs::default()
+        };
+        assert!(error(prefix_alone).contains("--jwt-scope-prefix"));
+    }
+}

@@ -1,0 +1,46 @@
+//! The JSON documents of the REST API. The command line reads responses into these types, so that it cannot disagree with the
+//! gateway about a member. Each type is defined beside the handler that fills it.
+
+pub use crate::admin::api_keys::{CreateKeyRequest, KeyDocument, LimitsDocument, TokenDocument};
+pub use crate::admin::audit_log::AuditRecordDocument;
+pub use crate::admin::backlog::calls::{CallSenderDocument, ListedCallDocument, PurgedCount};
+pub use crate::admin::backlog::dead_letters::{
+    DeadLetterCount, DeadLetterDocument, DeadLetterProblemDocument, PayloadDocument, SenderDocument,
+};
+pub use crate::admin::backlog::job_documents::{
+    JobDocument, SignalDocument, StepDocument, TimelineDocument,
+};
+pub use crate::admin::backlog::object_locks::{
+    ObjectLockDocument, ObjectLockProblemDocument, WaitingCallerDocument,
+};
+pub use crate::admin::backlog::turn_effects::{TurnEffectDocument, TurnEffectsDocument};
+pub use crate::admin::classes::config::{SecretDocument, ValueDocument};
+pub use crate::admin::classes::documents::{
+    CanaryDocument, ClassDocument, ClassSummary, McpDocument, MethodDocument, ParamDocument,
+    ReachDocument, ScheduleDocument, SuspensionDocument,
+};
+pub use crate::admin::classes::indexes::{IndexDocument, IndexState};
+pub use crate::admin::classes::statistics::{
+    CallSummary, IntervalDocument, MethodStatisticsDocument, StatisticsDocument, StorageDocument,
+};
+pub use crate::admin::cluster::backup::{BackupDocument, MarkDocument, MarkedLog};
+pub use crate::admin::cluster::hosts::NodeStateDocument;
+pub use crate::admin::cluster::resize::BegunSplitDocument;
+pub use crate::admin::cluster::status::{
+    ClusterDocument, GridDocument, GroupDocument, HostState, LogDocument, NodeCounters,
+    NodeDocument, PartitionDocument, ReplicaDocument,
+};
+pub use crate::admin::cluster::verify::{
+    BegunVerification, BegunVerificationsDocument, VerificationDocument,
+};
+pub use crate::admin::deploy::preview::{DeploymentPreview, SettingChange};
+pub use crate::admin::deploy::result::DeployResult;
+pub use crate::admin::deploy::status::DeploymentDocument;
+pub use crate::http::page::Listing;
+pub use crate::logs::line::LogLineDocument;
+pub use crate::logs::recent::LogLineList;
+pub use crate::rest::calls::asynchronous::{InvocationDocument, ResultDocument};
+pub use crate::rest::objects::count::ObjectCount;
+pub use crate::rest::objects::json::ObjectDocument;
+pub use crate::rest::objects::listing::ObjectSummary;
+pub use crate::rest::objects::timers::TimerDocument;

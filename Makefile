@@ -14,13 +14,13 @@ help:
 	@echo 'make simulate       run 10,000 simulated clusters with random faults'
 	@echo 'make soak           test clusters for 5 minutes with random faults, and for 5 with a mixed load (OPRC_SOAK_SECONDS=3600)'
 	@echo 'make build          build target/oprc'
-	@echo 'make dist           build a release in target/dist: optimised binary, SBOM, content of the container image'
+	@echo 'make dist           build a release in target/dist: archive, npm packages, wheels, crate, content of the container image'
 	@echo 'make guests         build the guest examples into target/guests/'
 	@echo 'make bench          measure a new server against a bare HTTP handler'
 	@echo 'make bench-compare  compare it with etcd, workerd, Restate and PostgreSQL, if they are installed'
-	@echo 'make lint           check formatting, and run clippy'
+	@echo 'make lint           check formatting and the release workflow, and run clippy'
 	@echo 'make fmt            format the code'
-	@echo 'make docs           generate docs/reference/cli.md'
+	@echo 'make docs           build the documentation site in target/site'
 	@echo 'make deny           check licences, sources and known vulnerabilities of dependencies'
 	@echo 'make openapi-check  validate the OpenAPI documents, and send the requests that they describe'
 	@echo 'make proto-check    lint the gRPC interface, and check that older clients still work'
@@ -76,8 +76,8 @@ bench bench-compare: setup guests
 	@scripts/build --config scripts/optimised.toml --bin bare-handler
 	@tests/bench/compare $(ARGS)
 
-docs: build
-	target/oprc reference > docs/reference/cli.md
+docs:
+	@scripts/docs
 
 deny: setup
 	@scripts/deny

@@ -1,6 +1,6 @@
 //! Arguments that name something: `CLASS`, `CLASS/ID` and `FIELD=VALUE`.
 
-use std::fmt::{self, Debug};
+use std::fmt;
 use std::str::FromStr;
 
 use clap::Args;

@@ -1,6 +1,6 @@
 //! The consistency levels of reads.
 
-use std::fmt::{self, Debug};
+use std::fmt;
 
 use clap::ValueEnum;
 use oprc_types::wire;

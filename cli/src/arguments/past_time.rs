@@ -1,6 +1,6 @@
 //! A time on the command line: `2026-12-01T14:05:00Z`, or `10m ago`.
 
-use std::fmt::{self, Debug};
+use std::fmt;
 use std::str::FromStr;
 use std::time::{Duration, UNIX_EPOCH};
 

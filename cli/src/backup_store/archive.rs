@@ -8,7 +8,6 @@
 //!
 //! `FROM` and `TO` are times. So the names alone tell which times can be restored, and which files no backup needs.
 
-use std::fmt::Debug;
 use std::io;
 
 use bytes::Bytes;

@@ -1,7 +1,5 @@
 //! The manifest of a backup: the pieces and components that belong to it.
 
-use std::fmt::Debug;
-
 use oprc_types::catalog::CLUSTER_VERSION;
 use serde::{Deserialize, Serialize};
 

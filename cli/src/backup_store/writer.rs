@@ -4,7 +4,6 @@ use std::collections::HashSet;
 use std::io;
 
 use bytes::Bytes;
-use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::id::Digest;
 use tokio::task::JoinSet;
 

@@ -1,6 +1,6 @@
 //! Flags of every client command: the server, the credentials and the output format.
 
-use std::fmt::{self, Debug};
+use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 

@@ -1,6 +1,5 @@
 //! Sends a request to one of the servers of a cluster, and turns an unsuccessful response into a failure.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;

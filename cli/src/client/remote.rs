@@ -1,7 +1,5 @@
 //! Adds the flags that name a server to the arguments of a command, and runs the command with a client of that server.
 
-use std::fmt::Debug;
-
 use clap::{Args, Subcommand};
 
 use super::class_suggestion::with_suggestion;

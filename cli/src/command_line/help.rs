@@ -1,6 +1,5 @@
 //! What helps a user to find a command: headings in the help, tips in errors, completions and manual pages.
 
-use std::fmt::Debug;
 use std::path::PathBuf;
 
 use clap::error::{ContextKind, ContextValue};

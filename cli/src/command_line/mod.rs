@@ -7,12 +7,11 @@ mod help;
 #[cfg(test)]
 mod reference_tests;
 
-use std::fmt::Debug;
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use comfy_table::Table;
+use toml::Table;
 use tracing_appender::non_blocking::WorkerGuard;
 
 use self::help::ManArgs;
@@ -22,7 +21,6 @@ use crate::commands::call::{self, CallCommand};
 use crate::commands::class::{self, ClassCommand};
 use crate::commands::cluster::{self, ClusterCommand, status};
 use crate::commands::deploy::{self, DeployArgs};
-use crate::commands::dev::prompt_line::Call;
 use crate::commands::dev::{self, DevArgs};
 use crate::commands::key::{self, KeyCommand};
 use crate::commands::new::{self, NewArgs};

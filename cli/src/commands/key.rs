@@ -1,6 +1,5 @@
 //! `oprc key`: manages API keys.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use clap::builder::RangedU64ValueParser;
@@ -8,16 +7,14 @@ use clap::{Args, Subcommand};
 use oprc_gateway::documents::{
     CreateKeyRequest, KeyDocument, LimitsDocument, Listing, TokenDocument,
 };
-use oprc_types::access::{Scopes, Token};
+use oprc_types::access::{Scope, Scopes, Token};
 use oprc_types::id::KeyName;
 use oprc_types::limits::{BURST, CALLS_PER_S, CONCURRENCY, LimitSetting, PAYLOAD_KIB};
 use reqwest::Method;
 use serde_json::json;
 
 use crate::arguments::duration;
-use crate::backup_store::bucket::store_error::failure;
 use crate::client::{Client, ClientArgs, Remote, class_names};
-use crate::client_code::names::Scope;
 use crate::failure::{Failure, Result, during};
 use crate::terminal::relative_time::{age, expiry};
 use crate::terminal::{message, output};

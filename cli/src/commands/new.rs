@@ -1,6 +1,5 @@
 //! `oprc new`: creates a guest project in a new directory.
 
-use std::fmt::Debug;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;

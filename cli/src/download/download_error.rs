@@ -1,6 +1,5 @@
 //! Why a download failed.
 
-use std::fmt::Debug;
 use std::io;
 
 use oprc_types::id::Digest;

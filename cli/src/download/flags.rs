@@ -1,10 +1,8 @@
 //! Flags of commands that download a component.
 
-use std::fmt::Debug;
-
 use clap::Args;
 
-use super::client::Secret;
+use crate::arguments::secret::Secret;
 
 /// Flags of commands that download a component.
 #[derive(Debug, Clone, Default, Args)]

@@ -3,7 +3,6 @@
 //! They are read again and again, which works on every file system, also on those that containers share with their host.
 
 use std::collections::{BTreeMap, HashSet};
-use std::fmt::Debug;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;

@@ -321,7 +321,12 @@ mod tests {
             ".venv",
             ".pytest_cache",
         ];
-        let other_in_sdk = ["oprc-sdk/test", "oprc-sdk/README.md", "oprc-sdk/Cargo.lock"];
+        let other_in_sdk = [
+            "oprc-sdk/test",
+            "oprc-sdk/README.md",
+            "oprc-sdk/LICENSE",
+            "oprc-sdk/Cargo.lock",
+        ];
         for (name, template) in TEMPLATES {
             let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
                 .join("templates")

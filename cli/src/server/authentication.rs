@@ -1,6 +1,5 @@
 //! Authentication of the gateway that this process runs, from its flags.
 
-use std::fmt::Debug;
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write as _};
 use std::net::SocketAddr;

@@ -1,14 +1,10 @@
 //! The four server commands, and their settings for the commands that start or check a server.
 
 use std::ffi::OsString;
-use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{FromArgMatches as _, Subcommand};
-use oprc_gateway::Gateway;
-use oprc_host::Host;
-use oprc_mesh::Router;
 
 use super::flags::{GatewayArgs, HostArgs, RouterArgs, UpArgs, server_flag};
 use super::{roles, up};

@@ -1,8 +1,6 @@
 //! Divides the files that this process can open: without files for the databases a host cannot store anything, so
 //! connections of clients get the rest.
 
-use std::fmt::Debug;
-
 use oprc_gateway::GatewayConfig;
 use oprc_odgm::OdgmConfig;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

@@ -2,7 +2,6 @@
 //!
 //! The first paragraph of a flag's comment is its help text in `-h` and in the reference; `--help` adds the others.
 
-use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 

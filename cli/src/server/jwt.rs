@@ -1,7 +1,5 @@
 //! Flags about JWTs that a gateway accepts in addition to API keys.
 
-use std::fmt::Debug;
-
 use clap::Args;
 use oprc_gateway::{JwtConfig, KeySource};
 use oprc_types::rate_limits::RateLimits;

@@ -1,6 +1,5 @@
 //! The mesh configuration of a process, from its flags.
 
-use std::fmt::Debug;
 use std::path::PathBuf;
 
 use clap::Args;

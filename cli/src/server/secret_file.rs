@@ -18,9 +18,9 @@ const BYTES_MAX: u64 = 4_096;
 /// The file cannot be read, or other users can access it.
 pub(super) fn read(file: &Path) -> Result<String> {
     let failed = cannot_read(file.display());
-    let opened = File::open(file).map_err(failed)?;
+    let opened = File::open(file).map_err(&failed)?;
     // the mode of the open file, because the path can be replaced in the meantime
-    let metadata = opened.metadata().map_err(failed)?;
+    let metadata = opened.metadata().map_err(&failed)?;
     let mode = metadata.mode();
     if mode & forbidden_mode(metadata.uid(), geteuid().as_raw()) != 0 {
         return Err(Failure::Usage(format!(
@@ -33,7 +33,7 @@ pub(super) fn read(file: &Path) -> Result<String> {
     opened
         .take(BYTES_MAX)
         .read_to_string(&mut text)
-        .map_err(failed)?;
+        .map_err(&failed)?;
     Ok(text.trim().to_owned())
 }
 

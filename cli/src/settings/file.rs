@@ -17,7 +17,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
 
-use clap::{Arg, ArgAction, Command, CommandFactory as _, FromArgMatches as _};
+use clap::{Arg, ArgAction, Command};
 use toml::{Table, Value};
 
 use super::tuning::{Tuning, text_of};

@@ -3,12 +3,12 @@
 
 use std::path::PathBuf;
 
-use comfy_table::Table;
 use oprc_gateway::GatewayConfig;
 use oprc_host::{CompilerConfig, CompilerProgram};
 use oprc_odgm::OdgmConfig;
 use oprc_types::limits::{BURST, CALLS_PER_S, CONCURRENCY, LimitSetting, MIB_U64};
 use oprc_types::rate_limits::RateLimits;
+use toml::Table;
 
 use crate::arguments::duration;
 use crate::failure::{Failure, Result};

@@ -2,7 +2,6 @@
 //!
 //! The SDK has logs of its own behind the feature `internal-logs`. They would have a line for each batch, and so for each second.
 
-use std::fmt::Debug;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 

@@ -6,7 +6,7 @@
 //! Fields can contain text of clients and components. Their control characters are escaped, so that they can neither forge
 //! lines nor control a terminal.
 
-use std::fmt::{self, Debug, Write as _};
+use std::fmt::{self, Write as _};
 use std::io::{self, IsTerminal as _};
 
 use clap::ValueEnum;

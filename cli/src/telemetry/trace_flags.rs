@@ -1,7 +1,5 @@
 //! Flags about tracing.
 
-use std::fmt::Debug;
-
 use clap::Args;
 use reqwest::Url;
 

@@ -1,7 +1,6 @@
 //! Output of client commands: text and tables, or one JSON document. Everything that commands print on standard output
 //! passes here, where text of users, guests and servers is made safe for a terminal.
 
-use std::fmt::Debug;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 

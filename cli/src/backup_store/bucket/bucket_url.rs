@@ -1,6 +1,6 @@
 //! Locations such as `s3://BUCKET/PREFIX`.
 
-use std::fmt::{self, Debug};
+use std::fmt;
 
 use object_store::path::Path;
 

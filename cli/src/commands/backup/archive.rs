@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::convert::Infallible;
-use std::fmt::Debug;
 use std::future::Future;
 use std::mem;
 use std::path::PathBuf;

@@ -1,7 +1,6 @@
 //! `oprc backup create`: copies the states of all logs, and the components.
 
 use std::collections::HashMap;
-use std::fmt::Debug;
 use std::path::PathBuf;
 use std::{io, mem};
 

@@ -8,7 +8,6 @@ mod restore_objects;
 pub(crate) mod stored_objects;
 
 use std::collections::HashSet;
-use std::fmt::Debug;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -27,7 +26,6 @@ use crate::backup_store::BackupStore;
 use crate::client::Remote;
 use crate::failure::{Failure, Result, cannot_create};
 use crate::terminal::output;
-use crate::terminal::relative_time::age;
 
 /// Subcommands of `oprc backup`.
 #[derive(Debug, Subcommand)]

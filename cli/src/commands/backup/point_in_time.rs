@@ -2,7 +2,6 @@
 //! So the commands that read backups need not know about archives. Also lists, checks and prunes the archive.
 
 use std::collections::{BTreeMap, HashSet};
-use std::fmt::Debug;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};

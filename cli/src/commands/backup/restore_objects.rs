@@ -1,6 +1,5 @@
 //! `oprc backup restore-objects` and `oprc backup rewind`: write objects of a backup into a running cluster, as a client would.
 
-use std::fmt::Debug;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -16,7 +15,6 @@ use super::point_in_time::{BackupChoice, SelectedBackup};
 use super::stored_objects::read_objects;
 use crate::arguments::address::{Address, class_path};
 use crate::arguments::past_time::PastTime;
-use crate::backup_store::bucket::store_error::failure;
 use crate::client::Client;
 use crate::commands::class::describe::read_class;
 use crate::commands::objects::set::exact_value;

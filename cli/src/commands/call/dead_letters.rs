@@ -1,7 +1,6 @@
 //! `oprc call dead-letters`: lists, retries or deletes messages that could not be delivered.
 
 use std::collections::HashSet;
-use std::fmt::Debug;
 
 use clap::{Args, ValueEnum};
 use oprc_gateway::documents::{DeadLetterCount, DeadLetterDocument, SenderDocument};

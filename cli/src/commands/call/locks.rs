@@ -1,13 +1,10 @@
 //! `oprc call locks`: shows, retries or releases turns that hold their objects because they called others.
 
-use std::fmt::Debug;
-
 use clap::Subcommand;
 use oprc_gateway::documents::{ObjectLockDocument, TurnEffectDocument, TurnEffectsDocument};
 
 use crate::arguments::address::{OfClass, OfObject, address_text, class_path};
 use crate::client::Client;
-use crate::client::server_wait::Retry;
 use crate::failure::Result;
 use crate::terminal::output::{self, cell};
 use crate::terminal::relative_time::age;

@@ -7,7 +7,6 @@ mod listings;
 mod locks;
 mod timers;
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use clap::Subcommand;

@@ -1,7 +1,5 @@
 //! `oprc call timers`: lists and cancels the timers of an object.
 
-use std::fmt::Debug;
-
 use clap::Subcommand;
 use oprc_gateway::documents::TimerDocument;
 use oprc_types::clock::now_ms;

@@ -1,6 +1,5 @@
 //! `oprc class config` and `oprc class secret`: change and list what the code of a class reads as its configuration.
 
-use std::fmt::Debug;
 use std::io::{self, IsTerminal as _};
 
 use clap::{Args, ValueEnum};

@@ -7,8 +7,6 @@ mod typed_client;
 mod upgrade;
 mod versions;
 
-use std::fmt::Debug;
-
 use clap::{Args, Subcommand, ValueEnum};
 use oprc_types::id::{ClassName, MethodName};
 use reqwest::Method;

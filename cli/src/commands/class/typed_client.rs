@@ -1,6 +1,5 @@
 //! `oprc class client`: generates a typed client for the callers of a class.
 
-use std::fmt::Debug;
 use std::fs;
 use std::path::PathBuf;
 

@@ -1,6 +1,5 @@
 //! `oprc class upgrade`: runs a turn that only upgrades the state on each object of a class.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use clap::Args;

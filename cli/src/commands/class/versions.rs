@@ -1,7 +1,5 @@
 //! `oprc class ls`, `versions`, `promote` and `rollback`: which version of a class runs.
 
-use std::fmt::Debug;
-
 use clap::Args;
 use oprc_gateway::documents::{ClassSummary, DeployResult};
 use oprc_types::id::ClassName;

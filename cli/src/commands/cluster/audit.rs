@@ -1,6 +1,5 @@
 //! `oprc cluster audit`: prints the audit log, one record per line, the oldest first.
 
-use std::fmt::Debug;
 use std::io;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -72,7 +71,7 @@ pub(super) async fn run(client: &Client, args: AuditArgs) -> Result<()> {
         // An export that continues must leave no gap.
         (limit, Some(_)) => print_oldest(client, records(args.after), limit, &mut last).await?,
         (None, None) if since_ms.is_some() => {
-            print_oldest(client, records(None), None, &mut last).await?
+            print_oldest(client, records(None), None, &mut last).await?;
         }
         (limit, None) => {
             let limit = limit.map_or(PAGE_ITEMS_DEFAULT, |limit| limit as usize);

@@ -6,8 +6,6 @@ mod recover;
 pub(crate) mod status;
 mod verify;
 
-use std::fmt::Debug;
-
 use clap::{Args, Subcommand};
 use oprc_gateway::documents::{BegunSplitDocument, NodeStateDocument};
 

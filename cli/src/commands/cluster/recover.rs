@@ -1,6 +1,5 @@
 //! `oprc cluster recover`: continues a cluster with one host after a majority of the hosts was lost for good. It needs no server.
 
-use std::fmt::Debug;
 use std::path::PathBuf;
 
 use clap::Args;

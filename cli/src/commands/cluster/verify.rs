@@ -1,7 +1,6 @@
 //! `oprc cluster verify`: verifies that the replicas of each partition have the same state.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
 use clap::Args;

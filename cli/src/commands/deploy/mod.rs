@@ -3,7 +3,6 @@
 mod preview;
 mod progress;
 
-use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

@@ -9,7 +9,6 @@ mod prompt;
 mod prompt_line;
 mod watch_loop;
 
-use std::fmt::Debug;
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};

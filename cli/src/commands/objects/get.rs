@@ -1,10 +1,10 @@
 //! `oprc get`: shows an object with its fields, or prints one field.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::path::PathBuf;
 
 use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use oprc_gateway::documents::ObjectDocument;
 use oprc_odgm::ObjectPart;

@@ -1,6 +1,5 @@
 //! `oprc invoke`: calls a method or a function and prints its result.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use base64::Engine as _;

@@ -1,7 +1,6 @@
 //! `oprc logs`: prints the output of a class's methods. `--follow` reconnects after an interruption and says
 //! that lines may be missing.
 
-use std::fmt::Debug;
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;

@@ -1,7 +1,5 @@
 //! `oprc ls`: lists the objects of a class, or finds some of them by their fields.
 
-use std::fmt::Debug;
-
 use clap::Args;
 use oprc_gateway::documents::{Listing, ObjectCount, ObjectSummary};
 use oprc_types::id::{ClassName, FieldKey};

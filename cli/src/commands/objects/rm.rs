@@ -1,7 +1,5 @@
 //! `oprc rm`: removes a class, an object, or one field.
 
-use std::fmt::Debug;
-
 use clap::Args;
 use oprc_types::id::FieldKey;
 

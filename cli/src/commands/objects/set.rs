@@ -1,7 +1,5 @@
 //! `oprc set`: sets fields of an object in one commit.
 
-use std::fmt::Debug;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;

@@ -3,7 +3,6 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::fmt::Debug;
 
 use clap::Args;
 use oprc_types::id::{FieldKey, ObjectId};

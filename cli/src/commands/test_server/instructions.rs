@@ -2,7 +2,6 @@
 //! standard input, and prints a [`Reply`]. When the input ends, the process removes its files and ends, so that it never
 //! outlives `oprc test-server`.
 
-use std::fmt::Debug;
 use std::future::pending;
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -8,7 +8,6 @@ mod files;
 mod instructions;
 mod server_process;
 
-use std::fmt::Debug;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
@@ -23,6 +22,7 @@ use self::server_process::ServerProcess;
 use super::deploy::{self, DEFAULT_MANIFEST, Purpose};
 use crate::client::{Client, ClientArgs};
 use crate::failure::{Failure, Result, during};
+use crate::project::build_if_changed;
 use crate::server::signals::Signals;
 use crate::terminal::{output, standard_input};
 
@@ -57,8 +57,8 @@ async fn serve(dirs: &[PathBuf]) -> Result<()> {
     let failed = |error: std::io::Error| Failure::operation("serving the control API", error);
     let mut process = ServerProcess::start().await?;
     let url = process.url();
-    let server = url.parse().map_err(during("connecting to the server"))?;
-    let client = Client::new(&ClientArgs::of_server(server))?;
+    let address = url.parse().map_err(during("connecting to the server"))?;
+    let client = Client::new(&ClientArgs::of_server(address))?;
     let mut classes = Vec::new();
     for dir in dirs {
         let (_, manifests) = deploy::read_manifest(&dir.join(DEFAULT_MANIFEST))?;

@@ -1,7 +1,6 @@
 //! The process with the server, as `oprc test-server` sees it. After a restart or a crash, another process continues with the
 //! same address, data and clock.
 
-use std::fmt::Debug;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Stdio;

@@ -309,7 +309,7 @@ mod tests {
     fn large_payload_of_control_characters_is_not_escaped() {
         let is_text = |byte: u8, count: usize| {
             let document = PayloadDocument::new(&Bytes::from(vec![byte; count]));
-            matches!(document, PayloadDocument::Wrapped(value) if value.get("$text").is_some())
+            document.0.get().starts_with(r#"{"$text":"#)
         };
         assert!(is_text(1, FIELD_VALUE_BYTES_MAX));
         assert!(!is_text(1, FIELD_VALUE_BYTES_MAX + 1));

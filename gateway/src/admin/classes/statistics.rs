@@ -257,7 +257,7 @@ mod tests {
             p99_us: Some(5_000),
         };
         assert_eq!(methods[0].total, expected);
-        assert_eq!(methods[0].errors, BTreeMap::from([("trap", 3)]));
+        assert_eq!(methods[0].errors, BTreeMap::from([("trap".to_owned(), 3)]));
         let intervals: Vec<_> = methods[0]
             .intervals
             .iter()

@@ -1,7 +1,5 @@
 //! The result of a check.
 
-use std::fmt::Debug;
-
 use serde::Serialize;
 use serde_json::json;
 

@@ -86,7 +86,10 @@ mod tests {
         let severity = |connections| open_files(connections).severity;
         assert_eq!(severity(Ok(enough)), Severity::Ok);
         assert_eq!(severity(Ok(enough - 1)), Severity::Warning);
-        assert_eq!(severity(Err(Failure::usage("too few"))), Severity::Error);
+        assert_eq!(
+            severity(Err(crate::failure::Failure::usage("too few"))),
+            Severity::Error
+        );
     }
 
     #[test]

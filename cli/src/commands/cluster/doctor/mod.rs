@@ -11,7 +11,6 @@ mod storage;
 pub(crate) mod upgrade;
 
 use std::ffi::OsString;
-use std::fmt::Debug;
 use std::path::PathBuf;
 
 use clap::Args;

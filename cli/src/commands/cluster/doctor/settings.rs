@@ -1,7 +1,6 @@
 //! Checks the settings of a server, from flags, environment and settings file.
 
 use std::ffi::OsString;
-use std::fmt::Debug;
 use std::path::PathBuf;
 
 use super::finding::Finding;

@@ -1,6 +1,5 @@
 //! `oprc cluster check-upgrade`: checks whether the hosts of a cluster can be replaced by this program now, one after the other.
 
-use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

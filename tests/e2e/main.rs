@@ -74,6 +74,7 @@ mod idempotency_keys;
 mod identifiers;
 mod incoming_http;
 mod incoming_http_uploads;
+mod installed_rocksdb;
 mod job_listings;
 mod json_forms;
 mod jwt;

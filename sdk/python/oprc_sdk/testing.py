@@ -1,13 +1,15 @@
 """Tests of a class with a real server. Its data is in memory, and tests move its clock.
 
-The program `oprc` must be in the `PATH`, or the environment variable `OPRC_BINARY` names it. The module `pytest_plugin`
-provides a server as the fixture `oprc`.
+The program `oprc` must be in the virtual environment or in the `PATH`, or the environment variable `OPRC_BINARY` names it.
+The module `pytest_plugin` provides a server as the fixture `oprc`.
 """
 
 import http.client
 import json
 import os
+import shutil
 import subprocess
+import sysconfig
 import time
 import urllib.parse
 import uuid
@@ -55,7 +57,7 @@ class TestServer:
     __test__ = False  # for pytest
 
     def __init__(self, *projects: str | Path) -> None:
-        program = os.environ.get("OPRC_BINARY", "oprc")
+        program = os.environ.get("OPRC_BINARY") or shutil.which("oprc", path=sysconfig.get_path("scripts")) or "oprc"
         command = [program, "test-server", *map(str, projects)]
         try:
             self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)

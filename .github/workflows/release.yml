@@ -1,0 +1,76 @@
+# Builds and tests the packages for both processors. For a tag, it attaches them to a draft release. It uploads nothing to a registry:
+# see docs/internals/releasing.md.
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  build:
+    strategy:
+      matrix:
+        include:
+          - { processor: x86_64, runner: ubuntu-24.04 }
+          - { processor: aarch64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    # The binary needs the C and C++ libraries of the system that builds it, or newer ones.
+    container: rust:1.95-bookworm
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Check that the tag names the version
+        if: github.ref_type == 'tag'
+        run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      - name: Prepare the container
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          apt-get update
+          apt-get install --yes --no-install-recommends python3-venv
+      - run: make dist
+      - run: scripts/binary-needs target/dist/oprc
+      - run: scripts/check-install
+      - uses: actions/upload-artifact@v6
+        with:
+          name: ${{ matrix.processor }}
+          path: target/dist
+          if-no-files-found: error
+
+  draft:
+    if: github.ref_type == 'tag'
+    needs: build
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v7
+      # Both builds have the SDKs, the npm launcher and install.sh, which do not depend on the processor.
+      - name: Merge the files of both processors
+        run: |
+          mkdir release
+          for processor in aarch64 x86_64; do
+            (cd "$processor" && sha256sum --check SHA256SUMS && rm SHA256SUMS oprc)
+            for suffix in -image.tar .cdx.json .needs.txt; do
+              mv "$processor/oprc$suffix" "release/oprc-$processor$suffix"
+            done
+            mv "$processor"/* release
+          done
+          (cd release && sha256sum -- *) >SHA256SUMS
+      - name: Create a draft release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "oprc ${GITHUB_REF_NAME#v}" --notes "See CHANGELOG.md." release/* SHA256SUMS

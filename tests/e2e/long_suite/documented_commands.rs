@@ -1,4 +1,4 @@
-//! The commands in README.md, in the guide and in `guest-examples` work as printed.
+//! Runs the commands of a page of the guide or of `guest-examples`, and compares what they print.
 //!
 //! Each page is one session of bash in a copy of the repository; [`oprc_tests::page_steps`] says which commands it has.
 //!
@@ -19,21 +19,6 @@ const COPIED: [&str; 5] = ["Makefile", "guest-examples", "scripts", "sdk", "wit"
 const SESSION_SECONDS_MAX: &str = "540";
 
 #[test]
-fn readme_works_as_printed() {
-    check_page("README.md", Network::Isolated);
-}
-
-#[test]
-fn getting_started_works_as_printed() {
-    check_page("docs/start/install.md", Network::Isolated);
-}
-
-#[test]
-fn secure_cluster_works_as_printed() {
-    check_page("docs/operate/secure-cluster.md", Network::Isolated);
-}
-
-#[test]
 fn shop_works_as_printed() {
     check_page("guest-examples/shop/README.md", Network::Isolated);
 }
@@ -43,7 +28,8 @@ fn shop_works_as_printed() {
 pub(crate) enum Network {
     /// Its own. Port 8080 is free, and no other machine can be reached.
     Isolated,
-    /// That of this machine, for package registries. The server listens on a free port.
+    /// That of this machine, for package registries. The server listens on a free port, which replaces
+    /// `localhost:8080` in the commands.
     Shared,
 }
 
@@ -58,7 +44,9 @@ pub(crate) fn check_page(page: &str, network: Network) {
     if network == Network::Isolated {
         session.add_compiled_dependencies();
     }
-    session.check(page, &steps, network);
+    if let Err(failures) = session.check(page, &steps, network) {
+        panic!("{failures}");
+    }
 }
 
 /// Whether `text` has the form of `pattern`, in which `...` stands for any text.
@@ -105,22 +93,13 @@ impl Session {
         self.dir.path().join("oprc")
     }
 
-    /// Gives the Rust guests their compiled dependencies, so that a build takes seconds.
+    /// Gives the shop its compiled dependencies, so that a build takes seconds.
     fn add_compiled_dependencies(&self) {
-        let repository = self.repository();
-        let target = self.dir.path().join("guests");
-        guests::copy_target(&target);
-        for project in [
-            "guest-examples/counter",
-            "guest-examples/account",
-            "guest-examples/shop",
-        ] {
-            std::os::unix::fs::symlink(&target, repository.join(project).join("target")).unwrap();
-        }
+        guests::copy_target(&self.repository().join("guest-examples/shop/target"));
     }
 
-    /// Runs the steps of `page`, and compares what they print.
-    pub(crate) fn check(&self, page: &str, steps: &[Step], network: Network) {
+    /// Runs the steps of `page`. The error describes those that did not do what the page says.
+    pub(crate) fn check(&self, page: &str, steps: &[Step], network: Network) -> Result<(), String> {
         let works = isolated("true", network)
             .output()
             .is_ok_and(|done| done.status.success());
@@ -133,7 +112,10 @@ impl Session {
             .enumerate()
             .filter_map(|(n, step)| self.failure(n, step))
             .collect();
-        assert!(failures.is_empty(), "{page}:\n\n{}", failures.join("\n\n"));
+        if failures.is_empty() {
+            return Ok(());
+        }
+        Err(format!("{page}:\n\n{}", failures.join("\n\n")))
     }
 
     /// Runs all commands in one shell. Each one has its own files for standard output, standard error and
@@ -152,6 +134,10 @@ impl Session {
                 script.push_str(&wait_for_output(&result, output));
             }
         }
+        let address = format!("127.0.0.1:{}", free_port());
+        if network == Network::Shared {
+            script = script.replace("localhost:8080", &address);
+        }
         let mut shell = isolated(&script, network);
         shell.current_dir(self.repository()).stdin(Stdio::null());
         for (name, _) in std::env::vars_os() {
@@ -164,15 +150,17 @@ impl Session {
                 shell.env_remove(name);
             }
         }
-        // the dependencies of guests are in the target folders that `new` prepared
+        // the dependencies of guests are in the target folder that `add_compiled_dependencies` prepared
         shell.env("CARGO_BUILD_BUILD_DIR", "{workspace-root}/target");
         // so that `make cluster` does not build the product; warnings are what a terminal shows
         shell
             .env("OPRC_BINARY", oprc())
             .env("OPRC_LOG", "warn")
-            .env("CARGO_NET_OFFLINE", "true");
+            .env(
+                "CARGO_NET_OFFLINE",
+                (network == Network::Isolated).to_string(),
+            );
         if network == Network::Shared {
-            let address = format!("127.0.0.1:{}", free_port());
             shell
                 .env("OPRC_SERVER", format!("http://{address}"))
                 .env("OPRC_LISTEN", address);

@@ -1,20 +1,24 @@
-//! The commands of the guide's pages about single topics work as printed.
+//! The commands of README.md and of the guide work as printed.
 //!
-//! These pages assume a server with some classes. Their hidden commands create these with the functions of `guide_commands.sh`.
+//! The tests find the pages by themselves. To run one page:
+//! `OPRC_TEST_PAGE=docs/build/http.md scripts/test --test e2e guide_commands`.
+//!
+//! Most pages assume a server with some classes. Their hidden commands create these with the functions of `guide_commands.sh`.
 //! Commands that need other machines or systemd do not run; `cli/src/args/documented_tests.rs` parses them.
 
-use std::fs;
+use std::path::Path;
+use std::{env, fs};
 
 use oprc_tests::page_steps::{Step, steps};
 use oprc_tests::{guests, root};
 
 use super::documented_commands::{Network, Session};
 
+/// The folders in `docs` whose commands run.
+const PARTS: [&str; 5] = ["start", "concepts", "build", "call", "operate"];
+
 /// The guide's directories of a real machine. The tests use directories of the same names below their own.
 const DIRECTORIES: [&str; 3] = ["/backup", "/etc/oprc", "/var/lib/oprc"];
-
-/// Pages that other modules run, because they build components.
-const TUTORIALS: [&str; 4] = ["getting-started", "secure-cluster", "python", "typescript"];
 
 /// The methods that the guide calls on classes that it only imagines, and those of a counter with another result type.
 const EMPTY_COMPONENT: &str = r#"(component
@@ -28,58 +32,133 @@ const EMPTY_COMPONENT: &str = r#"(component
     (func (export "charge") (canon lift (core func $code "none")))
     (func (export "close-day") (canon lift (core func $code "none"))))"#;
 
-macro_rules! pages {
-    ($($page:ident),* $(,)?) => {
-        const PAGES: &[&str] = &[$(stringify!($page)),*];
-        $(
-            #[test]
-            fn $page() {
-                check(&stringify!($page).replace('_', "-"));
-            }
-        )*
-    };
+#[test]
+fn start() {
+    check_part("start");
 }
 
-pages!(
-    asynchronous_calls,
-    audit_log,
-    authentication,
-    backup,
-    configuration,
-    deploying,
-    emergencies,
-    events,
-    exactly_once,
-    generated_clients,
-    http,
-    mcp,
-    messages,
-    observability,
-    openapi,
-    operating,
-    overload,
-    queries,
-    replicas,
-    schedules,
-    state_and_turns,
-    tenants,
-    tracing_and_logs,
-);
+#[test]
+fn concepts() {
+    check_part("concepts");
+}
 
 #[test]
-fn every_page_with_commands_is_run() {
-    for file in fs::read_dir(root().join("docs/guide")).unwrap() {
-        let path = file.unwrap().path();
-        let name = path.file_stem().unwrap().to_str().unwrap();
-        let has_steps = !steps(&fs::read_to_string(&path).unwrap()).is_empty();
-        let is_run = PAGES.contains(&&*name.replace('-', "_")) || TUTORIALS.contains(&name);
-        assert_eq!(has_steps, is_run, "{name}");
+fn build() {
+    check_part("build");
+}
+
+#[test]
+fn call() {
+    check_part("call");
+}
+
+#[test]
+fn operate() {
+    check_part("operate");
+}
+
+/// Runs the page that `OPRC_TEST_PAGE` names, if it is in `part`. Without the variable, runs the pages of `part` that build no
+/// component; `guest_languages` runs the others.
+fn check_part(part: &str) {
+    let mut pages = Page::all();
+    if let Ok(path) = env::var("OPRC_TEST_PAGE") {
+        pages.retain(|page| page.path == path);
+        assert!(!pages.is_empty(), "{path} is not a page with commands");
+        pages.retain(|page| page.part == part);
+    } else {
+        pages.retain(|page| page.part == part && page.tool().is_none());
+        assert!(!pages.is_empty(), "no page of {part} has commands");
+    }
+    check(&pages);
+}
+
+/// Runs the pages that build a component with `tool`.
+pub(crate) fn check_pages_with(tool: Tool) {
+    let mut pages = Page::all();
+    pages.retain(|page| page.tool() == Some(tool));
+    assert!(!pages.is_empty(), "no page uses {tool:?}");
+    check(&pages);
+}
+
+/// Runs all `pages`, and then reports each one that has failed.
+fn check(pages: &[Page]) {
+    let failures: Vec<_> = pages.iter().filter_map(|page| page.run().err()).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+}
+
+/// A package manager. A page that runs one needs the network, and builds components.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Tool {
+    Npm,
+    Pip,
+    Cargo,
+}
+
+/// A page that has commands.
+struct Page {
+    part: &'static str,
+    /// Relative to the repository.
+    path: String,
+    text: String,
+}
+
+impl Page {
+    fn all() -> Vec<Self> {
+        let mut pages = vec![Self::read("start", "README.md".to_owned())];
+        for part in PARTS {
+            for file in fs::read_dir(root().join("docs").join(part)).unwrap() {
+                let name = file.unwrap().file_name();
+                pages.push(Self::read(part, format!("docs/{part}/{}", name.display())));
+            }
+        }
+        pages.retain(|page| !steps(&page.text).is_empty());
+        pages
+    }
+
+    fn read(part: &'static str, path: String) -> Self {
+        let text = fs::read_to_string(root().join(&path)).unwrap();
+        Self { part, path, text }
+    }
+
+    /// The first package manager that the page runs.
+    fn tool(&self) -> Option<Tool> {
+        let steps = steps(&self.text);
+        let mut commands = steps.iter().flat_map(|step| step.command.split("&&"));
+        commands.find_map(|command| match command.split_whitespace().next()? {
+            "npm" => Some(Tool::Npm),
+            "pip" => Some(Tool::Pip),
+            "cargo" => Some(Tool::Cargo),
+            _ => None,
+        })
+    }
+
+    /// Runs the commands. The error describes those that did not do what the page says.
+    fn run(&self) -> Result<(), String> {
+        let session = Session::new();
+        let repository = session.repository();
+        add_components(&repository);
+        fs::create_dir_all(repository.join("etc/oprc")).unwrap();
+
+        let mut text = self.text.clone();
+        for directory in DIRECTORIES {
+            let moved = format!(" {}{directory}", repository.display());
+            text = text.replace(&format!(" {directory}"), &moved);
+        }
+        let mut all = vec![Step::new(format!(
+            "source {}/tests/e2e/long_suite/guide_commands.sh",
+            root().display()
+        ))];
+        all.extend(steps(&text));
+        let network = match self.tool() {
+            Some(_) => Network::Shared,
+            None => Network::Isolated,
+        };
+        session.check(&self.path, &all, network)
     }
 }
 
-fn check(name: &str) {
-    let session = Session::new();
-    let repository = session.repository();
+/// Adds the components that pages deploy without building them.
+fn add_components(repository: &Path) {
     for (name, component) in [
         ("counter", guests::counter()),
         ("account", guests::account()),
@@ -96,18 +175,4 @@ fn check(name: &str) {
         wat::parse_str(EMPTY_COMPONENT).unwrap(),
     )
     .unwrap();
-    fs::create_dir_all(repository.join("etc/oprc")).unwrap();
-
-    let page = format!("docs/guide/{name}.md");
-    let mut text = fs::read_to_string(root().join(&page)).unwrap();
-    for directory in DIRECTORIES {
-        let moved = format!(" {}{directory}", repository.display());
-        text = text.replace(&format!(" {directory}"), &moved);
-    }
-    let mut all = vec![Step::new(format!(
-        "source {}/tests/e2e/long_suite/guide_commands.sh",
-        root().display()
-    ))];
-    all.extend(steps(&text));
-    session.check(&page, &all, Network::Isolated);
 }

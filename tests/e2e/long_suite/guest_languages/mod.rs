@@ -1,4 +1,4 @@
-//! TypeScript and Python: the guide pages and the examples work as printed, and the unit tests of the SDKs pass. A guest in C runs.
+//! The pages that build components work as printed, and the SDKs for TypeScript and Python pass their unit tests. A guest in C runs.
 
 mod evolution;
 mod jobs;
@@ -14,10 +14,19 @@ use serde_json::json;
 
 use self::projects::{NODE_VERSION_CHECK, PYTHON_VERSION_CHECK};
 use super::documented_commands::{Network, check_page};
+use super::guide_commands::{Tool, check_pages_with};
 
 #[test]
-fn typescript_page_works_as_printed() {
-    check_typescript_page("docs/start/typescript.md");
+fn rust_pages_work_as_printed() {
+    require_program("cargo-component", &["--version"]);
+    check_pages_with(Tool::Cargo);
+}
+
+#[test]
+fn typescript_pages_work_as_printed() {
+    require_program("node", &["-e", NODE_VERSION_CHECK]);
+    require_program("npm", &["--version"]);
+    check_pages_with(Tool::Npm);
 }
 
 #[test]
@@ -31,8 +40,9 @@ fn chat_page_works_as_printed() {
 }
 
 #[test]
-fn python_page_works_as_printed() {
-    check_python_page("docs/start/python.md");
+fn python_pages_work_as_printed() {
+    require_program("python3", &["-c", PYTHON_VERSION_CHECK]);
+    check_pages_with(Tool::Pip);
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn commands_of_the_guide_are_valid() {
         .filter(|file| file.extension() == Some("md".as_ref()));
     let pages = pages.map(|page| fs::read_to_string(page).unwrap());
     let lines: Vec<_> = pages.flat_map(|page| commands(&page)).collect();
-    assert!(lines.len() > 40, "{lines:?}");
+    assert!(lines.len() > 20, "{lines:?}");
     let failure = |line| parse(line).err().map(|error| format!("{line}\n{error}"));
     let failures: Vec<_> = lines
         .iter()

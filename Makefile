@@ -1,7 +1,7 @@
 # Start with `make demo` and `make test`. `make build` puts the binary at target/oprc.
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build guests demo demo-stop cluster cluster-stop test test-all fuzz simulate soak lint fmt dist bench bench-compare docs deny openapi-check proto-check ci
+.PHONY: help setup build guests demo demo-stop cluster cluster-stop test test-all fuzz simulate soak lint fmt dist bench bench-compare docs cli-reference deny openapi-check proto-check ci
 
 help:
 	@echo 'make demo           install missing tools, build, start a server, deploy and call a counter'
@@ -21,6 +21,7 @@ help:
 	@echo 'make lint           check formatting and the release workflow, and run clippy'
 	@echo 'make fmt            format the code'
 	@echo 'make docs           build the documentation site in target/site'
+	@echo 'make cli-reference  generate docs/reference/cli.md'
 	@echo 'make deny           check licences, sources and known vulnerabilities of dependencies'
 	@echo 'make openapi-check  validate the OpenAPI documents, and send the requests that they describe'
 	@echo 'make proto-check    lint the gRPC interface, and check that older clients still work'
@@ -73,11 +74,14 @@ dist: setup
 
 bench: ARGS = calls
 bench bench-compare: setup guests
-	@scripts/build --config scripts/optimised.toml --bin bare-handler
+	@scripts/build --config scripts/optimised.toml --bin bare-handler --bin oprc-bench
 	@tests/bench/compare $(ARGS)
 
 docs:
 	@scripts/docs
+
+cli-reference:
+	@OPRC_UPDATE_REFERENCE=1 scripts/test --bins reference_page
 
 deny: setup
 	@scripts/deny

@@ -208,7 +208,7 @@ async fn mailbox_has_the_running_call_and_those_that_wait(server: Server) {
         .cli(&["call", "mailbox", &object.class.name])
         .await
         .fails(2);
-    assert!(usage.contains("needs an object"), "{usage}");
+    assert!(usage.contains("an object is CLASS/ID"), "{usage}");
     http.get("/api/v1/classes/Absent/objects/o/mailbox")
         .send()
         .await

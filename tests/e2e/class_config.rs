@@ -105,7 +105,7 @@ async fn secret_is_encrypted_at_rest(kind: Kind) {
         assert!(!output.contains(SECRET), "{output}");
         assert_eq!(
             output.contains("API_KEY"),
-            command[0] != "config",
+            command[1] != "config",
             "{output}"
         );
     }

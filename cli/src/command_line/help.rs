@@ -69,6 +69,7 @@ pub(super) fn with_tip(mut error: clap::Error, root: &Command) -> clap::Error {
     if !tips.is_empty() {
         error.remove(ContextKind::SuggestedSubcommand);
         error.remove(ContextKind::SuggestedArg);
+        error.remove(ContextKind::Usage); // it repeats the suggested flag
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
     }
     error

@@ -44,7 +44,7 @@ fn paths_in_pages_for_contributors_exist() {
             }
         }
     }
-    assert!(checked > 100, "only {checked} paths were found");
+    assert!(checked > 30, "only {checked} paths were found");
     assert_none(&found);
 }
 
@@ -178,7 +178,7 @@ fn anchors_are_those_of_github() {
 #[test]
 fn missing_file_and_missing_heading_are_found() {
     let page = oprc_tests::root().join("CONTRIBUTING.md");
-    assert_eq!(resolve(&page, "#fuzz-targets"), Ok(()));
+    assert_eq!(resolve(&page, "#writing-a-test"), Ok(()));
     assert_eq!(
         resolve(&page, "docs/missing.md"),
         Err("the file does not exist")

@@ -4,7 +4,7 @@
 //! `OPRC_TEST_PAGE=docs/build/http.md scripts/test --test e2e guide_commands`.
 //!
 //! Most pages assume a server with some classes. Their hidden commands create these with the functions of `guide_commands.sh`.
-//! Commands that need other machines or systemd do not run; `cli/src/args/documented_tests.rs` parses them.
+//! Commands that need other machines or systemd do not run; `cli/src/command_line/documented_tests.rs` parses them.
 
 use std::path::Path;
 use std::{env, fs};

@@ -49,6 +49,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "oprc",
         &[
+            "oprc-system",
             "oprc-types",
             "oprc-tls",
             "oprc-telemetry",

@@ -7,21 +7,14 @@ use std::path::{Path, PathBuf, absolute};
 use std::process::Command;
 
 use oprc_host::CompilerProgram;
+use oprc_system::linux::running_program;
 
 use crate::failure::Failure;
 
-/// The program of this process. On Linux this stays the same program if its file is replaced by another version.
-const RUNNING_PROGRAM: &str = "/proc/self/exe";
-
 /// Returns the program that compiles components.
 pub(super) fn program() -> CompilerProgram {
-    let program = if Path::new(RUNNING_PROGRAM).exists() {
-        RUNNING_PROGRAM.into()
-    } else {
-        program_file()
-    };
     CompilerProgram::ChildProcess {
-        program,
+        program: running_program().unwrap_or_else(program_file),
         args: Vec::new(),
     }
 }
@@ -31,7 +24,7 @@ pub(crate) fn restart() -> Failure {
     // The process is named after the file. On Linux, the path does not exist if another version has replaced the file.
     let file = Some(program_file()).filter(|file| file.exists());
     let mut args = env::args_os();
-    let error = Command::new(file.unwrap_or_else(|| RUNNING_PROGRAM.into()))
+    let error = Command::new(file.or_else(running_program).unwrap_or_else(program_file))
         .arg0(args.next().unwrap_or_default())
         .args(args)
         .exec();

@@ -1,6 +1,5 @@
 //! Checks what a server needs from this machine.
 
-use std::fs;
 use std::process::Command;
 
 use oprc_gateway::GatewayConfig;
@@ -13,16 +12,9 @@ const OPEN_FILES: &str = "open files";
 const MEMORY: &str = "memory";
 const CLOCK: &str = "clock";
 
-/// Whether the kernel refuses allocations beyond a limit, even if the memory is never used.
-const OVERCOMMIT_FILE: &str = "/proc/sys/vm/overcommit_memory";
-
 pub(super) fn check() -> Vec<Finding> {
     let mut findings = vec![open_files(settings_check::connections_max())];
-    findings.extend(
-        fs::read_to_string(OVERCOMMIT_FILE)
-            .ok()
-            .map(|policy| memory(&policy)),
-    );
+    findings.extend(oprc_system::linux::overcommit_policy().map(|policy| memory(&policy)));
     findings.extend(clock(&clock_state().unwrap_or_default()));
     findings
 }

@@ -20,7 +20,7 @@ fn relative_links_and_anchors_resolve() {
             }
         }
     }
-    assert!(checked > 40, "only {checked} links were found");
+    assert!(checked > 100, "only {checked} links were found");
     assert_none(&found);
 }
 

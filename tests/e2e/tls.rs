@@ -336,8 +336,7 @@ fn log_warns_of_an_unencrypted_mesh_and_has_no_secret() {
         for (protocol, warns) in [("tcp", true), ("quic", false)] {
             let listen = format!("{protocol}/0.0.0.0:{port}");
             let args = ["router", "--log", "trace", "--mesh-listen", &listen];
-            oprc_tests::write_secret(&folder.path().join(protocol), SECRET);
-            let env = [("OPRC_MESH_SECRET_FILE", protocol)];
+            let env = [("OPRC_MESH_SECRET", SECRET)];
             let log = Cli::run(&args, folder.path(), &env, None).await.fails(1);
             assert!(log.contains("DEBUG zenoh"), "{log}");
             assert!(

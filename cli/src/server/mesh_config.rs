@@ -169,12 +169,16 @@ pub(super) fn warn_if_unencrypted(config: &MeshConfig) {
     }
 }
 
+/// Reads the secret from its file, or else from the environment. It has no flag, because other users can read a command line.
 fn secret(args: &MeshSecretArgs) -> Result<Option<MeshSecret>> {
-    let Some(file) = &args.mesh_secret_file else {
-        return Ok(None);
+    const VARIABLE: &str = "OPRC_MESH_SECRET";
+    let (source, text) = match (&args.mesh_secret_file, std::env::var_os(VARIABLE)) {
+        (Some(file), _) => (file.display().to_string(), secret_file::read(file)?),
+        (None, Some(text)) => (VARIABLE.to_owned(), text.to_string_lossy().into_owned()),
+        (None, None) => return Ok(None),
     };
-    let secret = MeshSecret::parse(&secret_file::read(file)?).map(Some);
-    secret.map_err(|error| Failure::Usage(format!("{}: {error}", file.display())))
+    let secret = MeshSecret::parse(&text).map(Some);
+    secret.map_err(|error| Failure::Usage(format!("{source}: {error}")))
 }
 
 #[cfg(test)]

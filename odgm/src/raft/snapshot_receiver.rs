@@ -120,7 +120,7 @@ impl SnapshotReceiver {
         raft: &Raft<TypeConfig, EntryApplier>,
         chunk: &Chunk,
     ) -> Result<(), String> {
-        // A quarantined replica applies nothing, and its partitions are not worth keeping.
+        // A quarantined replica applies nothing. The leader defers its repair during a split.
         let (Some(split), None) = (chunk.last_split, self.group.quarantined_at()) else {
             return Ok(());
         };

@@ -55,16 +55,16 @@ gateways:
     type: ClusterIP
     port: 8080
     annotations: {}
-  # Clients can fill these two limits, so change them together with the memory limit: see docs/operate/kubernetes.md.
-  maxConnections: 1024
-  maxStreams: 768
   resources:
     requests: { cpu: 500m, memory: 512Mi }
     limits: { memory: 6Gi }
   # More flags of `oprc gateway`, such as --trusted-proxy=10.0.0.0/8.
   args: []
-  # Other keys of the table [tuning], such as `idle-timeout: 2m`.
-  tuning: {}
+  # Keys of the table [tuning]. Clients can fill these two limits, so change them together with the memory limit: see
+  # docs/operate/kubernetes.md.
+  tuning:
+    max-connections: 1024
+    max-streams: 768
   podSpec: {}
 
 # Lets the Prometheus Operator read the metrics of all pods.

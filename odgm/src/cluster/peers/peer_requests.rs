@@ -147,7 +147,9 @@ impl PeerRequests {
     /// Begins to send the state of a group to `node`, if this host leads the group.
     async fn send_state(&self, node: NodeId, send: SendState) -> Result<SendState, Problem> {
         let group = self.group(send.group)?;
-        if !group.is_sending_state(node) {
+        // A quarantined replica may have acknowledged a split that it cannot apply, and the snapshot would replace that entry. So its
+        // repair waits until the new group has a majority. The replica repeats this request.
+        if !group.is_sending_state(node) && !self.catalog.view().is_splitting(send.group) {
             // An entry without content. `node` replaces its state only by one that is newer than the last entry that
             // it knows to be committed. This also confirms the leadership.
             run_command(&group, Command::Noop).await?;

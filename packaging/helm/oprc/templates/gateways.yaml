@@ -69,8 +69,6 @@ spec:
           env:
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
-            - { name: OPRC_MAX_CONNECTIONS, value: {{ .Values.gateways.maxConnections | default 1024 | int | quote }} }
-            - { name: OPRC_MAX_STREAMS, value: {{ .Values.gateways.maxStreams | default 768 | int | quote }} }
             {{- range $key, $value := .Values.gateways.tuning }}
             - { name: OPRC_{{ $key | upper | replace "-" "_" }}, value: {{ toJson $value | trimAll "\"" | quote }} }
             {{- end }}

@@ -38,7 +38,7 @@ pub(super) fn check(settings: &ServerSettings, words: &[OsString]) -> CheckedSet
         |it: &Failure| Finding::error(SETTINGS, format!("oprc {name}: {}", it.with_sources()));
     let mut checked = CheckedSettings::default();
     checked.findings = match settings.parse(words) {
-        Err(failure) => vec![error(&failure).remedy(format!("oprc {name} --help lists the flags"))],
+        Err(failure) => vec![error(&failure).remedy(format!("oprc {name} --help lists the flags, and docs/reference/settings.md the keys of [tuning]"))],
         Ok((command, tuning)) => {
             checked.data_dir = match &command {
                 ServerCommand::Up(args) => Some(args.node.data_dir.clone()),

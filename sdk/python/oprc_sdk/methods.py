@@ -45,7 +45,7 @@ class Method:
     def run(self, fields: Any, args: tuple[Any, ...]) -> Any:
         """`fields` is None in a function, which runs without an object. Raises `InvalidArgument` or `ReturnedError`."""
         state = ObjectState(self._model, fields) if fields else None
-        method = getattr(state.instance if state else self._model.cls(), self._name)
+        method = getattr(state.instance if state else self._model.without_object(), self._name)
         try:
             if state and self._is_workflow:
                 result = running_on(state, lambda: run_turn(state, lambda flow: self._call(functools.partial(method, flow), args)))

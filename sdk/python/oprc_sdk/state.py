@@ -107,6 +107,20 @@ class StateModel:
 
         self.cls.__setattr__ = noticing
 
+    def without_object(self) -> Any:
+        """Returns the instance on which a function runs. Its attributes raise: a read would give defaults, and a write would be lost."""
+
+        def refused(name: str) -> property:
+            def fail(*_: Any) -> None:
+                raise RuntimeError(f"the method uses the stored attribute {name}, but the call names no object; call it on CLASS/ID")
+
+            return property(fail, fail)
+
+        attributes = {name: refused(name) for name in [*self.values, *self.collections]}
+        instance = self.cls()
+        object.__setattr__(instance, "__class__", type(self.cls.__name__, (self.cls,), {"__slots__": (), **attributes}))
+        return instance
+
     def schema(self) -> str:
         """Returns the JSON Schema for `oprc:odgm/stored-state.describe`."""
         definitions: dict[str, Any] = {}

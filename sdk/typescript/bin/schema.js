@@ -24,10 +24,19 @@ export class UnsupportedType extends Error {
   }
 }
 
-/** Whether a doc comment before a member has a tag. It reads the text, because the compiler ignores a comment that follows code in its line. */
+/**
+ * Whether a doc comment before a member has a tag. It reads the text, because the compiler ignores a comment that follows code in its line.
+ * Throws if another kind of comment begins with the tag: its author would rely on a mark that the member lacks.
+ */
 export function hasTag(member, name) {
-  const comments = (node) => node.getSourceFile().text.slice(node.pos, node.getStart()).match(/\/\*\*[^]*?\*\//g) ?? [];
-  return (member.declarations ?? []).flatMap(comments).some((comment) => comment.split(/[\s*,.]+/).includes(`@${name}`));
+  const before = (node) => node.getSourceFile().text.slice(node.pos, node.getStart()).match(/\/\*[^]*?\*\/|\/\/.*/g) ?? [];
+  const comments = (member.declarations ?? []).flatMap(before);
+  const words = (comment) => comment.slice(2).split(/[\s*,.]+/).filter(Boolean);
+  if (comments.some((comment) => comment.startsWith("/**") && words(comment).includes(`@${name}`))) return true;
+  if (comments.some((comment) => words(comment)[0] === `@${name}`)) {
+    throw new Error(`${member.name}: @${name} counts only in a doc comment; write /** @${name} */`);
+  }
+  return false;
 }
 
 /** Derives schemas that share their `definitions`. It cannot be used again after it has thrown. */

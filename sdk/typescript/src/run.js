@@ -14,7 +14,7 @@ export function run(model, name, args, signature = parseSignature(host("context"
     if (task) return model.Class[name](...checkedArguments(signature, args));
     // a function runs without an object
     state = host("context").self() ? new ObjectState(model, host("fields")) : undefined;
-    const instance = state?.instance ?? new model.Class();
+    const instance = state?.instance ?? model.withoutObject();
     setRunning(state);
     const values = checkedArguments(signature, args);
     return workflow ? runWorkflow((flow) => instance[name](flow, ...values)) : instance[name](...values);

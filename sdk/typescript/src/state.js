@@ -61,6 +61,19 @@ export class StateModel {
     return this.#types.get(name) ?? converter(this.codec, ANY);
   }
 
+  /** The instance on which a function runs. Its stored properties throw: a read would give initial values, and a write would be lost. */
+  withoutObject() {
+    const instance = new this.Class();
+    for (const entry of Object.keys(this.schema.properties)) {
+      const [name] = entry.split("/");
+      const fail = () => {
+        throw new ValueError(`the method uses the stored property ${name}, but the call names no object; call it on CLASS/ID`);
+      };
+      Object.defineProperty(instance, name, { get: fail, set: fail });
+    }
+    return instance;
+  }
+
   /** The answer of `oprc:odgm/stored-state.describe`. With the initial values, a deployment sees which new members have one. */
   describe() {
     const instance = orUndefined(() => new this.Class());

@@ -128,7 +128,10 @@ test("a promise in a component without jobs fails the call", () => {
 test("a function runs without fields", () => {
   self = undefined;
   fields.getMany = () => assert.fail("a function has no fields");
-  assert.equal(call((cart) => cart.owner), "");
+  assert.equal(call(() => "result"), "result");
+  assert.throws(() => call((cart) => cart.owner), /stored property owner, but the call names no object/);
+  assert.throws(() => call((cart) => (cart.owner = "ann")), /stored property owner/);
+  assert.throws(() => call((cart) => cart.stock.get("a")), /stored property stock/);
 });
 
 test("a change inside an entry is stored, unless the entry is deleted", () => {

@@ -45,6 +45,11 @@ def test_values_keep_their_types_in_calls_messages_and_timers(oprc: TestServer) 
     assert [oprc.functions(Shop).json(value) for value in (None, {1}, "a")] == [None, {1}, "a"]
 
 
+def test_function_cannot_use_stored_attributes(oprc: TestServer) -> None:
+    with pytest.raises(Exception, match="stored attribute items, but the call names no object"):
+        oprc.functions(Shop).add("a")
+
+
 def test_time_zone_must_have_a_fixed_offset(oprc: TestServer) -> None:
     assert oprc.functions(Shop).json(VALUE.at.astimezone(ZoneInfo("UTC"))) == VALUE.at
     with pytest.raises(Exception, match="Europe/Berlin would become a fixed offset"):

@@ -22,6 +22,8 @@ test.each([
   ["pattern = /a/; run() {}", "the property pattern of Probe cannot be stored"],
   ['static work() { return 1; } run(_: Outcome<string>) { task(Probe.work, { reply: "run" })(); }', "method run(outcome: Outcome<number>)"],
   ["/** @task */ static run() {} run() {}", "the methods run and run are both run"],
+  ["// @atomic\nrun() {}", "run: @atomic counts only in a doc comment; write /** @atomic */"],
+  ["/* @readonly */ run() {}", "write /** @readonly */"],
   ["run( {}", "target/probe.ts:2: "],
 ])("the build rejects %s", (members, error) => {
   expect(() => read(members)).toThrow(error);

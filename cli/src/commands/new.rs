@@ -82,7 +82,7 @@ fn next_steps(name: &ProjectName, template: &Template) -> String {
     let class = name.class();
     let commands = template.commands.join("\n  ");
     format!(
-        "created {name}/ with the class {class}; next steps:\n\n  cd {name}\n  {commands}\n  oprc deploy\n  \
+        "created {name}/ with the class {class}; next steps:\n\n  cd {name}\n  {commands}\n  oprc up &    # unless a server is running\n  oprc deploy\n  \
          oprc invoke {class}/alice increment '{{\"by\": 5}}'"
     )
 }

@@ -61,6 +61,12 @@ fn not_found(problem: &Problem) -> String {
     if subject.object.is_none() || problem.member("detail").ends_with("is not deployed") {
         return "`oprc class ls` lists the deployed classes".to_owned();
     }
+    if problem
+        .member("detail")
+        .starts_with("the object has no field")
+    {
+        return "without a field, `oprc get` shows all of them; each entry of a map or list is a field".to_owned();
+    }
     format!("`oprc ls {}` lists the objects of the class", subject.class)
 }
 

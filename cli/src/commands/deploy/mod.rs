@@ -41,7 +41,7 @@ const UPLOAD_TIMEOUT: Duration = DEPLOY_TIMEOUT.saturating_add(Duration::from_mi
     oprc deploy counter.wasm --class Counter\n  oprc deploy oci://ghcr.io/acme/counter:1.2\n  \
     oprc deploy --manifest counter/oprc.toml\n  \
     oprc deploy --dry-run                      # shows what would change\n  \
-    oprc deploy --canary 10                    # for 10% of the objects, until oprc class promote or oprc class rollback"
+    oprc deploy --canary 10                    # for 10% of the objects"
 )]
 pub(crate) struct DeployArgs {
     /// The component: a file, `https://HOST/PATH.wasm` or `oci://HOST/REPOSITORY:TAG` [default: the one that the
@@ -109,13 +109,23 @@ pub(crate) async fn run(client: &Client, args: DeployArgs) -> Result<()> {
             class.submit(client, &args, true).await?;
         }
     }
-    publish(client, &classes, &args).await
+    let is_unchanged = publish(client, &classes, &args).await?;
+    let is_remote =
+        |class: &LoadedDeployment| matches!(class.deployment.component, ComponentSource::Remote(_));
+    if is_unchanged && !args.dry_run && !classes.iter().any(is_remote) {
+        client
+            .note("hint: after an edit, build the project before you deploy it, or use `oprc dev`");
+    }
+    Ok(())
 }
 
 /// Deploys or previews each class, and prints the results.
-async fn publish(client: &Client, classes: &[LoadedDeployment], args: &DeployArgs) -> Result<()> {
+/// Returns whether the server had all of these classes already.
+async fn publish(client: &Client, classes: &[LoadedDeployment], args: &DeployArgs) -> Result<bool> {
+    let mut is_unchanged = true;
     for (index, class) in classes.iter().enumerate() {
         let response = class.submit(client, args, args.dry_run).await?;
+        is_unchanged &= response.status == StatusCode::OK;
         if index > 0 {
             client.report("")?;
         }
@@ -125,7 +135,7 @@ async fn publish(client: &Client, classes: &[LoadedDeployment], args: &DeployArg
             class.print(client, &response)?;
         }
     }
-    Ok(())
+    Ok(is_unchanged)
 }
 
 /// For whom [`deploy_project`] works.

@@ -29,7 +29,7 @@ use crate::metrics::Protocol;
 
 /// Call a read-only method, with a result that can be cached
 ///
-/// Only for methods that the manifest lists in `readonly`. Each parameter of the method is a query parameter; one of a list type occurs
+/// Only for read-only methods. Each parameter of the method is a query parameter; one of a list type occurs
 /// once for each item, and records are JSON. Components with the generic handler get no arguments.
 #[utoipa::path(get, path = "/api/v1/classes/{class}/objects/{id}/invoke/{method}", operation_id = "readMethod",
     params(ConsistencyParam, ReadConditions, GuestHeaders,
@@ -55,9 +55,7 @@ pub(crate) async fn call(
     let name = described.map_or(method.as_str(), |method| &method.name);
     if !serving.settings.readonly.iter().any(|it| it == name) {
         let error = ApiError::method_not_allowed(&Method::GET, "POST".to_owned());
-        return Err(
-            error.hint("use POST; only methods that the manifest lists in `readonly` support GET")
-        );
+        return Err(error.hint("use POST; only read-only methods support GET"));
     }
     let request = InvocationRequest {
         address: MethodAddress {

@@ -146,7 +146,7 @@ build_demo() {
     ln -sfn "$OPRC_BINARY" "$out/oprc"
   else
     "$root/scripts/setup"
-    say "building oprc (the first build compiles RocksDB and Cranelift: about 20 minutes on two cores)"
+    say "building oprc (the first build compiles RocksDB and Cranelift: 20 to 25 minutes on two cores)"
     "$root/scripts/build"
   fi
   say "building guest-examples/counter"

@@ -158,7 +158,7 @@ async fn with_get(server: Server) {
         refused.problem_with(Code::Invalid, 405)["hint"]
             .as_str()
             .unwrap()
-            .contains("readonly")
+            .contains("read-only")
     );
     assert_eq!(refused.header("allow"), Some("POST"));
 }

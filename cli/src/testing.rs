@@ -17,7 +17,7 @@ pub(crate) fn server_settings(file: Option<PathBuf>) -> ServerSettings {
     }
 }
 
-/// Parses a document of which a test gives only the members that matter to it.
+/// Parses a partial document: a test lists only the members that it needs.
 ///
 /// The others come from `defaults`. There, an array has the defaults for each of its items, and is empty by default. A member
 /// whose name ends with `?` is only completed, not added.

@@ -236,7 +236,7 @@ impl Request<'_> {
 
 /// Passes the events of a stream to `receive` until that returns true, and connects again after an interruption.
 ///
-/// `request` is told whether the stream was open before. `on_open` is called when the server has accepted the first request.
+/// The argument of `request` says whether the stream was open before. `on_open` is called when the server has accepted the first request.
 /// `consequence` ends the message about an interruption.
 ///
 /// # Errors

@@ -1,4 +1,4 @@
-//! Messages between partitions of which one has lost its last entries, and was continued without them (`oprc cluster recover`).
+//! Messages between two partitions after `oprc cluster recover` has continued one of them without its last entries.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,6 +1,6 @@
 //! Continues the cluster with one host, after the others were lost. A backup is restored in the same way, on a new host.
 
-use oprc_types::catalog::{Founding, Node, NodeState};
+use oprc_types::catalog::{Founding, Node, NodeState, PartitionInfo};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 
@@ -9,7 +9,8 @@ use super::class_config::with_revision;
 use super::state::{CatalogState, ClassEntry};
 use crate::catalog::records::{CatalogItem, KeepHost};
 
-/// Removes all other hosts. Partitions without data on the remaining one are replaced by new ones.
+/// Removes all other hosts. Each partition stays in the log in which the remaining host has it, which ends or cancels a split.
+/// Partitions without data on this host are replaced by new ones.
 pub(super) fn keep_host(state: &CatalogState, keep: &KeepHost, index: u64) -> CommandResult {
     let absent = || {
         Problem::new(
@@ -48,12 +49,22 @@ pub(super) fn keep_host(state: &CatalogState, keep: &KeepHost, index: u64) -> Co
     }
     for grid in state.grids.values() {
         let mut grid = grid.clone();
-        changes.replace_logs(&mut grid, &[node], |info| !keep.has_data(info));
+        // One version for all, because partitions of several logs may share one now.
+        let versions = grid.partitions.iter().map(|info| info.placement_version);
+        let placement_version = versions.max().unwrap_or(0) + 1;
+        let is_lost = |info: &PartitionInfo| !keep.partitions.contains_key(&info.group);
+        changes.replace_logs(&mut grid, &[node], is_lost);
         for info in &mut grid.partitions {
-            if keep.has_data(info) {
-                info.current_nodes = vec![node.id];
-                info.desired_nodes = vec![node.id];
-                info.placement_version += 1;
+            if let Some(&log) = keep.partitions.get(&info.group) {
+                *info = PartitionInfo {
+                    log,
+                    next_log: 0,
+                    founded: true,
+                    current_nodes: vec![node.id],
+                    desired_nodes: vec![node.id],
+                    placement_version,
+                    ..*info
+                };
             } else {
                 // By the old number, other partitions would take new messages for repeated ones.
                 info.group = changes.next_group();
@@ -108,11 +119,13 @@ mod tests {
         for logs in [4, 16] {
             let mut catalog = cluster(logs);
             let before = catalog.view();
-            let all: Vec<u64> = before.logs().keys().copied().collect();
+            let held = before
+                .partitions()
+                .filter(|info| info.founded && info.may_have_replica(NodeId(2)));
             let keep = KeepHost {
                 node: 2,
                 cluster: 8,
-                logs: all,
+                partitions: held.map(|info| (info.group, info.log)).collect(),
                 skipped_numbers: 500,
                 ..KeepHost::default()
             };
@@ -143,7 +156,7 @@ mod tests {
                     (old.slot_first, old.slot_last),
                     (new.slot_first, new.slot_last)
                 );
-                if keep.has_data(old) {
+                if keep.partitions.contains_key(&old.group) {
                     assert!(
                         new.founded && (new.group, new.log) == (old.group, old.log),
                         "{new:?}"
@@ -173,11 +186,11 @@ mod tests {
             id: 9,
             ..Node::default()
         });
-        let logs = before.logs().keys().copied().collect();
+        let founded = before.partitions().filter(|info| info.founded);
         let keep = KeepHost {
             node: 9,
             cluster: 8,
-            logs,
+            partitions: founded.map(|info| (info.group, info.log)).collect(),
             restored,
             ..KeepHost::default()
         };

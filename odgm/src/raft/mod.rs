@@ -67,6 +67,8 @@ mod snapshot_sender;
 #[cfg(test)]
 mod snapshot_tests;
 mod sole_voter;
+#[cfg(test)]
+mod sole_voter_tests;
 mod split_log_start;
 #[cfg(test)]
 mod split_snapshot_tests;
@@ -85,5 +87,7 @@ pub(crate) use self::membership::{CAUGHT_UP_ENTRIES, Members};
 pub use self::replayed_logs::ReplayedLogs;
 pub use self::restored_log::RestoredLog;
 pub(crate) use self::rpc::{RaftRpc, RpcReceiver};
-pub(crate) use self::sole_voter::{become_sole_voter, groups_with_entries, unapplied_changes};
+pub(crate) use self::sole_voter::{
+    become_sole_voter, groups_with_entries, stored_partitions, take_over_logs, unapplied_changes,
+};
 pub(crate) use self::types::{Command, ProposalError, Reply};

@@ -11,17 +11,19 @@ use std::sync::Arc;
 
 use openraft::EntryPayload;
 
+use super::entry_applier::{EntryApplier, GroupKind};
 use super::group_context::GroupContext;
 use super::group_log::GroupLog;
 use super::log_codec;
 use super::partition_applier::numbers;
 use super::types::{Command, Membership, RaftEntry};
+use crate::catalog::CATALOG_GROUP;
 use crate::catalog::records::CatalogChange;
 use crate::error::OdgmError;
 use crate::state_machine::term_after_recovery;
 use crate::storage::log_writer::LogOp;
-use crate::storage::records::{LogIdRecord, VoteRecord};
-use crate::storage::{GroupState, Store};
+use crate::storage::records::{LogIdRecord, SharedOperation, VoteRecord};
+use crate::storage::{GroupState, Store, StoredEntry};
 
 /// Returns the groups whose replica on this host has entries.
 pub(crate) fn groups_with_entries(store: &Store) -> Result<BTreeSet<u64>, OdgmError> {
@@ -45,26 +47,72 @@ pub(crate) fn groups_with_entries(store: &Store) -> Result<BTreeSet<u64>, OdgmEr
     Ok(groups)
 }
 
+/// The entries of a group's log that its state does not have yet.
+fn unapplied_entries(
+    store: &Store,
+    state: &GroupState,
+) -> Result<impl Iterator<Item = Result<RaftEntry, OdgmError>> + use<>, OdgmError> {
+    let applied = state.applied()?.last_applied;
+    let next = applied.map_or(0, |last| last.index + 1);
+    let group = state.space().group;
+    let stored = store.log.read(group, next, u64::MAX, usize::MAX)?;
+    let decode = |entry: StoredEntry| log_codec::decode_entry(entry.index, &entry.bytes);
+    Ok(stored.into_iter().map(decode))
+}
+
 /// The changes in the catalog's log that its state does not have yet, by their positions in the log.
 pub(crate) fn unapplied_changes(
     store: &Store,
     catalog: &GroupState,
 ) -> Result<BTreeMap<u64, Arc<CatalogChange>>, OdgmError> {
-    let next = catalog
-        .applied()?
-        .last_applied
-        .map_or(0, |last| last.index + 1);
     let mut changes = BTreeMap::new();
-    for entry in store
-        .log
-        .read(catalog.space().group, next, u64::MAX, usize::MAX)?
-    {
-        let RaftEntry { log_id, payload } = log_codec::decode_entry(entry.index, &entry.bytes)?;
+    for entry in unapplied_entries(store, catalog)? {
+        let RaftEntry { log_id, payload } = entry?;
         if let EntryPayload::Normal(Command::Catalog(change)) = payload {
             changes.insert(numbers(&log_id).position, change);
         }
     }
     Ok(changes)
+}
+
+/// The partitions that this host will have when all entries of its logs are applied. Changes nothing.
+pub(crate) fn stored_partitions(store: &Store) -> Result<BTreeSet<u64>, OdgmError> {
+    let mut partitions: BTreeSet<u64> = store.partitions.claims().into_keys().collect();
+    // A split only moves partitions. New ones come from the entry that gives a log its first.
+    for log in &groups_with_entries(store)? - &store.partitions.logs() {
+        for entry in unapplied_entries(store, &GroupState::open(&store.state, log)?)? {
+            if let EntryPayload::Normal(Command::Shared(shared)) = entry?.payload
+                && let Some(SharedOperation::AddPartitions(added)) = &shared.decoded()?.operation
+            {
+                partitions.extend(&added.numbers);
+                break;
+            }
+        }
+    }
+    Ok(partitions)
+}
+
+/// Makes this host the only voter of all logs of partitions, and applies their entries. Blocks.
+///
+/// The entries cannot wait for the next start: a split among them creates a log with the old voters.
+pub(crate) async fn take_over_logs(context: &GroupContext) -> Result<(), OdgmError> {
+    let store = &context.store;
+    let mut done = BTreeSet::from([CATALOG_GROUP]);
+    while let Some(&log) = groups_with_entries(store)?.difference(&done).next() {
+        become_sole_voter(context, log, None).await?;
+        let state = Arc::new(GroupState::open(&store.state, log)?);
+        let kind = GroupKind::SharedLog(store.partitions.clone());
+        let poison = context.poison.for_group(log);
+        let mut applier = EntryApplier::open(&state, kind, &poison, &context.garbage)?;
+        for entry in unapplied_entries(store, &state)? {
+            applier.apply_or_halt(&entry?)?;
+        }
+        applier.verifier().stop().await;
+        // The state of a new log must be durable before the log has entries: see `split_log_start.rs`.
+        store.state.flush_through(store.state.sequence())?;
+        done.insert(log);
+    }
+    Ok(())
 }
 
 /// Makes this host the only voter of a group. `then` follows in the group's log.

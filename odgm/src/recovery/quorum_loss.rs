@@ -1,8 +1,9 @@
 //! Continues a cluster with one host after a majority of the hosts was lost for good.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use oprc_types::catalog::{CatalogView, NodeState, PartitionInfo};
+use oprc_types::catalog::{CatalogView, Node, NodeState, PartitionInfo};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 
@@ -12,7 +13,7 @@ use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 use crate::node::Odgm;
 use crate::raft::{
-    GroupContext, become_sole_voter, finish_destroying_replicas, groups_with_entries,
+    GroupContext, become_sole_voter, finish_destroying_replicas, stored_partitions, take_over_logs,
     unapplied_changes,
 };
 use crate::storage::{GroupState, Store, random_id};
@@ -24,7 +25,8 @@ const SKIPPED_NUMBERS: u64 = 1 << 20;
 pub struct SurvivingHost {
     context: GroupContext,
     catalog: Arc<CatalogView>,
-    keep: KeepHost,
+    /// The partitions whose data it has.
+    stored: BTreeSet<u64>,
 }
 
 impl SurvivingHost {
@@ -42,21 +44,10 @@ impl SurvivingHost {
             let problem = Problem::new(Code::Conflict, "this host belongs to no cluster");
             return Err(OdgmError::Catalog(problem));
         }
-        let stored = &context.store.partitions;
-        // A log without any stored partition has yet to apply its first entries.
-        let missing = catalog
-            .partitions()
-            .filter(|info| !stored.contains(info.group) && !stored.claimed_by(info.log).is_empty());
-        let keep = KeepHost {
-            node,
-            missing_partitions: missing.map(|info| info.group).collect(),
-            logs: groups_with_entries(&context.store)?.into_iter().collect(),
-            ..KeepHost::default()
-        };
         Ok(Self {
+            stored: stored_partitions(&context.store)?,
             context,
             catalog,
-            keep,
         })
     }
 
@@ -86,7 +77,7 @@ impl SurvivingHost {
     /// How many of them have no replica on this host, so that their objects are lost.
     pub fn lost_partitions(&self) -> usize {
         self.founded_partitions()
-            .filter(|info| !self.keep.has_data(info))
+            .filter(|info| !self.stored.contains(&info.group))
             .count()
     }
 
@@ -98,9 +89,9 @@ impl SurvivingHost {
     /// fails half-way, it must be repeated before the host starts.
     ///
     /// # Errors
-    /// Storage fails, or log and state of a group do not match.
+    /// Storage fails; log and state of a group do not match; this build cannot apply an entry.
     pub async fn discard_other_hosts(self) -> Result<(), OdgmError> {
-        continue_alone(&self.context, self.keep.clone()).await
+        continue_alone(&self.context, None).await
     }
 }
 
@@ -112,22 +103,21 @@ impl Drop for SurvivingHost {
 }
 
 /// Makes this host the only one of its cluster, and stops its log writer.
-/// `keep` says what the host has.
+/// `restored` describes the host if the catalog does not know it, because its states come from a backup.
 pub(super) async fn continue_alone(
     context: &GroupContext,
-    keep: KeepHost,
+    restored: Option<Node>,
 ) -> Result<(), OdgmError> {
     let cluster = random_id();
     // First, so that hosts with the old data are refused whatever happens next.
     context.store.dir().store_cluster(cluster)?;
-    for log in keep.logs.iter().filter(|log| **log != CATALOG_GROUP) {
-        become_sole_voter(context, *log, None).await?;
-    }
+    take_over_logs(context).await?;
     let keep = CatalogCommand::KeepHost(KeepHost {
         node: context.node.0,
         cluster,
+        partitions: context.store.partitions.claims(),
+        restored,
         skipped_numbers: SKIPPED_NUMBERS,
-        ..keep
     });
     become_sole_voter(context, CATALOG_GROUP, Some(keep.into())).await?;
     context.writer.stop();
@@ -148,12 +138,8 @@ fn read_catalog(store: &Store) -> Result<Arc<CatalogView>, OdgmError> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::time::Duration;
-
-    use oprc_types::wire::{AuditedOperation, SplitLog};
-    use tokio::time::{sleep, timeout};
-
     use super::*;
+    use crate::raft::groups_with_entries;
     use crate::testing::copy_dir;
 
     #[tokio::test(flavor = "multi_thread")]
@@ -180,8 +166,8 @@ mod tests {
                 );
                 let partitions = host.partitions();
                 assert!(partitions > 0);
-                let logs = host.keep.logs.clone();
                 let store = host.context.store.clone();
+                let logs = groups_with_entries(&store).unwrap();
                 let recoveries = || -> Vec<u64> {
                     logs.iter()
                         .map(|log| store.log.extent(*log).unwrap().vote.unwrap().term >> 32)
@@ -240,57 +226,6 @@ mod tests {
         assert!(!odgm.has_found_cluster());
         odgm.ready().await.unwrap();
         assert!(odgm.has_found_cluster());
-        odgm.shutdown().await;
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn partitions_of_a_lost_new_log_begin_empty() {
-        let dir = tempfile::tempdir().unwrap();
-        let config = OdgmConfig::new(dir.path());
-        let odgm = Odgm::open(config.clone()).await.unwrap();
-        let mut views = odgm.catalog().watch();
-        let settled = views
-            .wait_for(|view| view.partitions().all(PartitionInfo::is_settled))
-            .await;
-        let log = settled.unwrap().partitions().next().unwrap().log;
-        let split = SplitLog {
-            log,
-            partitions: 16,
-        };
-        odgm.catalog()
-            .split_log(split, &AuditedOperation::default())
-            .await
-            .unwrap();
-        let is_split = |view: &Arc<CatalogView>| view.logs().len() == 2 && !view.is_splitting(log);
-        drop(views.wait_for(is_split).await.unwrap());
-        odgm.shutdown().await;
-        drop(odgm);
-
-        // the task that made this host lead the new log may still have the data directory open
-        let unlocked = async {
-            loop {
-                match SurvivingHost::open(config.clone()).await {
-                    Err(OdgmError::Locked { .. }) => sleep(Duration::from_millis(10)).await,
-                    opened => break opened.unwrap(),
-                }
-            }
-        };
-        let mut host = timeout(Duration::from_mins(1), unlocked).await.unwrap();
-        host.keep
-            .logs
-            .retain(|kept| [CATALOG_GROUP, log].contains(kept));
-        assert_eq!((host.partitions(), host.lost_partitions()), (16, 8));
-        host.discard_other_hosts().await.unwrap();
-        let odgm = Odgm::open(config).await.unwrap();
-        let all_run = async {
-            while odgm.partitions().len() < 16 {
-                sleep(Duration::from_millis(10)).await;
-            }
-        };
-        assert!(
-            timeout(Duration::from_mins(1), all_run).await.is_ok(),
-            "some partitions do not run"
-        );
         odgm.shutdown().await;
     }
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use oprc_types::catalog::{CLUSTER_VERSION, Node};
 
 use super::quorum_loss::continue_alone;
-use crate::catalog::records::KeepHost;
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
@@ -17,7 +16,6 @@ use crate::raft::{GroupContext, GroupKind, ReplayedLogs, RestoredLog, groups_wit
 pub struct RestoredCluster {
     context: GroupContext,
     age_ms: u64,
-    logs: Vec<u64>,
 }
 
 impl RestoredCluster {
@@ -38,7 +36,6 @@ impl RestoredCluster {
         Ok(Self {
             context,
             age_ms: age.as_millis() as u64,
-            logs: Vec::new(),
         })
     }
 
@@ -46,8 +43,7 @@ impl RestoredCluster {
     ///
     /// # Errors
     /// Storage fails.
-    pub async fn begin_log(&mut self, log: u64) -> Result<RestoredLog, OdgmError> {
-        self.logs.push(log);
+    pub async fn begin_log(&self, log: u64) -> Result<RestoredLog, OdgmError> {
         RestoredLog::begin(&self.context, log, self.kind(log), self.age_ms).await
     }
 
@@ -76,18 +72,13 @@ impl RestoredCluster {
     /// # Errors
     /// Storage fails.
     pub async fn finish(self) -> Result<(), OdgmError> {
-        let Self { context, logs, .. } = self;
+        let context = self.context;
         let restored = Some(Node {
             id: context.node.0,
             cluster_version: CLUSTER_VERSION,
             ..Node::default()
         });
-        let keep = KeepHost {
-            logs,
-            restored,
-            ..KeepHost::default()
-        };
-        continue_alone(&context, keep).await?;
+        continue_alone(&context, restored).await?;
         context.store.dir().end_restore()
     }
 }

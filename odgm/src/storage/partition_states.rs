@@ -8,7 +8,7 @@
 //! [claims](PartitionStates::claim) its partitions before it gets their data. If the old log still has one, the replica
 //! of the new log waits until the split is applied here.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -97,6 +97,15 @@ impl PartitionStates {
             .iter()
             .filter(|(_, claim)| claim.log == log)
             .map(|(partition, _)| *partition)
+            .collect()
+    }
+
+    /// The log of each partition on this host.
+    pub(crate) fn claims(&self) -> BTreeMap<u64, u64> {
+        let claims = self.claims.lock();
+        claims
+            .iter()
+            .map(|(partition, claim)| (*partition, claim.log))
             .collect()
     }
 

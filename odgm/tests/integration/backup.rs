@@ -121,7 +121,7 @@ async fn read_pieces(host: &Odgm, log: u64) -> Vec<Bytes> {
 }
 
 async fn restore(dir: &Path, states: Vec<(KeptState, Vec<Bytes>)>) {
-    let mut cluster = RestoredCluster::begin(OdgmConfig::new(dir), Duration::ZERO)
+    let cluster = RestoredCluster::begin(OdgmConfig::new(dir), Duration::ZERO)
         .await
         .unwrap();
     for (state, pieces) in states {

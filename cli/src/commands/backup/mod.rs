@@ -134,7 +134,7 @@ async fn restore(args: RestoreArgs) -> Result<()> {
     let failed = |error: OdgmError| Failure::operation(&operation, error);
     let age = Duration::from_millis(now_ms().saturating_sub(manifest.created_at_ms));
     let cluster = RestoredCluster::begin(OdgmConfig::new(&data_dir), age).await;
-    let mut cluster = cluster.map_err(failed)?;
+    let cluster = cluster.map_err(failed)?;
     for digest in &manifest.components {
         let restored = oprc_host::restore_component(&data_dir, &selected.store.read(digest).await?);
         restored.map_err(cannot_create(format!("component {digest}")))?;
@@ -142,7 +142,7 @@ async fn restore(args: RestoreArgs) -> Result<()> {
     let progress = output::step_progress("restoring", manifest.pieces().count() as u64);
     for log in &manifest.logs {
         selected
-            .restore_log(log, &mut cluster, &progress, failed)
+            .restore_log(log, &cluster, &progress, failed)
             .await?;
     }
     cluster.finish().await.map_err(failed)?;

@@ -169,7 +169,7 @@ impl SelectedBackup {
     ) -> Result<ReplayedLogs> {
         let failed = |error| self.failed(error);
         let cluster = RestoredCluster::begin(OdgmConfig::new(data_dir), Duration::ZERO).await;
-        let mut cluster = cluster.map_err(failed)?;
+        let cluster = cluster.map_err(failed)?;
         let logs: Vec<u64> = mark.logs.iter().map(|log| log.log).collect();
         let steps = self.manifest.pieces().count() + segments.len();
         let progress = output::step_progress("replaying", steps as u64);
@@ -179,8 +179,7 @@ impl SelectedBackup {
             .iter()
             .filter(|log| logs.contains(&log.log))
         {
-            self.restore_log(log, &mut cluster, &progress, failed)
-                .await?;
+            self.restore_log(log, &cluster, &progress, failed).await?;
         }
         let mut replayed = cluster.replay(&logs).map_err(failed)?;
         for name in segments {
@@ -199,7 +198,7 @@ impl SelectedBackup {
     pub(super) async fn restore_log(
         &self,
         log: &LogState,
-        cluster: &mut RestoredCluster,
+        cluster: &RestoredCluster,
         progress: &ProgressBar,
         failed: impl Fn(OdgmError) -> Failure,
     ) -> Result<()> {

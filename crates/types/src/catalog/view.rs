@@ -10,7 +10,7 @@ use crate::id::{ClassName, NodeId, ObjectId, function_call_slot};
 /// backups and archives. A program refuses data and hosts of any other version.
 ///
 /// Unreleased builds have used the lower numbers.
-pub const CLUSTER_VERSION: u32 = 17;
+pub const CLUSTER_VERSION: u32 = 18;
 
 /// The Raft group of the catalog itself.
 pub const CATALOG_GROUP: u64 = 0;

@@ -1,10 +1,9 @@
 //! The commands in the catalog's log. `crate::catalog` decides what each of them does.
 
+use std::collections::BTreeMap;
+
 use oprc_types::access::ChangeKey;
-use oprc_types::catalog::{
-    ClassSettings, Founding, Method, Node, NodeState, PartitionInfo, StateShape,
-};
-use oprc_types::id::NodeId;
+use oprc_types::catalog::{ClassSettings, Founding, Method, Node, NodeState, StateShape};
 use oprc_types::wire::{AuditedOperation, ChangeConfig, ChangeSuspension, DeploymentStart, Empty};
 
 use super::audit::AuditEntry;
@@ -113,29 +112,15 @@ pub(crate) struct KeepHost {
     /// The new id of the cluster.
     #[prost(uint64, tag = "2")]
     pub(crate) cluster: u64,
-    /// The logs that have a replica on the host.
-    #[prost(uint64, repeated, tag = "3")]
-    pub(crate) logs: Vec<u64>,
+    /// The partitions whose data the host has, each with its log. During and after a split, the catalog may name another log.
+    #[prost(btree_map = "uint64, uint64", tag = "3")]
+    pub(crate) partitions: BTreeMap<u64, u64>,
     /// The host itself, if it is new and has its replicas from a backup.
     #[prost(message, optional, tag = "4")]
     pub(crate) restored: Option<Node>,
     /// How many numbers of classes, partitions and logs to skip, because lost entries of the catalog may have used them.
     #[prost(uint64, tag = "5")]
     pub(crate) skipped_numbers: u64,
-    /// Partitions that the host lacks although it has their log: it has a snapshot from after a split, and none of the new log.
-    #[prost(uint64, repeated, tag = "6")]
-    pub(crate) missing_partitions: Vec<u64>,
-}
-
-impl KeepHost {
-    /// Whether the host has the data of a partition.
-    pub(crate) fn has_data(&self, info: &PartitionInfo) -> bool {
-        let may_have_replica = self.restored.is_some() || info.may_have_replica(NodeId(self.node));
-        info.founded
-            && may_have_replica
-            && self.logs.contains(&info.log)
-            && !self.missing_partitions.contains(&info.group)
-    }
 }
 
 /// Splits a log that several partitions share.

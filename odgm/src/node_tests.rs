@@ -8,14 +8,16 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use oprc_types::error::{Code, Execution};
-use oprc_types::wire::{FieldWrite, Tag};
+use oprc_types::wire::{FieldWrite, PeerOperation, SendState, Tag};
 
 use super::*;
+use crate::catalog::records::{CatalogCommand, MembersReport, SplitLogCommand};
 use crate::commit::{Change, Commit, CommitReply};
 use crate::config::OdgmConfig;
 use crate::locks::{BeginLock, LockChange};
 use crate::messaging::{AcceptMessages, Message};
 use crate::partition::group_command::run_command;
+use crate::raft::Command;
 use crate::storage::failure_latch::Poison;
 use crate::storage::records::{SharedOperation, SplitLog};
 use crate::storage::{GroupState, Store};
@@ -249,6 +251,51 @@ async fn partition_that_has_left_its_log_is_not_served_there() {
         .unwrap();
     assert_eq!(leaves.leader_term().unwrap_err().kind(), Code::NotLeader);
     assert!(stays.leader_term().is_ok());
+    odgm.shutdown().await;
+}
+
+/// The state from after the split would replace the entries that the new log may need for its majority.
+#[tokio::test(flavor = "multi_thread")]
+async fn quarantined_replica_gets_no_state_until_a_split_has_ended() {
+    let temp = tempfile::tempdir().unwrap();
+    let odgm = Odgm::open(OdgmConfig::new(temp.path())).await.unwrap();
+    // Without its background tasks, the host does not carry out the split.
+    odgm.stop.cancel();
+    let group = odgm.partitions()[0].raft().clone();
+    let change_catalog = async |command: CatalogCommand| {
+        let command = Command::Catalog(Arc::new(command.into()));
+        run_command(&odgm.catalog_group, command).await.unwrap();
+    };
+    // Each transfer begins with an empty entry.
+    let request_begins_transfer = async || {
+        let applied = || group.state().applied().unwrap().last_applied;
+        let before = applied();
+        let request = PeerRequest {
+            from: 2,
+            operation: Some(PeerOperation::SendState(SendState { group: group.id() })),
+            ..PeerRequest::default()
+        };
+        let deadline = Instant::now() + Duration::from_mins(1);
+        odgm.handle_peer_request(request, deadline).await.unwrap();
+        applied() != before
+    };
+    run_command(&group, Command::Noop).await.unwrap();
+
+    change_catalog(CatalogCommand::SplitLog(SplitLogCommand {
+        log: group.id(),
+        partitions: 16,
+        moved: Vec::new(),
+    }))
+    .await;
+    assert!(!request_begins_transfer().await);
+    let view = odgm.catalog().view();
+    change_catalog(CatalogCommand::ReportMembers(MembersReport {
+        group: view.partitions().last().unwrap().next_log,
+        members: vec![odgm.node_id().0],
+        placed: 0,
+    }))
+    .await;
+    assert!(request_begins_transfer().await);
     odgm.shutdown().await;
 }
 

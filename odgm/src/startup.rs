@@ -304,7 +304,7 @@ fn spawn_cluster_tasks(odgm: &Odgm) {
     );
     tasks.spawn(stop().run_until_cancelled_owned(reconcile));
     tasks.spawn(local().follow_catalog(peers.clone(), stop()));
-    let manage = manage_logs(local(), odgm.catalog.shared.clone());
+    let manage = manage_logs(local(), odgm.catalog.shared.clone(), tasks.clone(), stop());
     tasks.spawn(stop().run_until_cancelled_owned(manage));
     let monitor = LoadMonitor {
         me: odgm.node_id(),

@@ -15,6 +15,8 @@ use std::time::Duration;
 
 use oprc_types::catalog::{CatalogView, PartitionInfo};
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use crate::catalog::SharedCatalog;
 use crate::partition::group_command::run_command;
@@ -28,24 +30,36 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// How long the host that has split a log waits for its replica of the new one.
 const NEW_LOG_MAX: Duration = Duration::from_secs(10);
 
-/// Runs until it is dropped.
-pub(crate) async fn manage_logs(partitions: Arc<LocalPartitions>, catalog: Arc<SharedCatalog>) {
+/// Runs until it is dropped. Its own tasks belong to `tasks`, and end after `stop`.
+pub(crate) async fn manage_logs(
+    partitions: Arc<LocalPartitions>,
+    catalog: Arc<SharedCatalog>,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+) {
     let mut views = catalog.watch();
     loop {
         let view = views.borrow_and_update().clone();
         for group in partitions.groups() {
             // Followers too: any of them can be the leader when a host gets a new replica.
             group.purge_start_after_split().await;
-            if group.watch_leader().status().leading_term.is_some() {
-                manage_log(&partitions, &group, &view).await;
+            if group.watch_leader().status().leading_term.is_some()
+                && let Some(new_log) = manage_log(&partitions, &group, &view).await
+            {
+                let lead = lead_new_log(partitions.clone(), new_log);
+                tasks.spawn(stop.clone().run_until_cancelled_owned(lead));
             }
         }
         let _ = timeout(INTERVAL, views.changed()).await;
     }
 }
 
-/// Takes the next step of a log that this host leads.
-async fn manage_log(partitions: &Arc<LocalPartitions>, group: &Arc<Group>, view: &CatalogView) {
+/// Takes the next step of a log that this host leads. Returns the new log if the step was a split.
+async fn manage_log(
+    partitions: &LocalPartitions,
+    group: &Arc<Group>,
+    view: &CatalogView,
+) -> Option<u64> {
     let users: Vec<&PartitionInfo> = view
         .partitions()
         .filter(|info| info.log == group.id())
@@ -54,12 +68,9 @@ async fn manage_log(partitions: &Arc<LocalPartitions>, group: &Arc<Group>, view:
         if users.iter().any(|info| info.founded) {
             add_partitions(group, &users).await;
         }
-        return;
+        return None;
     }
-    let Some(leaving) = users.iter().find(|info| info.is_changing_log()) else {
-        return;
-    };
-    let new_log = leaving.next_log;
+    let new_log = users.iter().find(|info| info.is_changing_log())?.next_log;
     let moves = |number: &u64| {
         users
             .iter()
@@ -69,10 +80,11 @@ async fn manage_log(partitions: &Arc<LocalPartitions>, group: &Arc<Group>, view:
         new_log,
         partitions: group.partitions().keys().copied().filter(moves).collect(),
     };
-    if !operation.partitions.is_empty() && split(partitions, group, operation).await {
-        tracing::info!(log = group.id(), new_log, "split a log");
-        tokio::spawn(lead_new_log(partitions.clone(), new_log));
+    if operation.partitions.is_empty() || !split(partitions, group, operation).await {
+        return None;
     }
+    tracing::info!(log = group.id(), new_log, "split a log");
+    Some(new_log)
 }
 
 async fn add_partitions(group: &Arc<Group>, users: &[&PartitionInfo]) {

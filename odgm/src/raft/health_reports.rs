@@ -27,18 +27,16 @@ pub(crate) struct HealthReport {
     /// Free disk space above the reserve.
     #[prost(uint64, tag = "3")]
     pub(crate) available_bytes: u64,
-    /// The sender gets no heartbeats from the receiver.
-    #[prost(bool, tag = "4")]
-    pub(crate) misses_receiver: bool,
     /// The round trip within which the sender reaches half of the other hosts.
     #[prost(uint64, tag = "5")]
     pub(crate) round_trip_ms: u64,
     /// The sender's uptime.
     #[prost(int64, tag = "6")]
     pub(crate) sent_ms: i64,
-    /// The [`Received::transit_ms`] of the last report that the sender has got from the receiver.
-    #[prost(sint64, tag = "7")]
-    pub(crate) transit_ms: i64,
+    /// The [`Received::transit_ms`] of the last report that the sender has got from the receiver. Absent if it gets no heartbeats
+    /// from there.
+    #[prost(sint64, optional, tag = "7")]
+    pub(crate) transit_ms: Option<i64>,
 }
 
 #[derive(Clone, Copy)]
@@ -48,6 +46,12 @@ struct Received {
     /// The time that the report has taken, plus the difference between the uptimes of the two hosts. In the sum for both directions
     /// the differences cancel out, which leaves the round trip (RFC 5905, section 8).
     transit_ms: i64,
+}
+
+impl Received {
+    fn is_recent(&self) -> bool {
+        self.at.elapsed() <= quorum_timeout()
+    }
 }
 
 /// The latest reports of this host and of the others.
@@ -77,11 +81,9 @@ impl HealthReports {
     }
 
     pub(super) fn report_for(&self, node: u64) -> HealthReport {
-        let last = self.last_from(node);
         HealthReport {
-            misses_receiver: last.is_none(),
             sent_ms: uptime_ms(),
-            transit_ms: last.map_or(0, |last| last.transit_ms),
+            transit_ms: self.recent(node).map(|last| last.transit_ms),
             ..*self.own.lock()
         }
     }
@@ -95,46 +97,42 @@ impl HealthReports {
         self.received.lock().insert(from, received);
     }
 
-    fn recent(&self, node: u64) -> Option<HealthReport> {
-        Some(self.last_from(node)?.report)
-    }
-
-    fn last_from(&self, node: u64) -> Option<Received> {
-        let last = *self.received.lock().get(&node)?;
-        (last.at.elapsed() <= quorum_timeout()).then_some(last)
+    fn recent(&self, node: u64) -> Option<Received> {
+        self.received
+            .lock()
+            .get(&node)
+            .copied()
+            .filter(Received::is_recent)
     }
 
     /// The last round trip to a host. `None` unless heartbeats are exchanged with it in both directions.
     pub(crate) fn round_trip(&self, node: u64) -> Option<Duration> {
-        let last = self
-            .last_from(node)
-            .filter(|last| !last.report.misses_receiver)?;
-        let ms = last.transit_ms.wrapping_add(last.report.transit_ms);
+        let last = self.recent(node)?;
+        let ms = last.transit_ms.wrapping_add(last.report.transit_ms?);
         Some(Duration::from_millis(ms.try_into().unwrap_or(0)))
     }
 
     /// The reports of the other hosts with which heartbeats are exchanged in both directions.
     pub(crate) fn reachable(&self) -> BTreeMap<u64, HealthReport> {
-        let nodes: Vec<u64> = self.received.lock().keys().copied().collect();
-        let reports = nodes
-            .into_iter()
-            .filter_map(|node| Some((node, self.recent(node)?)));
-        reports
-            .filter(|(_, report)| !report.misses_receiver)
-            .collect()
+        let received = self.received.lock();
+        let mutual = received
+            .iter()
+            .filter(|(_, last)| last.is_recent() && last.report.transit_ms.is_some());
+        mutual.map(|(node, last)| (*node, last.report)).collect()
     }
 
     /// What another host reports. A silent one counts as healthy: callers know by other means whether it replies.
     pub(super) fn severity_of(&self, node: u64) -> Severity {
-        self.recent(node).unwrap_or_default().severity()
+        self.recent(node)
+            .map_or(Severity::Healthy, |last| last.report.severity())
     }
 
     /// Whether another host cannot commit entries together with this one, even if some of its messages arrive.
     pub(super) fn is_unavailable(&self, node: u64) -> bool {
-        let report = self.recent(node).unwrap_or_default();
-        report.misses_receiver
-            || report.severity() == Severity::Unavailable
-            || self.silence(node) > lease()
+        let reports_fault = |Received { report, .. }| {
+            report.transit_ms.is_none() || report.severity() == Severity::Unavailable
+        };
+        self.recent(node).is_some_and(reports_fault) || self.silence(node) > lease()
     }
 
     /// Whether the heartbeats of a host have ended. After a storage failure, its process can still be on the mesh.
@@ -152,9 +150,8 @@ impl HealthReports {
 
     /// Whether another host reports that it can write, even if it hears nothing from this one.
     pub(crate) fn can_any_write(&self) -> bool {
-        let can_write = |last: &Received| {
-            last.at.elapsed() <= quorum_timeout() && last.report.severity() < Severity::ReadOnly
-        };
+        let can_write =
+            |last: &Received| last.is_recent() && last.report.severity() < Severity::ReadOnly;
         self.received.lock().values().any(can_write)
     }
 
@@ -200,7 +197,11 @@ mod tests {
         assert!(!candidacy.must_wait(&reports), "no host is healthier");
         for (leases, must_wait) in [(0, true), (1, true), (1, false), (2, false), (60, true)] {
             tokio::time::advance(lease() * leases).await;
-            reports.record(3, HealthReport::default());
+            let healthy = HealthReport {
+                transit_ms: Some(0),
+                ..HealthReport::default()
+            };
+            reports.record(3, healthy);
             assert_eq!(candidacy.must_wait(&reports), must_wait);
         }
     }

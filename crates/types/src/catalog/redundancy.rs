@@ -81,7 +81,7 @@ impl Redundancy {
         }
         if self.without_spare > 0 {
             warnings.push(format!(
-                "{} accept no writes if one more host is lost: start the lost hosts again, or add others with `oprc host --join`",
+                "{} accept no writes if one more host is lost: start or repair the hosts that count as lost, or add others with `oprc host --join`",
                 of_all(self.without_spare)
             ));
         }

@@ -214,6 +214,7 @@ fn cluster_document(
     let old_copies = reported.values().flat_map(|status| &status.old_copies);
     let old_copies: HashSet<NodeId> = old_copies.map(|node| NodeId(*node)).collect();
     let is_alive = |node| is_alive(node) && !old_copies.contains(&node);
+    let partitions = partition_documents(view, reported, &known_leader);
     let mut nodes = Vec::new();
     for node in &view.nodes {
         let id = NodeId(node.id);
@@ -221,7 +222,7 @@ fn cluster_document(
         if node.state() == NodeState::Removed {
             continue;
         }
-        let mut document = node_document(node, is_alive(id), reported.get(&id));
+        let mut document = node_document(node, is_alive(id), reported.get(&id), &partitions);
         if old_copies.contains(&id) {
             document.reason = Some(OLD_COPY.to_owned());
         }
@@ -234,7 +235,6 @@ fn cluster_document(
     let leader = known_leader(CATALOG_GROUP);
     let catalog = group_document(CATALOG_GROUP, hosts, replica, reported, leader);
 
-    let partitions = partition_documents(view, reported, known_leader);
     let stalled = stalled_replicas(&partitions);
     let redundancy = Redundancy::of(view, is_alive, |partition, node| {
         !stores_data(reported.get(&node), partition.log)
@@ -348,7 +348,12 @@ fn grid_document(grid: &Grid) -> GridDocument {
     }
 }
 
-fn node_document(node: &Node, is_alive: bool, status: Option<&NodeStatus>) -> NodeDocument {
+fn node_document(
+    node: &Node,
+    is_alive: bool,
+    status: Option<&NodeStatus>,
+    partitions: &[PartitionDocument],
+) -> NodeDocument {
     let has = |kind| status.is_some_and(|status| status.health.has(kind));
     let state = match node.state() {
         _ if has(ConditionKind::StorageFailed) => HostState::Failed,
@@ -367,11 +372,15 @@ fn node_document(node: &Node, is_alive: bool, status: Option<&NodeStatus>) -> No
         entries: status.log_entries,
         bytes: status.log_bytes,
     });
+    let id = NodeId(node.id).to_string();
+    // Not by the host's own report: one that is cut off does not know its successor.
+    let leaders = partitions.iter().map(|partition| &partition.status.leader);
+    let leads = leaders.flatten().filter(|leader| **leader == id).count();
     NodeDocument {
-        id: NodeId(node.id).to_string(),
+        id,
         zone: node.zone.clone(),
         state,
-        leads: status.map(|status| led_by(node.id, status).count()),
+        leads: status.map(|_| leads),
         holds: status.map(|status| status.replicas.len()),
         processor_percent: status.and_then(|status| status.processor_percent),
         version: status.and_then(|status| non_empty(status.version.clone())),

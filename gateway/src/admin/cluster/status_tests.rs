@@ -81,7 +81,7 @@ fn leader_has_the_highest_term_and_lag_is_relative_to_it() {
         .collect();
     assert_eq!(
         counts,
-        [(Some(1), Some(1)), (Some(1), Some(1)), (None, None)]
+        [(Some(0), Some(1)), (Some(1), Some(1)), (None, None)]
     );
     // the catalog lists only hosts that reported a replica of it
     let catalog = &cluster.catalog;

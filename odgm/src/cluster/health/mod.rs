@@ -116,7 +116,8 @@ impl HealthMonitor {
                     .unwrap_or_default(),
                 available_bytes: store.state.disk.available_bytes(),
                 largest_class_bytes: store.state.usage.largest_bytes(),
-                is_isolated: self.is_isolated(&peers),
+                // After a storage failure the host has gone offline by itself, and its links are not to blame.
+                is_isolated: self.context.poison.check().is_ok() && self.is_isolated(&peers),
                 round_trip: self.median_round_trip(&peers),
                 peers: self.with_same_load(peers),
             };

@@ -26,9 +26,11 @@ use crate::guest;
 const OBJECTS: u32 = 3;
 /// The time after which a client repeats a call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// A nested call without an answer is cancelled shortly before its caller's `wall_ms`, which is 5 s.
-const NESTED_TIMEOUT_MIN: Duration = Duration::from_secs(4);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// The result of a transfer whose nested call has failed with `call-timeout`,
+const TIMED_OUT: i64 = -1;
+/// and with `disk-full`.
+const DISK_FULL: i64 = -2;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Kind {
@@ -123,14 +125,13 @@ impl Workload {
             method,
             format!(r#"{{"to":"{to}","amount":{amount}{more}}}"#),
         );
-        let begun = Instant::now();
         let result = call.send(&gateway, &self.may_refuse).await;
-        let may_have_timed_out = begun.elapsed() >= NESTED_TIMEOUT_MIN;
-        let moved = result.value.unwrap();
-        assert!(
-            moved == amount || may_have_timed_out || self.may_refuse.load(Ordering::Relaxed),
-            "a nested call was refused: {call:?}"
-        );
+        let moved = match result.value.unwrap() {
+            moved if moved == amount => amount,
+            TIMED_OUT => 0,
+            DISK_FULL if self.may_refuse.load(Ordering::Relaxed) => 0,
+            other => panic!("{call:?} has returned {other}"),
+        };
         self.expect_change(from, -moved);
         self.expect_change(to, moved);
         self.answered.lock().push((call, result));

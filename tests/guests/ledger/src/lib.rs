@@ -2,9 +2,12 @@
 
 use oprc::odgm::fields;
 use oprc::odgm::messages::{self, Due, Options};
-use oprc::odgm::objects::{self, ObjectRef};
+use oprc::odgm::objects::{self, Error, ObjectRef};
 
 wit_bindgen::generate!({ path: ["../../../wit", "wit"], world: "test:ledger/ledger", generate_all });
+
+const TIMED_OUT: i64 = -1;
+const DISK_FULL: i64 = -2;
 
 struct Ledger;
 
@@ -18,11 +21,15 @@ impl Guest for Ledger {
     }
 
     fn transfer(to: String, amount: i64) -> i64 {
-        if objects::invoke(&ledger(to), "add", &arguments(amount)).is_err() {
-            return 0;
+        match objects::invoke(&ledger(to), "add", &arguments(amount)) {
+            Ok(_) => {
+                Self::add(-amount);
+                amount
+            }
+            Err(Error::Problem(problem)) if problem.code == "call-timeout" => TIMED_OUT,
+            Err(Error::Problem(problem)) if problem.code == "disk-full" => DISK_FULL,
+            Err(error) => panic!("no fault explains this error: {error:?}"),
         }
-        Self::add(-amount);
-        amount
     }
 
     fn transfer_atomically(to: String, amount: i64) -> i64 {

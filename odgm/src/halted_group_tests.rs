@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 use super::*;
 use crate::catalog::records::{CatalogChange, CatalogCommand};
 use crate::raft::Command;
+use crate::recovery::quorum_loss::SurvivingHost;
 use crate::storage::StoredEntry;
 use crate::storage::log_writer::{CheckpointLimits, LogOp, LogWriter};
 
@@ -90,6 +91,33 @@ async fn entry_of_an_unknown_kind_halts_its_group_until_a_build_knows_it() {
     let partition = odgm.partition(halted).unwrap();
     assert_eq!(fields(&partition.reader(), "a"), pairs(&[("value", "3")]));
     commit_up_to(&partition, "a", 4).await;
+    odgm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn host_with_a_halted_group_can_continue_alone() {
+    let temp = tempfile::tempdir().unwrap();
+    let odgm = open(temp.path(), u64::MAX).await;
+    let log = odgm.partitions()[0].raft().id();
+    odgm.shutdown().await;
+    let copy = copy_dir(temp.path());
+    write_entry(copy.path(), log, UNKNOWN, false).await;
+
+    let host = SurvivingHost::open(OdgmConfig::new(copy.path()))
+        .await
+        .unwrap();
+    assert_eq!(host.lost_partitions(), 0);
+    host.discard_other_hosts().await.unwrap();
+    let odgm = open(copy.path(), u64::MAX).await;
+    assert!(odgm.halted_groups().into_keys().eq([log]));
+    let partitions = odgm.partitions();
+    assert_eq!(
+        partitions
+            .iter()
+            .filter(|it| it.leader_term().is_ok())
+            .count(),
+        15
+    );
     odgm.shutdown().await;
 }
 

@@ -75,26 +75,43 @@ pub(crate) fn unapplied_changes(
     Ok(changes)
 }
 
+/// Looks for an operation among the entries of a log that its state does not have yet. Skips those that this build cannot decode.
+fn find_unapplied<T>(
+    store: &Store,
+    state: &GroupState,
+    find: impl Fn(&SharedOperation) -> Option<T>,
+) -> Result<Option<T>, OdgmError> {
+    let mut entries = unapplied_entries(store, state)?.flatten();
+    Ok(entries.find_map(|entry| match entry.payload {
+        EntryPayload::Normal(Command::Shared(shared)) => {
+            find(shared.decoded().ok()?.operation.as_ref()?)
+        }
+        _ => None,
+    }))
+}
+
 /// The partitions that this host will have when all entries of its logs are applied. Changes nothing.
 pub(crate) fn stored_partitions(store: &Store) -> Result<BTreeSet<u64>, OdgmError> {
     let mut partitions: BTreeSet<u64> = store.partitions.claims().into_keys().collect();
     // A split only moves partitions. New ones come from the entry that gives a log its first.
+    let added = |operation: &SharedOperation| match operation {
+        SharedOperation::AddPartitions(added) => Some(added.numbers.clone()),
+        _ => None,
+    };
     for log in &groups_with_entries(store)? - &store.partitions.logs() {
-        for entry in unapplied_entries(store, &GroupState::open(&store.state, log)?)? {
-            if let EntryPayload::Normal(Command::Shared(shared)) = entry?.payload
-                && let Some(SharedOperation::AddPartitions(added)) = &shared.decoded()?.operation
-            {
-                partitions.extend(&added.numbers);
-                break;
-            }
-        }
+        let state = GroupState::open(&store.state, log)?;
+        partitions.extend(find_unapplied(store, &state, added)?.unwrap_or_default());
     }
     Ok(partitions)
 }
 
 /// Makes this host the only voter of all logs of partitions, and applies their entries. Blocks.
 ///
-/// The entries cannot wait for the next start: a split among them creates a log with the old voters.
+/// The entries cannot wait for the next start: a split among them creates a log with the old voters. A log with an entry that
+/// this build cannot apply stops there, and halts again at the next start.
+///
+/// # Errors
+/// Storage fails; log and state of a group do not match; a log halts before a split.
 pub(crate) async fn take_over_logs(context: &GroupContext) -> Result<(), OdgmError> {
     let store = &context.store;
     let mut done = BTreeSet::from([CATALOG_GROUP]);
@@ -104,10 +121,17 @@ pub(crate) async fn take_over_logs(context: &GroupContext) -> Result<(), OdgmErr
         let kind = GroupKind::SharedLog(store.partitions.clone());
         let poison = context.poison.for_group(log);
         let mut applier = EntryApplier::open(&state, kind, &poison, &context.garbage)?;
-        for entry in unapplied_entries(store, &state)? {
-            applier.apply_or_halt(&entry?)?;
-        }
+        let applied = unapplied_entries(store, &state)?
+            .try_for_each(|entry| applier.apply_or_halt(&entry?).map(drop));
         applier.verifier().stop().await;
+        let split = |operation: &SharedOperation| {
+            matches!(operation, SharedOperation::Split(_)).then_some(())
+        };
+        match applied {
+            Err(OdgmError::Halted { .. } | OdgmError::Corrupt { .. })
+                if find_unapplied(store, &state, split)?.is_none() => {}
+            applied => applied?,
+        }
         // The state of a new log must be durable before the log has entries: see `split_log_start.rs`.
         store.state.flush_through(store.state.sequence())?;
         done.insert(log);

@@ -89,7 +89,7 @@ impl SurvivingHost {
     /// fails half-way, it must be repeated before the host starts.
     ///
     /// # Errors
-    /// Storage fails; log and state of a group do not match; this build cannot apply an entry.
+    /// Storage fails; log and state of a group do not match; this build cannot apply an entry before a split.
     pub async fn discard_other_hosts(self) -> Result<(), OdgmError> {
         continue_alone(&self.context, None).await
     }

@@ -72,6 +72,10 @@ impl Fault {
         ])
     }
 
+    pub(crate) fn fills_disk(self) -> bool {
+        matches!(self, Self::Disk(Disk::Low | Disk::Full))
+    }
+
     pub(crate) fn inject(self, cluster: &mut Cluster, host: MachineId) {
         tracing::info!(host, "fault: {self:?}");
         match self {

@@ -68,7 +68,6 @@ pub(crate) fn run(hosts: Option<u32>, dir: &Path, guest_dir: &Path) -> Summary {
     let idle_messages = scenario.count_idle_messages(if is_large { 10 } else { 1 });
     scenario.unlucky = faults::victim(&scenario.cluster);
     let failover = scenario.one_sick_host();
-    scenario.workload.may_refuse.store(true, Ordering::Relaxed);
     for _ in 0..random_range(2..8) {
         scenario.random_event();
     }
@@ -133,6 +132,7 @@ impl Scenario {
             self.cluster.run_for(Duration::from_secs(12)); // the groups hibernate
         }
         let fault = Fault::random(&self.cluster);
+        self.workload.may_time_out.store(true, Ordering::Relaxed);
         fault.inject(&mut self.cluster, self.unlucky);
         let mut longest = Duration::ZERO;
         // Some runs go on for long enough to meet late effects, such as a transfer of the leadership.
@@ -151,6 +151,10 @@ impl Scenario {
             self.workload.begin(&mut self.cluster, Kind::Read);
             self.cluster.run_for(random_time(20, 2_000));
         }
+        // The fault lasts into the next phase, in which the other hosts get faults too.
+        self.workload
+            .may_refuse
+            .store(fault.fills_disk(), Ordering::Relaxed);
         longest
     }
 
@@ -163,12 +167,16 @@ impl Scenario {
             1 => faults::partition_network(cluster),
             2 => faults::replace_host(cluster, victim),
             3 => faults::split_group(cluster),
-            _ => match Fault::random(cluster) {
-                fault @ (Fault::Damage | Fault::ClockStep { .. }) => {
-                    fault.inject(cluster, self.unlucky);
+            _ => {
+                let fault = Fault::random(cluster);
+                self.workload
+                    .may_refuse
+                    .fetch_or(fault.fills_disk(), Ordering::Relaxed);
+                match fault {
+                    Fault::Damage | Fault::ClockStep { .. } => fault.inject(cluster, self.unlucky),
+                    _ => fault.inject(cluster, victim),
                 }
-                fault => fault.inject(cluster, victim),
-            },
+            }
         }
         cluster.run_for(random_time(50, 4_000));
         for host in faults::hosts(cluster)
@@ -189,6 +197,7 @@ impl Scenario {
         }
         self.burst();
         self.finish_calls("although only one host is sick");
+        self.workload.may_refuse.store(false, Ordering::Relaxed);
         self.check_results();
     }
 

@@ -60,7 +60,9 @@ impl Kind {
 pub(crate) struct Workload {
     /// The calls that have no result yet.
     pub(crate) pending: TaskTracker,
-    /// Set as soon as the disks of a majority may be full. Before, no call may be refused.
+    /// Set from the first fault on. Before, no nested call may fail.
+    pub(crate) may_time_out: Arc<AtomicBool>,
+    /// Set while a majority may need a host whose disk is full. At other times no call may be refused.
     pub(crate) may_refuse: Arc<AtomicBool>,
     registers: History,
     /// The balances after all calls that have a result.
@@ -128,7 +130,7 @@ impl Workload {
         let result = call.send(&gateway, &self.may_refuse).await;
         let moved = match result.value.unwrap() {
             moved if moved == amount => amount,
-            TIMED_OUT => 0,
+            TIMED_OUT if self.may_time_out.load(Ordering::Relaxed) => 0,
             DISK_FULL if self.may_refuse.load(Ordering::Relaxed) => 0,
             other => panic!("{call:?} has returned {other}"),
         };

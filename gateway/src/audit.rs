@@ -47,7 +47,7 @@ pub(crate) async fn record(context: &Context, op: &Op) -> Result<()> {
         return Ok(());
     };
     let request = |_| Op::RecordOperation(description.clone());
-    let recorded = context.call(Target::Catalog, Idempotency::Natural, request);
+    let recorded = context.call(Target::Catalog, Idempotency::Safe, request);
     match recorded.await {
         Ok(Answer::OperationRecorded(_)) => Ok(()),
         Ok(_) => Err(ApiError::unexpected_answer()),

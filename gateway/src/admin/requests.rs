@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use oprc_mesh::cluster_client::{Idempotency, Target};
-use oprc_types::error::Problem;
+use oprc_types::error::{Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{Answer, Op};
 use tokio::time::Instant;
@@ -13,11 +13,32 @@ use tokio::time::Instant;
 use crate::context::Context;
 use crate::error::Result;
 
-/// Sends an operation that can be repeated without harm. The limits of the target's class do not apply.
+/// Sends an operation that changes no stored data. The limits of the target's class do not apply.
 pub(super) async fn send(context: &Context, to: Target<'_>, op: Op) -> Result<Answer> {
     let (state, deadline) = (&context.state, context.deadline.at);
-    let answer = state.call(to, deadline, Idempotency::Natural, |_| op.clone());
+    let answer = state.call(to, deadline, Idempotency::Safe, |_| op.clone());
     answer.await
+}
+
+/// Sends changes that can be repeated without harm, one after another, and returns their answers. The limits of classes do not apply.
+///
+/// # Errors
+/// That of the first change that fails. Its outcome is `unknown` if others have succeeded before.
+pub(super) async fn send_changes(
+    context: &Context,
+    changes: Vec<(Target<'_>, Op)>,
+) -> Result<Vec<Answer>> {
+    let (state, deadline) = (&context.state, context.deadline.at);
+    let mut answers = Vec::new();
+    for (to, op) in changes {
+        let answer = state.call(to, deadline, Idempotency::Idempotent, |_| op.clone());
+        match answer.await {
+            Ok(answer) => answers.push(answer),
+            Err(error) if answers.is_empty() => return Err(error),
+            Err(error) => return Err(error.execution(Execution::Unknown)),
+        }
+    }
+    Ok(answers)
 }
 
 /// Sends an operation to several hosts at the same time. Each has up to `timeout` for its answer, within the request's deadline.

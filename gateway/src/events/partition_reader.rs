@@ -91,7 +91,7 @@ pub(super) async fn read_events(
         })
     };
     match state
-        .call(target, deadline, Idempotency::Natural, operation)
+        .call(target, deadline, Idempotency::Safe, operation)
         .await?
     {
         Answer::Events(page) => Ok(page),

@@ -88,6 +88,39 @@ async fn method_with_unknown_outcome_is_retried_with_the_same_id() {
     );
 }
 
+/// These can be repeated like reads, but an attempt that gets no answer may have changed something.
+#[tokio::test]
+async fn change_by_an_operator_keeps_its_unknown_outcome() {
+    let server = start().await;
+    let drain = format!("/cluster/nodes/{NODE}/drain");
+    // Changes outside the catalog begin with a record in the audit log.
+    for (method, path, records) in [
+        (Method::POST, "/cluster/split?partition=default/0", 0),
+        (Method::POST, &drain, 0),
+        (Method::PUT, "/classes/Counter/read-only", 0),
+        (Method::POST, "/classes/Counter/inbox/purge", 1),
+        (Method::POST, "/classes/Counter/dead-letters/retry", 1),
+        (Method::POST, "/classes/Counter/locks/alice/retry", 1),
+    ] {
+        let attempts = [unknown(Code::Unavailable), not_run(Code::Deadline)];
+        server.host.fail_after(records, attempts);
+        let error = problem(server.request(method, path), 504, "deadline").await;
+        assert_eq!(error["outcome"], "unknown", "{path}");
+    }
+}
+
+#[tokio::test]
+async fn change_of_all_partitions_has_not_run_only_if_the_first_one_refuses() {
+    let server = start().await;
+    for (changed_partitions, outcome) in [(0, "not-run"), (1, "unknown")] {
+        server
+            .host
+            .fail_after(1 + changed_partitions, [not_run(Code::Deadline)]);
+        let purge = server.post("/classes/Counter/inbox/purge", "");
+        assert_eq!(problem(purge, 504, "deadline").await["outcome"], outcome);
+    }
+}
+
 #[tokio::test]
 async fn reads_with_unknown_outcome_are_retried() {
     let server = start().await;

@@ -37,6 +37,7 @@ impl Catalog {
         // `None` is this host's own replica.
         let mut target: Option<NodeId> = None;
         let mut search = LeaderSearch::new(self.peers.me());
+        let mut last_unknown = None;
         for attempt in 0.. {
             let result = match target {
                 None => self.propose(change.clone(), deadline).await,
@@ -46,20 +47,21 @@ impl Catalog {
                 Ok(reply) => return Ok(reply),
                 Err(problem) => problem,
             };
+            let reported = reported_problem(&problem, &mut last_unknown);
             if self.check_running().is_err()
                 || !may_repeat(&problem, is_repeatable, target.is_some())
             {
-                return Err(problem);
+                return Err(reported);
             }
             if is_without_leader(&problem) && start.elapsed() >= Duration::from_millis(SEARCH_MS) {
-                return Err(no_leader(problem.execution));
+                return Err(no_leader(reported.execution));
             }
             target = search.next(target, problem.leader, &self.peers.others());
             // During an election, hosts may name each other as the leader for a while.
             if target.is_none() || problem.leader == 0 || attempt > 2 {
                 let next = Instant::now() + Duration::from_millis(RETRY_MS);
                 if next >= deadline {
-                    return Err(problem);
+                    return Err(reported);
                 }
                 tokio::time::sleep_until(next).await;
             }
@@ -203,6 +205,16 @@ fn is_repeatable(command: &CatalogCommand) -> bool {
     }
 }
 
+/// The error of a command if this attempt is its last. An attempt that has not run says nothing about earlier ones, so the last
+/// problem with an unknown outcome replaces it. `last_unknown` keeps that problem between attempts.
+fn reported_problem(problem: &Problem, last_unknown: &mut Option<Problem>) -> Problem {
+    match (problem.execution(), &*last_unknown) {
+        (Execution::Unknown, _) => last_unknown.insert(problem.clone()).clone(),
+        (Execution::NotRun, Some(earlier)) => earlier.clone(),
+        _ => problem.clone(),
+    }
+}
+
 /// Whether a host has failed to run a command because the catalog may have no leader.
 fn is_without_leader(problem: &Problem) -> bool {
     matches!(
@@ -242,6 +254,17 @@ mod tests {
 
     use super::*;
     use crate::catalog::records::DeployRecord;
+
+    #[test]
+    fn outcome_stays_unknown_after_attempts_that_have_not_run() {
+        let refused = Problem::not_run(Code::NotLeader, "");
+        let lost = Problem::new(Code::NoQuorum, "").with_execution(Execution::Unknown);
+        let rejected = Problem::new(Code::Conflict, "");
+        let mut last_unknown = None;
+        let reported = [&refused, &lost, &refused, &rejected]
+            .map(|problem| reported_problem(problem, &mut last_unknown));
+        assert_eq!(reported, [refused, lost.clone(), lost, rejected]);
+    }
 
     #[test]
     fn commands_with_an_unknown_result_are_repeated_only_if_that_is_safe() {

@@ -31,7 +31,7 @@ pub(crate) struct LoadMonitor {
 impl LoadMonitor {
     /// Runs until `stop` is cancelled.
     pub(crate) async fn run(self, stop: CancellationToken) {
-        stop.run_until_cancelled(self.monitor()).await;
+        stop.run_until_cancelled(Box::pin(self.monitor())).await;
     }
 
     async fn monitor(&self) {

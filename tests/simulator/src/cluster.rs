@@ -234,7 +234,7 @@ impl Gateway {
     pub(crate) async fn insist(&self, target: Target<'_>, op: Op) -> Answer {
         let request = |_: &CatalogView| ClusterRequest {
             op: op.clone(),
-            idempotency: Idempotency::Natural,
+            idempotency: Idempotency::Idempotent,
         };
         loop {
             match self

@@ -217,9 +217,9 @@ impl Call {
         let is_read = self.method == "get";
         let request = |catalog: &CatalogView| ClusterRequest {
             idempotency: if is_read {
-                Idempotency::Natural
+                Idempotency::Safe
             } else {
-                Idempotency::Deduplicated
+                Idempotency::Idempotent
             },
             op: Op::Invoke(Invoke {
                 class: class.shared(),

@@ -22,16 +22,16 @@ const SEARCH_MS_MAX: u64 = 5_000;
 /// A host that takes this long to fail an attempt had accepted the operation. A rejection is faster.
 const SERVED_MS_MIN: u64 = 1_000;
 
-/// Whether an operation may run again if an earlier attempt may have run (RFC 9110, 9.2.2).
+/// Whether an operation may run again if an earlier attempt may have run (RFC 9110, 9.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Idempotency {
     /// A second run would have a second effect.
     None,
-    /// A second run changes nothing: the operation only reads, or sets an absolute state.
-    Natural,
-    /// The host recognizes the operation by its id, and returns the stored result instead of running it
-    /// again.
-    Deduplicated,
+    /// The operation only reads, or has no effect that its caller asks about. So its errors say that it has not run.
+    Safe,
+    /// A second run changes nothing: the operation sets an absolute state, or the host recognizes it by its id and returns the stored
+    /// result. After an attempt with an unknown outcome, its errors say that it may have run.
+    Idempotent,
 }
 
 /// Why an attempt failed.
@@ -142,7 +142,7 @@ impl RetryState {
     ) -> RetryDecision {
         if let AttemptError::Failed(_, problem) = &error {
             self.found_follower |= problem.kind() == Code::NotLeader;
-            self.may_have_run |= idempotency == Idempotency::Deduplicated && may_have_run(problem);
+            self.may_have_run |= idempotency == Idempotency::Idempotent && may_have_run(problem);
         }
         let attempt = FailedAttempt {
             idempotency,
@@ -260,7 +260,7 @@ fn backoff_ms(earlier_failures: u32) -> u64 {
 /// Sets the execution of the final error, where the host or the mesh left it unspecified or an earlier
 /// attempt may have run.
 fn with_execution(problem: Problem, attempt: FailedAttempt) -> Problem {
-    let is_natural = attempt.idempotency == Idempotency::Natural;
+    let is_safe = attempt.idempotency == Idempotency::Safe;
     match problem.kind() {
         // other codes come from the operation itself, which answers for all attempts
         Code::NotLeader
@@ -275,11 +275,11 @@ fn with_execution(problem: Problem, attempt: FailedAttempt) -> Problem {
             problem.with_execution(Execution::Unknown)
         }
         Code::NotLeader | Code::StaleClass => problem.with_execution(Execution::NotRun),
-        Code::Unavailable | Code::NoQuorum | Code::Deadline if is_natural => {
+        Code::Unavailable | Code::NoQuorum | Code::Deadline if is_safe => {
             problem.with_execution(Execution::NotRun)
         }
         Code::Unavailable | Code::NoQuorum | Code::Deadline | Code::Internal
-            if problem.execution() == Execution::Unspecified && !is_natural =>
+            if problem.execution() == Execution::Unspecified && !is_safe =>
         {
             problem.with_execution(Execution::Unknown)
         }

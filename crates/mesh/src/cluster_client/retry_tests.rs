@@ -7,8 +7,8 @@ const SOON: Duration = Duration::from_secs(5);
 
 const IDEMPOTENCIES: [Idempotency; 3] = [
     Idempotency::None,
-    Idempotency::Natural,
-    Idempotency::Deduplicated,
+    Idempotency::Safe,
+    Idempotency::Idempotent,
 ];
 
 fn attempt(idempotency: Idempotency, earlier_failures: u32) -> FailedAttempt {
@@ -43,7 +43,7 @@ fn call_that_ends_after_a_lost_attempt_may_have_run() {
     let lost = Problem::new(Code::Unavailable, "lost").with_execution(Execution::Unknown);
     retries.record_failure(
         AttemptError::Failed(NodeId(1), lost),
-        Idempotency::Deduplicated,
+        Idempotency::Idempotent,
     );
     assert_eq!(
         retries.final_problem(late()).execution(),
@@ -64,15 +64,15 @@ fn operation_that_may_have_run_is_retried_only_if_idempotent() {
                     | (
                         Code::Unavailable | Code::NoQuorum,
                         _,
-                        Idempotency::Natural | Idempotency::Deduplicated,
+                        Idempotency::Safe | Idempotency::Idempotent,
                     )
                     | (Code::Unavailable | Code::NoQuorum, NotRun, _) => None,
-                    (Code::Deadline, _, Idempotency::Natural) => Some(NotRun),
+                    (Code::Deadline, _, Idempotency::Safe) => Some(NotRun),
                     (Code::Unavailable | Code::NoQuorum, ..)
                     | (
                         Code::Deadline | Code::Internal,
                         Unspecified,
-                        Idempotency::None | Idempotency::Deduplicated,
+                        Idempotency::None | Idempotency::Idempotent,
                     ) => Some(Unknown),
                     _ => Some(effect),
                 };
@@ -145,7 +145,7 @@ fn pauses_grow_to_the_maximum_and_end_before_the_deadline() {
     }
     let late = FailedAttempt {
         time_left: Duration::from_millis(BACKOFF_MS_MAX),
-        ..attempt(Idempotency::Natural, 9)
+        ..attempt(Idempotency::Safe, 9)
     };
     assert_eq!(
         execution(decide(late, AttemptError::NoHost)),
@@ -180,7 +180,7 @@ fn host_that_wants_no_retry_before_the_deadline_gets_none() {
     let error = AttemptError::Failed(NodeId(1), problem.with_execution(Execution::NotRun));
     let redirected = FailedAttempt {
         found_follower: true,
-        ..attempt(Idempotency::Deduplicated, 1)
+        ..attempt(Idempotency::Idempotent, 1)
     };
     let RetryDecision::Fail(problem) = decide(redirected, error) else {
         panic!("it is retried")
@@ -236,16 +236,16 @@ fn unknown_outcome_is_reported_until_the_operation_answers() {
     let start = Instant::now();
     for (idempotency, first, expected) in [
         (
-            Idempotency::Deduplicated,
+            Idempotency::Idempotent,
             Execution::Unknown,
             Execution::Unknown,
         ),
         (
-            Idempotency::Deduplicated,
+            Idempotency::Idempotent,
             Execution::NotRun,
             Execution::NotRun,
         ),
-        (Idempotency::Natural, Execution::Unknown, Execution::NotRun),
+        (Idempotency::Safe, Execution::Unknown, Execution::NotRun),
     ] {
         let mut retries = RetryState::new(start + Duration::from_mins(1));
         let again = retries.record_failure_at(start, failed(Code::Unavailable, first), idempotency);
@@ -300,7 +300,7 @@ fn search_time_starts_at_the_first_failure() {
 fn search_begins_again_after_a_host_has_served_the_call() {
     let start = Instant::now();
     let search = Duration::from_millis(SEARCH_MS_MAX);
-    let idempotency = Idempotency::Deduplicated;
+    let idempotency = Idempotency::Idempotent;
     let lost = || failed(Code::Unavailable, Execution::Unknown);
     for (attempt_ms, is_retried) in [(SERVED_MS_MIN - 1, false), (SERVED_MS_MIN, true)] {
         let mut retries = RetryState::new(start + Duration::from_mins(1));
@@ -326,7 +326,7 @@ fn host_that_fails_slowly_does_not_prolong_the_search_twice() {
         retries.record_duration(NodeId(node), search);
         let error = AttemptError::Failed(NodeId(node), problem);
         let now = start + search * round;
-        execution(retries.record_failure_at(now, error, Idempotency::Natural)).is_none()
+        execution(retries.record_failure_at(now, error, Idempotency::Safe)).is_none()
     });
     assert_eq!(is_retried, [true, true, false]);
 }

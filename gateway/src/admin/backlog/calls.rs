@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::pager::Pager;
-use crate::admin::requests::{partition_groups, send};
+use crate::admin::requests::{partition_groups, send_changes};
 use crate::audit::record;
 use crate::auth::{Caller, Permission};
 use crate::context::Context;
@@ -200,7 +200,7 @@ async fn list(
         let target = object.map_or(Target::Group(read.group), |id| Target::Object(class, id));
         let op = |revision| Op::ListCalls(list(revision));
         let (state, deadline) = (&context.state, context.deadline.at);
-        let answer = state.call(target, deadline, Idempotency::Natural, op);
+        let answer = state.call(target, deadline, Idempotency::Safe, op);
         let Answer::Calls(found) = answer.await? else {
             return Err(ApiError::unexpected_answer());
         };
@@ -238,9 +238,12 @@ pub(crate) async fn purge_inbox(
     let groups = partition_groups(&context).await?;
     // the audit log gets one record for all partitions
     record(&context, &op(0)).await?;
+    let requests = groups
+        .into_iter()
+        .map(|group| (Target::Group(group), op(group)));
     let mut count = 0;
-    for group in groups {
-        match send(&context, Target::Group(group), op(group)).await? {
+    for answer in send_changes(&context, requests.collect()).await? {
+        match answer {
             Answer::InboxPurged(purged) => count += purged.count,
             _ => return Err(ApiError::unexpected_answer()),
         }

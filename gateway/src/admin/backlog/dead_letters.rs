@@ -19,7 +19,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::pager::Pager;
 use super::turn_effects::TurnEffectsDocument;
-use crate::admin::requests::{partition_groups, send};
+use crate::admin::requests::{partition_groups, send, send_changes};
 use crate::admin::text::non_empty;
 use crate::audit::record;
 use crate::context::Context;
@@ -249,14 +249,17 @@ async fn change(
     let groups = partition_groups(context).await?;
     // the audit log gets one record for all partitions
     record(context, &op(0, ids.iter().map(|id| id.local).collect())).await?;
-    let mut count = 0;
+    let mut requests = Vec::new();
     for group in groups {
         let in_group = ids.iter().filter(|id| id.group == group);
         let letters: Vec<_> = in_group.map(|id| id.local).collect();
-        if letters.is_empty() && !ids.is_empty() {
-            continue;
+        if !letters.is_empty() || ids.is_empty() {
+            requests.push((Target::Group(group), op(group, letters)));
         }
-        match send(context, Target::Group(group), op(group, letters)).await? {
+    }
+    let mut count = 0;
+    for answer in send_changes(context, requests).await? {
+        match answer {
             Answer::DeadLettersChanged(changed) => count += changed.count,
             _ => return Err(ApiError::unexpected_answer()),
         }

@@ -13,7 +13,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::pager::Pager;
 use super::turn_effects::TurnEffectsDocument;
-use crate::admin::requests::send;
+use crate::admin::requests::{send, send_changes};
 use crate::admin::text::non_empty;
 use crate::audit::record;
 use crate::context::Context;
@@ -203,8 +203,9 @@ async fn change(
         repeats_calls,
     });
     record(context, &op).await?;
-    match send(context, Target::Object(class, object), op).await? {
-        Answer::ObjectLockChanged(held) => Ok(Json(ObjectLockDocument::from(*held))),
+    let change = (Target::Object(class, object), op);
+    match send_changes(context, vec![change]).await?.pop() {
+        Some(Answer::ObjectLockChanged(held)) => Ok(Json(ObjectLockDocument::from(*held))),
         _ => Err(ApiError::unexpected_answer()),
     }
 }

@@ -60,7 +60,7 @@ async fn change(
         method,
         suspended,
     });
-    let answer = change_catalog(context, op, Idempotency::Natural);
+    let answer = change_catalog(context, op, Idempotency::Idempotent);
     let Answer::SuspensionChanged(changed) = answer.await? else {
         return Err(ApiError::unexpected_answer());
     };

@@ -69,7 +69,7 @@ async fn change(
         node: node.0,
         state: wanted as i32,
     });
-    let Answer::HostSet(set) = change_catalog(context, op, Idempotency::Natural).await? else {
+    let Answer::HostSet(set) = change_catalog(context, op, Idempotency::Idempotent).await? else {
         return Err(ApiError::unexpected_answer());
     };
     await_revision(context, set.revision, None).await;

@@ -44,7 +44,7 @@ pub(crate) async fn split(
     let log = find_partition(&view, &params.partition)?.log;
     let partitions = view.partitions().filter(|info| info.log == log).count() as u64;
     let op = Op::SplitLog(SplitLog { log, partitions });
-    let Answer::LogSplit(_) = change_catalog(&context, op, Idempotency::Natural).await? else {
+    let Answer::LogSplit(_) = change_catalog(&context, op, Idempotency::Idempotent).await? else {
         return Err(ApiError::unexpected_answer());
     };
     let begun = BegunSplitDocument { log, partitions };

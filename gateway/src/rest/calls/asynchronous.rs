@@ -45,7 +45,7 @@ pub(crate) async fn submit(
         })
     };
     let target = Target::Invocation(class, object, id);
-    let answer = context.call(target, Idempotency::Deduplicated, operation);
+    let answer = context.call(target, Idempotency::Idempotent, operation);
     let Answer::Submitted(invocation) = answer.await.map_err(|error| error.invocation(id))? else {
         return Err(ApiError::unexpected_answer());
     };
@@ -114,7 +114,7 @@ pub(crate) async fn cancel(
     }
     let target = Target::Invocation(&id.class, id.object.as_ref(), &id.invocation);
     match context
-        .call(target, Idempotency::Natural, operation)
+        .call(target, Idempotency::Idempotent, operation)
         .await?
     {
         Answer::Invocation(invocation) => Ok(Json(InvocationDocument::new(&id, &invocation))),
@@ -170,7 +170,7 @@ async fn read_state(
     };
     let read = context
         .state
-        .call(target, deadline, Idempotency::Natural, operation);
+        .call(target, deadline, Idempotency::Safe, operation);
     match read.await? {
         Answer::Invocation(invocation) => Ok(invocation),
         _ => Err(ApiError::unexpected_answer()),

@@ -193,8 +193,8 @@ impl InvocationRequest<'_> {
             let idempotency = match object {
                 // the outcomes of functions are not stored
                 None => Idempotency::None,
-                Some(_) if readonly => Idempotency::Natural,
-                Some(_) => Idempotency::Deduplicated,
+                Some(_) if readonly => Idempotency::Safe,
+                Some(_) => Idempotency::Idempotent,
             };
             let revision = known.map_or(0, |class| class.revision);
             let mut invoke = self.invoke(method, Some(readonly), consistency, revision);

@@ -106,10 +106,7 @@ async fn count_in_log(
             ..query.clone()
         })
     };
-    match context
-        .call(target, Idempotency::Natural, operation)
-        .await?
-    {
+    match context.call(target, Idempotency::Safe, operation).await? {
         Answer::Counted(counted) if counted.is_built => Ok(counted),
         Answer::Counted(_) => Err(index_not_ready(class, &query)),
         _ => Err(ApiError::unexpected_answer()),

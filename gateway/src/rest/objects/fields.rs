@@ -64,10 +64,7 @@ pub(crate) async fn fetch(
         })
     };
     let target = Target::object_read(class, object, consistency);
-    match context
-        .call(target, Idempotency::Natural, operation)
-        .await?
-    {
+    match context.call(target, Idempotency::Safe, operation).await? {
         Answer::Field(field) => Ok(field),
         _ => Err(ApiError::unexpected_answer()),
     }
@@ -208,10 +205,7 @@ pub(crate) async fn fetch_page(
         })
     };
     let target = Target::object_read(class, object, consistency);
-    match context
-        .call(target, Idempotency::Natural, operation)
-        .await?
-    {
+    match context.call(target, Idempotency::Safe, operation).await? {
         Answer::Fields(page) => Ok(page),
         _ => Err(ApiError::unexpected_answer()),
     }

@@ -108,10 +108,7 @@ async fn list_partition(
             ..query.clone()
         })
     };
-    match context
-        .call(target, Idempotency::Natural, operation)
-        .await?
-    {
+    match context.call(target, Idempotency::Safe, operation).await? {
         Answer::Objects(ObjectPage {
             items,
             more,

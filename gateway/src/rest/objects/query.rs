@@ -219,10 +219,7 @@ pub(crate) async fn query_log(
             ..query.clone()
         })
     };
-    match context
-        .call(target, Idempotency::Natural, operation)
-        .await?
-    {
+    match context.call(target, Idempotency::Safe, operation).await? {
         Answer::Matches(page) => Ok(page),
         _ => Err(ApiError::unexpected_answer()),
     }

@@ -57,10 +57,7 @@ pub(crate) async fn list(
         })
     };
     let target = Target::Object(&class, &object);
-    let Answer::Timers(page) = context
-        .call(target, Idempotency::Natural, operation)
-        .await?
-    else {
+    let Answer::Timers(page) = context.call(target, Idempotency::Safe, operation).await? else {
         return Err(ApiError::unexpected_answer());
     };
     let items = page.items.into_iter().map(TimerDocument::from).collect();

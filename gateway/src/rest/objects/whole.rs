@@ -64,10 +64,7 @@ pub(crate) async fn fetch(
         })
     };
     let target = Target::object_read(class, object, consistency);
-    match context
-        .call(target, Idempotency::Natural, operation)
-        .await?
-    {
+    match context.call(target, Idempotency::Safe, operation).await? {
         Answer::Object(found) => Ok(found),
         _ => Err(ApiError::unexpected_answer()),
     }
@@ -250,7 +247,7 @@ pub(crate) async fn apply_write(
     };
     let target = Target::Object(class, object);
     match context
-        .call(target, Idempotency::Deduplicated, operation)
+        .call(target, Idempotency::Idempotent, operation)
         .await
     {
         Ok(Answer::Written(written)) => Ok(written),

@@ -44,8 +44,8 @@ pub(crate) struct FakeHost {
     pub(crate) received: Mutex<Vec<Op>>,
     /// The deadline of the last deployment.
     pub(crate) deploy_deadline: Mutex<Option<Instant>>,
-    /// The next operations fail with these errors, in order.
-    pub(crate) errors: Mutex<VecDeque<Problem>>,
+    /// The next operations fail with these errors, in order. `None` lets one run.
+    pub(crate) errors: Mutex<VecDeque<Option<Problem>>>,
     /// Each call of the method `hang` waits for a permit.
     pub(crate) hang_permits: Semaphore,
     /// Maximum number of items in a page of a listing or of events.
@@ -131,7 +131,18 @@ impl FakeHost {
     }
 
     pub(crate) fn fail_with(&self, problems: impl IntoIterator<Item = Problem>) {
-        self.errors.lock().unwrap().extend(problems);
+        self.fail_after(0, problems);
+    }
+
+    /// Lets this many operations run, and fails the following ones.
+    pub(crate) fn fail_after(
+        &self,
+        operations: usize,
+        problems: impl IntoIterator<Item = Problem>,
+    ) {
+        let mut errors = self.errors.lock().unwrap();
+        errors.extend(vec![None; operations]);
+        errors.extend(problems.into_iter().map(Some));
     }
 
     /// Adds an API key to the catalog, and announces it.
@@ -438,7 +449,7 @@ impl OperationHandler for FakeHost {
         let error = if matches!(op, Op::ReadCatalog(_)) {
             None
         } else {
-            self.errors.lock().unwrap().pop_front()
+            self.errors.lock().unwrap().pop_front().flatten()
         };
         let op = match op {
             Op::Audited(request) => request.op.expect("the operation is known"),

@@ -131,13 +131,14 @@ impl ObjectClient {
         };
         let idempotency = match &op {
             Op::Transaction(_) => Idempotency::None,
-            _ => Idempotency::Deduplicated,
+            _ => Idempotency::Idempotent,
         };
         self.request(Target::Object(class, object), op, idempotency, until)
             .await
     }
 
-    /// Sends an operation that may run twice to the leader of a partition.
+    /// Sends an operation that may run twice to the leader of a partition. It must only read, or carry out what is decided already: an
+    /// error does not say whether it has run.
     ///
     /// # Errors
     /// What the operation fails with.
@@ -147,7 +148,7 @@ impl ObjectClient {
         op: Op,
         until: Instant,
     ) -> Result<Answer, Problem> {
-        self.request(Target::Group(group), op, Idempotency::Natural, until)
+        self.request(Target::Group(group), op, Idempotency::Safe, until)
             .await
     }
 
@@ -346,9 +347,7 @@ impl ObjectClient {
                 ReadTarget::Object(class, object) => Target::Object(class, object),
                 ReadTarget::Group(group) => Target::Group(*group),
             };
-            client
-                .request(target, op, Idempotency::Natural, until)
-                .await
+            client.request(target, op, Idempotency::Safe, until).await
         };
         if is_local {
             // without a task, so that it counts for the processor time of the run

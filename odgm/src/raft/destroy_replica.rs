@@ -57,7 +57,7 @@ pub(crate) async fn finish_interrupted(context: &GroupContext) -> Result<(), Odg
 }
 
 /// The last entry of the group that this host ever had.
-fn last_entry(store: &Store, group: u64) -> Result<Option<LogIdRecord>, OdgmError> {
+pub(crate) fn last_entry(store: &Store, group: u64) -> Result<Option<LogIdRecord>, OdgmError> {
     let extent = store.log.extent(group)?;
     let in_log = extent
         .last

@@ -76,6 +76,7 @@ pub(crate) mod types;
 
 pub(crate) use self::destroy_replica::{
     delete_tombstone, destroy_replica, finish_interrupted as finish_destroying_replicas, is_stored,
+    last_entry,
 };
 pub(crate) use self::entry_applier::GroupKind;
 pub(crate) use self::group::Group;

@@ -121,16 +121,16 @@ pub(crate) async fn take_over_logs(context: &GroupContext) -> Result<(), OdgmErr
         let kind = GroupKind::SharedLog(store.partitions.clone());
         let poison = context.poison.for_group(log);
         let mut applier = EntryApplier::open(&state, kind, &poison, &context.garbage)?;
-        let applied = unapplied_entries(store, &state)?
+        let result = unapplied_entries(store, &state)?
             .try_for_each(|entry| applier.apply_or_halt(&entry?).map(drop));
         applier.verifier().stop().await;
         let split = |operation: &SharedOperation| {
             matches!(operation, SharedOperation::Split(_)).then_some(())
         };
-        match applied {
+        match result {
             Err(OdgmError::Halted { .. } | OdgmError::Corrupt { .. })
                 if find_unapplied(store, &state, split)?.is_none() => {}
-            applied => applied?,
+            result => result?,
         }
         // The state of a new log must be durable before the log has entries: see `split_log_start.rs`.
         store.state.flush_through(store.state.sequence())?;

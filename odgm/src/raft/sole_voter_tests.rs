@@ -73,8 +73,8 @@ async fn append(
     entries
 }
 
-/// Gives the log of a stopped host two more voters, and takes the steps of a split.
-async fn interrupt_split(dir: &Path, in_catalog: InCatalog, in_log: InLog) {
+/// Gives the log of a stopped host two more voters, and takes the steps of a split. Returns the last entry of the log.
+async fn interrupt_split(dir: &Path, in_catalog: InCatalog, in_log: InLog) -> LogIdRecord {
     let opened = Odgm::prepare(OdgmConfig::new(dir)).await.unwrap();
     let context = opened.offline().unwrap();
     let voters = [context.node.0, 1, 2];
@@ -119,6 +119,7 @@ async fn interrupt_split(dir: &Path, in_catalog: InCatalog, in_log: InLog) {
         destroy_replica(&context, NEW_LOG).await.unwrap();
     }
     context.writer.stop();
+    log_codec::log_id_record(&entries.last().unwrap().log_id)
 }
 
 /// Writes object `a` in each partition, as soon as it serves. Returns how many had the object before.
@@ -172,10 +173,12 @@ async fn host_keeps_and_serves_all_that_it_has_at_each_stage_of_a_split() {
         ] {
             println!("{in_catalog:?} in the catalog, {in_log:?} in the log");
             let dir = copy_dir(before.path());
-            interrupt_split(dir.path(), in_catalog, in_log).await;
+            let last = interrupt_split(dir.path(), in_catalog, in_log).await;
             let config = OdgmConfig::new(dir.path());
             let host = SurvivingHost::open(config.clone()).await.unwrap();
             assert_eq!((host.partitions(), host.lost_partitions()), (16, 16 - kept));
+            let ends = host.log_ends().unwrap();
+            assert_eq!(ends[&LOG], (last.term, last.index));
             host.discard_other_hosts().await.unwrap();
 
             let serve = async {

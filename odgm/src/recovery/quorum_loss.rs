@@ -1,6 +1,6 @@
 //! Continues a cluster with one host after a majority of the hosts was lost for good.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use oprc_types::catalog::{CatalogView, Node, NodeState, PartitionInfo};
@@ -13,8 +13,8 @@ use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 use crate::node::Odgm;
 use crate::raft::{
-    GroupContext, become_sole_voter, finish_destroying_replicas, stored_partitions, take_over_logs,
-    unapplied_changes,
+    GroupContext, become_sole_voter, finish_destroying_replicas, groups_with_entries, last_entry,
+    stored_partitions, take_over_logs, unapplied_changes,
 };
 use crate::storage::{GroupState, Store, random_id};
 
@@ -81,6 +81,20 @@ impl SurvivingHost {
             .count()
     }
 
+    /// The term and the index of the last entry of each log on this host, by the number of the log. Of two replicas, the one with the
+    /// greater pair is newer.
+    ///
+    /// # Errors
+    /// Storage fails.
+    pub fn log_ends(&self) -> Result<BTreeMap<u64, (u64, u64)>, OdgmError> {
+        let store = &self.context.store;
+        let mut ends = BTreeMap::new();
+        for log in groups_with_entries(store)? {
+            ends.extend(last_entry(store, log)?.map(|last| (log, (last.term, last.index))));
+        }
+        Ok(ends)
+    }
+
     fn founded_partitions(&self) -> impl Iterator<Item = &PartitionInfo> {
         self.catalog.partitions().filter(|info| info.founded)
     }
@@ -139,7 +153,6 @@ fn read_catalog(store: &Store) -> Result<Arc<CatalogView>, OdgmError> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::raft::groups_with_entries;
     use crate::testing::copy_dir;
 
     #[tokio::test(flavor = "multi_thread")]

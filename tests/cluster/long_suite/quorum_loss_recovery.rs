@@ -34,6 +34,7 @@ fn last_host_continues_the_cluster() {
             plan.out.contains(&lost) && plan.err.contains("--discard-other-hosts"),
             "{plan:?}"
         );
+        assert!(plan.out.contains("last entry\n(catalog) "), "{plan:?}");
         cluster
             .cli(&[&recover[..], &["--discard-other-hosts"]].concat())
             .await

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use oprc_odgm::{OdgmConfig, SurvivingHost};
+use oprc_types::catalog::CATALOG_GROUP;
 
 use crate::failure::{Failure, Result, cannot_read};
 use crate::terminal::{message, output};
@@ -40,9 +41,19 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<()> {
     let names = output::list_or(&names, "none");
     output::line(&format!("other hosts of the cluster: {names}"))?;
     if !args.discard_other_hosts {
+        let ends = host.log_ends().map_err(failed)?.into_iter();
+        let rows = ends.map(|(log, (term, index))| {
+            let name = match log {
+                CATALOG_GROUP => "(catalog)".to_owned(),
+                _ => log.to_string(),
+            };
+            [name, term.to_string(), index.to_string()]
+        });
+        output::line(&output::table(["log", "term", "last entry"], rows))?;
         message::print(
             "warning: with --discard-other-hosts, everything that only other hosts have is lost for good: their partitions, and the \
-             last writes\nhint: first try to start the other hosts; if more than one disk is left, compare what each host has",
+             last writes\nhint: first try to start the other hosts; of several disks, choose the one with the most partitions, and \
+             then with the highest terms and entries",
         );
         return Ok(());
     }

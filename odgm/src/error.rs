@@ -9,8 +9,8 @@ use oprc_types::error::{Code, Problem};
 
 /// What to do with a data directory that has lost something. In a cluster, a copy would lack writes that the host
 /// has acknowledged since.
-pub(crate) const RECOVERY: &str = "delete the directory to join the cluster as a new host; on a cluster of one host, \
-                                   restore all of it from one copy";
+pub(crate) const RECOVERY: &str = "replace the host: move its data directory away, start it again, and drain and remove its old id; \
+                                   on a cluster of one host, restore all of the directory from one copy";
 
 /// A failure of this host's storage or replication. A request that is rejected gets a [`Problem`] instead.
 #[derive(Debug, thiserror::Error)]

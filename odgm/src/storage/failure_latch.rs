@@ -119,7 +119,7 @@ impl Poison {
         });
         self.host.set.store(true, Ordering::Release);
         if is_first {
-            tracing::error!(%reason, "storage failed: this node serves no requests until it is restarted");
+            tracing::error!(%reason, "storage failed: this host serves no more requests");
         }
         self.record_damage(self.error(reason))
     }

@@ -13,7 +13,7 @@ use super::data_dir::DirLock;
 use super::log_keys::{self, LOG_INDEX_END, LogKey};
 use super::records::{LogIdRecord, TombstoneRecord, VoteRecord};
 use super::rocksdb_options::{self, CacheReads, SharedOptions};
-use crate::error::{OdgmError, RECOVERY};
+use crate::error::OdgmError;
 
 /// The open log database.
 pub(crate) struct LogDb {
@@ -83,7 +83,8 @@ impl LogDb {
         let options = shared.log()?;
         let db = DB::open(&options, path).map_err(|error| match error.kind() {
             ErrorKind::Corruption => {
-                OdgmError::corrupt("the log database", format!("{error}; {RECOVERY}"))
+                let outlook = "other hosts rebuild it if they are a majority; a host that is alone needs `oprc backup restore`";
+                OdgmError::corrupt("the log database", format!("{error}; {outlook}"))
             }
             _ => OdgmError::database("open the log database")(error),
         })?;

@@ -103,7 +103,7 @@ fn disk(space: FreeSpace) -> Finding {
         HumanBytes(space.free_bytes),
         HumanBytes(space.reserve_bytes)
     );
-    let remedy = "enlarge the disk, or delete what is not needed: oprc rm CLASS/ID, or oprc rm CLASS --purge";
+    let remedy = "check whether another program has taken the space. Otherwise enlarge the disk, or delete what is not needed: oprc rm CLASS/ID, or oprc rm CLASS --purge";
     match (space.is_short(), space.is_low()) {
         (true, _) => Finding::error(DISK, detail).remedy(remedy),
         (false, true) => Finding::warning(DISK, detail).remedy(remedy),

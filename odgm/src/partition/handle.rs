@@ -235,8 +235,9 @@ impl Partition {
     pub(crate) fn check_space(&self) -> Result<(), Problem> {
         let group = &self.log.group;
         if let Err(full) = self.state.db().disk.check() {
-            // In this order, because a transfer may end between the two checks.
-            if group.should_hand_over() {
+            // In this order, because a transfer may end between the two checks. Both ask the group: this partition learns of a new
+            // leader a moment later.
+            if group.should_hand_over() || !group.is_leader() || group.is_deposed() {
                 return Err(not_leader(None));
             }
             return self.leader_term().and(Err(full));

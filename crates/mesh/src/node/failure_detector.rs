@@ -19,8 +19,9 @@ use oprc_types::id::NodeId;
 
 /// How long the first ping waits for its answer. The time doubles with each failure ...
 const PING_MS_MIN: u64 = 250;
-/// ... up to this.
-const PING_MS_MAX: u64 = 2_000;
+/// ... up to this. A host that stops answering is lost after one pause and [`MISSED_PINGS_MAX`] such pings, which is 4.5 s. That leaves
+/// time for a detour within the 5 s after which writes must go on.
+const PING_MS_MAX: u64 = 1_750;
 /// The pause between pings of a process that answers.
 const PING_INTERVAL_MS: u64 = 1_000;
 /// The same while this process waits for its first catalog, without which it cannot serve.

@@ -27,7 +27,7 @@ const OBJECTS: u32 = 3;
 /// The time after which a client repeats a call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// The result of a transfer whose nested call has failed with `call-timeout`,
+/// The result of a method whose nested call has failed with `call-timeout`,
 const TIMED_OUT: i64 = -1;
 /// and with `disk-full`.
 const DISK_FULL: i64 = -2;
@@ -106,11 +106,10 @@ impl Workload {
                     .map(|number| format!("vault{number}"))
                     .collect();
                 let audit = Call::new("auditor", "total", format!(r#"{{"objects":{vaults:?}}}"#));
-                let total = audit.send(&gateway, &self.may_refuse).await.value;
-                return assert_eq!(
-                    total,
-                    Some(0),
-                    "an atomic method has seen half of a transfer"
+                let total = audit.send(&gateway, &self.may_refuse).await.value.unwrap();
+                return assert!(
+                    total == 0 || self.is_allowed_failure(total),
+                    "an atomic method has seen half of a transfer, or has failed: {total}"
                 );
             }
             Kind::Atomic => ("vault", "transfer-atomically", String::new()),
@@ -130,13 +129,21 @@ impl Workload {
         let result = call.send(&gateway, &self.may_refuse).await;
         let moved = match result.value.unwrap() {
             moved if moved == amount => amount,
-            TIMED_OUT if self.may_time_out.load(Ordering::Relaxed) => 0,
-            DISK_FULL if self.may_refuse.load(Ordering::Relaxed) => 0,
+            failure if self.is_allowed_failure(failure) => 0,
             other => panic!("{call:?} has returned {other}"),
         };
         self.expect_change(from, -moved);
         self.expect_change(to, moved);
         self.answered.lock().push((call, result));
+    }
+
+    /// Whether the result of a method stands for a failed nested call that the faults so far explain.
+    fn is_allowed_failure(&self, result: i64) -> bool {
+        match result {
+            TIMED_OUT => self.may_time_out.load(Ordering::Relaxed),
+            DISK_FULL => self.may_refuse.load(Ordering::Relaxed),
+            _ => false,
+        }
     }
 
     async fn use_register(&self, gateway: &Gateway, number: u32, action: Action) {

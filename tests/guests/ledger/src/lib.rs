@@ -21,15 +21,11 @@ impl Guest for Ledger {
     }
 
     fn transfer(to: String, amount: i64) -> i64 {
-        match objects::invoke(&ledger(to), "add", &arguments(amount)) {
-            Ok(_) => {
-                Self::add(-amount);
-                amount
-            }
-            Err(Error::Problem(problem)) if problem.code == "call-timeout" => TIMED_OUT,
-            Err(Error::Problem(problem)) if problem.code == "disk-full" => DISK_FULL,
-            Err(error) => panic!("no fault explains this error: {error:?}"),
+        if let Err(error) = objects::invoke(&ledger(to), "add", &arguments(amount)) {
+            return failure(&error);
         }
+        Self::add(-amount);
+        amount
     }
 
     fn transfer_atomically(to: String, amount: i64) -> i64 {
@@ -53,8 +49,17 @@ impl Guest for Ledger {
     }
 
     fn total(ids: Vec<String>) -> i64 {
-        let balance = |id| objects::invoke(&ledger(id), "get", &[]).expect("a read succeeds");
-        ids.into_iter().map(balance).map(number).sum()
+        let balance = |id| objects::invoke(&ledger(id), "get", &[]).map(number);
+        let total: Result<i64, Error> = ids.into_iter().map(balance).sum();
+        total.unwrap_or_else(|error| failure(&error))
+    }
+}
+
+fn failure(error: &Error) -> i64 {
+    match error {
+        Error::Problem(problem) if problem.code == "call-timeout" => TIMED_OUT,
+        Error::Problem(problem) if problem.code == "disk-full" => DISK_FULL,
+        _ => panic!("no fault explains this error: {error:?}"),
     }
 }
 

@@ -22,6 +22,8 @@ use crate::http::Json;
 const CATALOG_GROUP: u64 = 0;
 /// The reason of a host that others refuse.
 const OLD_COPY: &str = "it has started from an old copy of its data directory, and is refused";
+/// The reason of a live host without a report.
+const NO_REPORT: &str = "it is connected, but has not reported its status in time";
 
 /// The state of the cluster.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -77,7 +79,7 @@ pub struct NodeDocument {
     /// What is wrong with the whole host, such as `disk-full`; absent if nothing is. It leads only where no healthier host can.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<String>,
-    /// The conditions in words, or why the host is refused.
+    /// The conditions in words, or why the host is refused or its status unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Counters since the host's start; absent if unknown.
@@ -225,6 +227,8 @@ fn cluster_document(
         let mut document = node_document(node, is_alive(id), reported.get(&id), &partitions);
         if old_copies.contains(&id) {
             document.reason = Some(OLD_COPY.to_owned());
+        } else if is_alive(id) && !reported.contains_key(&id) {
+            document.reason = Some(NO_REPORT.to_owned());
         }
         nodes.push(document);
     }
@@ -404,9 +408,9 @@ fn conditions(
     all.filter(move |condition| condition.group == group)
 }
 
-/// Whether no reported condition keeps a host's replica of `group` from storing new data.
+/// Whether a host has reported its status, and no condition keeps its replica of `group` from storing new data.
 fn stores_data(status: Option<&NodeStatus>, group: u64) -> bool {
-    status.is_none_or(|status| status.health.severity(Some(group)) < Severity::ReadOnly)
+    status.is_some_and(|status| status.health.severity(Some(group)) < Severity::ReadOnly)
 }
 
 /// The state of the group with replicas on `hosts`. `replica` returns the status that a host reported of its replica.
@@ -443,9 +447,7 @@ fn group_document<'s>(
             lag: lag(node),
             halted: condition(ConditionKind::GroupHalted).map(|halted| halted.detail.clone()),
             quarantined: condition(ConditionKind::StateDamaged).is_some(),
-            stalled: status.is_some()
-                && stores_data(status, group)
-                && stalled.iter().any(is_stalled),
+            stalled: stores_data(status, group) && stalled.iter().any(is_stalled),
         }
     };
     // A former leader may still report an older one.

@@ -269,19 +269,32 @@ fn quarantined_replica_and_the_latest_verification_are_shown() {
     assert_eq!(cluster.catalog.verification, None);
 }
 
-#[test]
-fn condition_is_named_and_counts_as_a_loss_if_it_prevents_writes() {
+/// The document of three live hosts. The second one has given this report, and the others are healthy.
+fn with_second_report(status: Option<NodeStatus>) -> ClusterDocument {
     let mut view = view();
     let partition = &mut view.grids[0].partitions[0];
     partition.founded = true;
     partition.current_nodes = vec![1, 2, 3];
+    let mut reported = HashMap::from([1, 3].map(|node| (NodeId(node), NodeStatus::default())));
+    reported.extend(status.map(|status| (NodeId(2), status)));
+    cluster_document(&view, |_| true, &reported, |_| None)
+}
+
+#[test]
+fn live_host_without_a_report_is_named_and_counts_as_a_loss() {
+    let cluster = with_second_report(None);
+    assert_eq!(cluster.nodes[1].reason.as_deref(), Some(NO_REPORT));
+    assert_eq!(cluster.spare_hosts, 0);
+}
+
+#[test]
+fn condition_is_named_and_counts_as_a_loss_if_it_prevents_writes() {
     for (kind, spare_hosts) in [(ConditionKind::WrongClock, 1), (ConditionKind::DiskFull, 0)] {
         let status = NodeStatus {
             health: health(kind, None, "why"),
             ..NodeStatus::default()
         };
-        let reported = HashMap::from([(NodeId(2), status)]);
-        let cluster = cluster_document(&view, |_| true, &reported, |_| None);
+        let cluster = with_second_report(Some(status));
         assert_eq!(cluster.nodes[1].conditions, [kind.name()]);
         assert_eq!(cluster.nodes[1].reason.as_deref(), Some("why"));
         assert_eq!(cluster.spare_hosts, spare_hosts);

@@ -84,6 +84,11 @@ fn host(node: &NodeDocument, leaving: Severity) -> Option<Finding> {
     let state = format!("{:?}", node.state).to_lowercase();
     let leaves = Finding::new(leaving, HOSTS, format!("host {id} is {state}"));
     Some(match node.state {
+        HostState::Alive | HostState::Draining
+            if !reason.is_empty() && node.conditions.is_empty() =>
+        {
+            error(format!(": {reason}")).remedy("check its network, its disk and its load")
+        }
         HostState::Alive | HostState::Draining if !reason.is_empty() => {
             let has = |kind: &ConditionKind| node.conditions.iter().any(|name| name == kind.name());
             let remedies = ConditionKind::all().filter(has).map(ConditionKind::remedy);

@@ -75,15 +75,25 @@ fn new_host_and_backup_get_the_component_of_an_earlier_version() {
             eventually("each host has the component", fetched).await;
         }
 
-        std::fs::remove_file(earlier(cluster.catalog_leader().await)).unwrap();
+        let damaged = earlier(cluster.catalog_leader().await);
+        std::fs::write(&damaged, "damaged").unwrap();
         // A backup can fail while replicas move to the new host.
         eventually("a backup is created", || async {
             let created = cluster.cli(&["backup", "create", "backups"]).await;
             assert!(
-                !created.err.contains("no live host provides"),
+                !created.err.contains("no live host provides")
+                    && !created.err.contains("another content"),
                 "{created:?}"
             );
             (created.code == 0).then_some(())
+        })
+        .await;
+
+        // A change of the catalog lets the hosts look for missing components at once.
+        Class::deploy(&cluster, "Other", guests::counter(), "").await;
+        // The backup has not read the damaged file if another host has become the leader.
+        eventually("a removed file is fetched again", || async {
+            damaged.exists().then_some(())
         })
         .await;
     });

@@ -9,13 +9,13 @@ use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::id::Digest;
 use oprc_wasm::{ClassRevision, Runtime};
 use tokio::task::yield_now;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::fetch::ComponentFetcher;
 
 /// The pause before each pass over the components.
 const BACKFILL_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause doubles up to this time while components are missing.
+/// The pause doubles up to this time while components are missing. It is also the longest wait for a change of the catalog.
 const BACKFILL_INTERVAL_MAX: Duration = Duration::from_mins(5);
 /// The interval between two runs.
 const REMOVAL_INTERVAL: Duration = Duration::from_mins(10);
@@ -25,10 +25,9 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Fetches the components of earlier versions and removed classes, which rollbacks and backups need.
 ///
 /// [`super::preload`] fetches only those of current versions. A host that joins or was down would never get the others, so
-/// replacing all hosts would lose them.
+/// replacing all hosts would lose them. This also replaces the files that the store has removed because they were damaged.
 pub(crate) async fn backfill(odgm: Arc<Odgm>, fetcher: ComponentFetcher) {
     let mut views = odgm.catalog().watch();
-    let mut stored = BTreeSet::new();
     let mut pause = BACKFILL_INTERVAL;
     loop {
         sleep(pause).await;
@@ -37,22 +36,21 @@ pub(crate) async fn backfill(odgm: Arc<Odgm>, fetcher: ComponentFetcher) {
         let digests = used
             .iter()
             .filter_map(|bytes| Digest::from_bytes(bytes).ok());
-        let used: BTreeSet<_> = digests.collect();
-        stored.retain(|digest| used.contains(digest));
-        for digest in &used - &stored {
-            if fetcher.fetch(digest, None).await.is_ok() {
-                stored.insert(digest);
+        let mut missing = Vec::new();
+        for digest in digests {
+            if fetcher.fetch(digest, None).await.is_err() {
+                missing.push(digest);
             }
             yield_now().await; // thousands of stored components need no wait
         }
-        if let Some(first) = used.difference(&stored).next() {
-            let missing = used.len() - stored.len();
+        if let Some(first) = missing.first() {
+            let missing = missing.len();
             tracing::warn!(missing, %first, "cannot fetch components that backups and rollbacks need; retrying");
             pause = BACKFILL_INTERVAL_MAX.min(2 * pause);
             continue;
         }
         pause = BACKFILL_INTERVAL;
-        if views.changed().await.is_err() {
+        if let Ok(Err(_)) = timeout(BACKFILL_INTERVAL_MAX, views.changed()).await {
             return;
         }
     }

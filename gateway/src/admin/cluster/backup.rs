@@ -232,8 +232,9 @@ async fn read_component(context: &Context, digest: Digest, offset: u64) -> Resul
         offset,
     });
     let mut answer = send(context, Target::Catalog, op.clone()).await;
-    // The leader may not have fetched the component yet.
-    if matches!(&answer, Err(error) if error.problem().kind() == Code::NotFound) {
+    // The leader may not have fetched the component yet, or its file may be damaged or unreadable.
+    if matches!(&answer, Err(error) if matches!(error.problem().kind(), Code::NotFound | Code::Internal))
+    {
         answer = first_answer(context, &op).await.ok_or_else(|| {
             let detail = format!("no live host provides component {digest}");
             ApiError::new(Code::NotFound, detail)

@@ -111,13 +111,17 @@ impl ComponentStore {
         blocking(move || store.write_chunk(&chunk, 2 * UPLOADS_MAX)).await
     }
 
-    /// Reads a chunk of a component for another host.
+    /// Reads a chunk of a component for another host or a backup. The whole file is verified before its first chunk, so that
+    /// the reader can turn to a host with an intact one.
     ///
     /// # Errors
-    /// `not-found` if the component is not stored, `internal` if the disk fails.
+    /// `not-found` if the component is not stored or its file is damaged, `internal` if the disk fails.
     pub async fn read_chunk(&self, digest: Digest, offset: u64) -> Result<ChunkRead, Problem> {
         let store = self.clone();
         blocking(move || {
+            if offset == 0 {
+                store.read(&digest)?;
+            }
             let problem = |error| store.read_problem(&error, &digest);
             let file = File::open(store.path(&digest)).map_err(problem)?;
             let size = file.metadata().map_err(problem)?.len();
@@ -148,6 +152,7 @@ impl ComponentStore {
         let bytes =
             fs::read(self.path(digest)).map_err(|error| self.read_problem(&error, digest))?;
         if Digest::of(&bytes) != *digest {
+            tracing::error!(%digest, "the file of a component is damaged");
             // without the damaged file, an upload or another host can restore the component
             self.0.damaged.lock().insert(*digest);
             self.remove(digest)?;

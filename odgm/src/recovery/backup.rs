@@ -2,7 +2,7 @@
 //!
 //! Partitions call each other and exchange messages, so their states fit together only if they are of one time. Therefore
 //! no host commits while they are taken:
-//! 1. Each host [pauses](HostBackup::pause).
+//! 1. Each host that leads a log [pauses](HostBackup::pause).
 //! 2. When all have paused, each one [keeps its states](HostBackup::end_pause), and commits again.
 //!
 //! A mark of the archive takes the same steps, but keeps nothing. `docs/internals/backup.md` says why they are

@@ -1,7 +1,7 @@
 //! Backups: `POST /cluster/backup` lets the hosts keep the states of all logs as of one time. `GET /cluster/backup` reads them in
 //! pieces, and the components.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::http::{HeaderName, StatusCode};
@@ -11,7 +11,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use futures::future::ready;
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use oprc_mesh::Directory;
 use oprc_mesh::cluster_client::Target;
+use oprc_types::catalog::CATALOG_GROUP;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{Digest, NodeId};
 use oprc_types::wire::{
@@ -115,13 +117,26 @@ pub(super) fn step_result(answer: Answer) -> Option<BackupStepResult> {
     }
 }
 
-/// Lets all hosts pause, and then report their states in the step `report`.
+/// The leaders of all logs, or all reachable hosts if a leader is unknown. Commits wait for the slowest of these hosts, so mere followers
+/// are left out. A wrong guess only fails the attempt, because the state of a log is then missing.
+fn hosts_to_pause(directory: &Directory) -> BTreeSet<NodeId> {
+    let catalog = directory.catalog();
+    let groups = catalog.partitions().map(|partition| partition.group);
+    let leaders: Option<_> = groups
+        .chain([CATALOG_GROUP])
+        .map(|group| directory.leader(group))
+        .collect();
+    leaders.unwrap_or_else(|| directory.reachable_nodes())
+}
+
+/// Lets the leaders pause, and then report their states in the step `report`.
 pub(super) async fn take_states(
     context: &Context,
     pause: &Op,
     report: &Op,
 ) -> Result<MarkDocument> {
-    let mut answers = ask_hosts(context, context.state.live_hosts(), pause, STEP_MAX).await;
+    let hosts = hosts_to_pause(context.state.mesh.directory());
+    let mut answers = ask_hosts(context, hosts, pause, STEP_MAX).await;
     // Another host may pause too late. Then its states would be of a later time.
     answers.retain(|(_, answer)| answer.is_ok());
     let paused = answers.into_iter().map(|(host, _)| host).collect();
@@ -254,4 +269,35 @@ async fn first_answer(context: &Context, op: &Op) -> Option<Answer> {
     let ask = |host| state.mesh.call(host, op.clone(), context.deadline.at);
     let answers: FuturesUnordered<_> = state.live_hosts().into_iter().map(ask).collect();
     answers.filter_map(|answer| ready(answer.ok())).next().await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use oprc_types::catalog::{CatalogView, Grid, PartitionInfo};
+
+    use super::*;
+
+    #[test]
+    fn followers_pause_only_while_a_leader_is_unknown() {
+        let directory = Directory::default();
+        let partitions = vec![PartitionInfo {
+            group: 7,
+            ..PartitionInfo::default()
+        }];
+        directory.update_catalog(Arc::new(CatalogView {
+            revision: 1,
+            grids: vec![Grid {
+                partitions,
+                ..Grid::default()
+            }],
+            ..CatalogView::default()
+        }));
+        (1..=3).for_each(|node| directory.add_live_node(NodeId(node)));
+        directory.record_success(7, NodeId(1));
+        assert_eq!(hosts_to_pause(&directory), [1, 2, 3].map(NodeId).into());
+        directory.record_success(CATALOG_GROUP, NodeId(2));
+        assert_eq!(hosts_to_pause(&directory), [1, 2].map(NodeId).into());
+    }
 }

@@ -145,9 +145,25 @@ pub enum OdgmError {
 pub(crate) enum StorageFault {
     /// A write has found no space.
     DiskFull,
-    /// A file of a database has a checksum error or an unreadable sector.
+    /// A file of a database has a checksum error, is unreadable, or has disappeared.
     Damage,
 }
+
+/// How `RocksDB` names its reads in errors (`env/io_posix.cc` and `env/fs_posix.cc`), in lower case.
+const READS: [&str; 4] = [
+    "while pread",
+    "while reading file",
+    "while open a file for random read",
+    "while stat a file for size",
+];
+/// The errors of a read that lie in the file, unlike a lack of memory or descriptors: `EIO`, `ENOENT`, and the `EBADMSG` and `EUCLEAN`
+/// with which ext4 and XFS report their own damage.
+const LASTING_READ_ERRORS: [&str; 4] = [
+    "input/output error",
+    "no such file or directory",
+    "bad message",
+    "structure needs cleaning",
+];
 
 /// The hint of a problem, after the problem itself.
 fn hint_of(problem: &Problem) -> String {
@@ -170,8 +186,8 @@ impl OdgmError {
         if has("no space left on device") || has("quota exceeded") {
             return Some(StorageFault::DiskFull);
         }
-        let is_bad_sector = has("while pread") && has("input/output error");
-        (has("corruption: ") || is_bad_sector).then_some(StorageFault::Damage)
+        let is_unreadable = READS.into_iter().any(has) && LASTING_READ_ERRORS.into_iter().any(has);
+        (has("corruption: ") || is_unreadable).then_some(StorageFault::Damage)
     }
 
     /// For `map_err`: adds operation and path to an `io::Error`.
@@ -246,4 +262,32 @@ pub(crate) async fn blocking<T: Send + 'static>(
         operation: "finish work on the storage",
         source: error.into(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_read_is_damage_only_if_the_file_is_the_cause() {
+        for (text, is_damage) in [
+            (
+                "While pread offset 0 len 9: 7.sst: Input/output error",
+                true,
+            ),
+            ("While pread offset 0 len 9: 7.sst: Bad message", true),
+            (
+                "While reading file sequentially: 4.log: Input/output error",
+                true,
+            ),
+            (
+                "While open a file for random read: 7.sst: Too many open files",
+                false,
+            ),
+            ("While fdatasync: 4.log: Input/output error", false),
+        ] {
+            let fault = OdgmError::raft("read", 1, text).fault();
+            assert_eq!(fault, is_damage.then_some(StorageFault::Damage), "{text}");
+        }
+    }
 }

@@ -24,7 +24,7 @@ const TRANSFER_MAX: Duration = Duration::from_millis(1_500);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Transfers at the same time.
 const CONCURRENT_MAX: usize = 32;
-/// How often a group that waits for its tasks checks that they can still commit.
+/// How often a group that waits for its tasks checks that it still serves calls.
 const QUORUM_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A group that this host may lead.
@@ -74,8 +74,8 @@ async fn transfer(
     tokio::select! {
         biased;
         () = group.running_tasks.finish() => {}
-        // No task can commit its reply then, for example because the whole cluster stops.
-        () = wait_until_commits_fail(group) => {}
+        // Tasks are not worth an outage, and may be unable to commit their replies, for example because the whole cluster stops.
+        () = wait_until_calls_fail(group) => {}
         // A short alarm is no reason to interrupt tasks.
         () = wait_until_healthy(group) => return false,
     }
@@ -129,8 +129,9 @@ async fn wait_until_healthy(group: &Group) {
     }
 }
 
-async fn wait_until_commits_fail(group: &Group) {
+async fn wait_until_calls_fail(group: &Group) {
     while !group.has_lost_quorum()
+        && group.poison().damage().is_none()
         && !matches!(group.severity(), Severity::ReadOnly | Severity::Unavailable)
     {
         sleep(QUORUM_INTERVAL).await;

@@ -317,6 +317,7 @@ fn spawn_cluster_tasks(odgm: &Odgm) {
     tasks.spawn(monitor.run(stop()));
 
     tasks.spawn(stop().run_until_cancelled_owned(odgm.health.clone().measure()));
+    tasks.spawn(odgm.health.clone().probe_reads(stop()));
     let hand_over = odgm.health.clone().hand_over();
     tasks.spawn(odgm.drains.clone().run_until_cancelled_owned(hand_over));
     let verify = replica_verification::run(groups(), peers.clone(), config.verify_interval, stop());

@@ -23,6 +23,14 @@ pub fn prefer_for_oom_kill() {
     let _ = fs::write("/proc/self/oom_score_adj", "1000");
 }
 
+/// Makes the next read of a file go to the disk, unless it has unwritten changes. Does nothing on other systems.
+pub fn evict_from_page_cache(file: &fs::File) {
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+    #[cfg(not(target_os = "linux"))]
+    let _ = file;
+}
+
 /// The value of `vm.overcommit_memory`: whether the kernel refuses allocations beyond a limit, even if the memory is never used.
 /// `None` without `/proc`.
 pub fn overcommit_policy() -> Option<String> {

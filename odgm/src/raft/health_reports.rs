@@ -21,9 +21,9 @@ pub(crate) struct HealthReport {
     /// Of the conditions that concern the whole host.
     #[prost(enumeration = "Severity", tag = "1")]
     pub(crate) severity: i32,
-    /// The highest age of an unfinished write in the last seconds.
+    /// The highest age of an unfinished read or write in the last seconds.
     #[prost(uint64, tag = "2")]
-    pub(crate) write_age_ms: u64,
+    pub(crate) io_age_ms: u64,
     /// Free disk space above the reserve.
     #[prost(uint64, tag = "3")]
     pub(crate) available_bytes: u64,

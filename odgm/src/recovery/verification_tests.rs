@@ -50,7 +50,7 @@ impl OperationHandler for Grid {
 pub(crate) struct Cluster {
     pub(crate) hosts: Vec<Arc<Odgm>>,
     pub(crate) network: LocalNetwork,
-    _dirs: Vec<TempDir>,
+    pub(crate) dirs: Vec<TempDir>,
 }
 
 async fn start_host(network: &LocalNetwork, dir: &TempDir, logs: u32) -> Arc<Odgm> {
@@ -83,7 +83,7 @@ impl Cluster {
         let cluster = Self {
             hosts,
             network,
-            _dirs: dirs,
+            dirs,
         };
         // A host can be ready before the catalog has placed the partitions.
         let is_complete = |host: &Arc<Odgm>| {

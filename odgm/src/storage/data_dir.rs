@@ -8,7 +8,7 @@
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::hash::{BuildHasher, RandomState};
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -171,6 +171,13 @@ impl DataDir {
         let written = fs::write(&path, [0; 4096]);
         let _ = fs::remove_file(path);
         written.is_ok()
+    }
+
+    /// Reads one block from the disk, and not from the page cache. Blocks.
+    pub(crate) fn read_from_disk(&self) -> io::Result<()> {
+        let mut file = File::open(self.path.join(FORMAT))?;
+        oprc_system::linux::evict_from_page_cache(&file);
+        file.read_exact(&mut [0])
     }
 
     /// Deletes the databases if a rebuild is scheduled, and returns its permits. Each start repeats this until

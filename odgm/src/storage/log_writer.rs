@@ -23,7 +23,7 @@ use tokio::sync::{Notify, oneshot};
 use super::failure_latch::Poison;
 use super::log_db::{LogDb, StoredEntry};
 use super::log_keys::{log_entry, log_purged, log_tombstone, log_vote};
-use super::pending_writes::{PendingWrite, PendingWrites};
+use super::pending_io::{IoGuard, PendingIo};
 use super::records::{LogIdRecord, TombstoneRecord, VoteRecord};
 use crate::error::OdgmError;
 
@@ -88,7 +88,7 @@ struct QueuedOp {
     group: u64,
     op: LogOp,
     on_written: OnWritten,
-    _pending: PendingWrite,
+    _pending: IoGuard,
 }
 
 #[derive(Default)]
@@ -131,7 +131,7 @@ pub(crate) struct CheckpointLimits {
 /// Handle of the thread. Clones share it.
 #[derive(Clone)]
 pub(crate) struct LogWriter {
-    pub(crate) pending: PendingWrites,
+    pub(crate) pending: PendingIo,
     shared: Arc<Shared>,
     thread: Arc<Thread>,
 }
@@ -195,7 +195,7 @@ impl LogWriter {
             join: Mutex::new(thread),
         });
         Ok(Self {
-            pending: PendingWrites::default(),
+            pending: PendingIo::default(),
             shared,
             thread,
         })

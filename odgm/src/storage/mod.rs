@@ -25,7 +25,7 @@ mod log_db;
 pub(crate) mod log_keys;
 pub(crate) mod log_writer;
 mod partition_states;
-mod pending_writes;
+pub(crate) mod pending_io;
 mod range_deletion;
 #[cfg(test)]
 mod range_deletion_tests;

@@ -27,7 +27,7 @@ use super::failure_latch::Poison;
 use super::horizon::ExpiryFilter;
 use super::key_encoding::prefix_end;
 use super::key_layout::{KeySpace, is_expiring};
-use super::pending_writes::PendingWrites;
+use super::pending_io::PendingIo;
 use super::rocksdb_options::{self, CacheReads, SharedOptions};
 use super::usage_index::UsageTable;
 use crate::error::OdgmError;
@@ -65,7 +65,7 @@ pub(crate) struct StateDb {
     pub(crate) usage: Arc<UsageTable>,
     pub(crate) throttles: ClassThrottles,
     /// The entries that are being applied, with their reads and writes.
-    pub(crate) applying: PendingWrites,
+    pub(crate) applying: PendingIo,
 }
 
 impl StateDb {
@@ -113,7 +113,7 @@ impl StateDb {
             disk,
             usage: Arc::default(),
             throttles: ClassThrottles::default(),
-            applying: PendingWrites::default(),
+            applying: PendingIo::default(),
         })
     }
 

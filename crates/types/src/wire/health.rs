@@ -9,7 +9,7 @@
 pub enum ConditionKind {
     /// A write has failed, so the content of the disk is unknown.
     StorageFailed = 0,
-    /// A write does not end.
+    /// A read or write does not end.
     DiskStuck = 1,
     /// The free space is below the reserve.
     DiskFull = 2,

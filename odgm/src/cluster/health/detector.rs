@@ -14,15 +14,15 @@ use crate::raft::HealthReport;
 
 /// Interval of the samples.
 pub(super) const ROUND: Duration = Duration::from_millis(250);
-/// Samples of the age of writes that are kept.
+/// Samples of the age of reads and writes that are kept.
 const WINDOW_ROUNDS: usize = 16;
-/// A disk is slow if most samples have a write of this age,
+/// A disk is slow if most samples have an operation of this age,
 const SLOW: Duration = Duration::from_millis(200);
-/// and stuck if a write has this age,
+/// and stuck if an operation has this age,
 const STUCK: Duration = Duration::from_millis(1_500);
 /// provided that the highest age on most other hosts is lower by this factor.
 const SLOWER_FACTOR: u32 = 4;
-/// With a write of this age, a disk is stuck whatever other hosts report.
+/// With an operation of this age, a disk is stuck whatever other hosts report.
 const STUCK_ANYWAY: Duration = Duration::from_secs(20);
 /// Other hosts have clearly more space if they have twice as much, and this in addition.
 const MORE_SPACE_BYTES: u64 = 64 * MIB_U64;
@@ -38,8 +38,8 @@ const ISOLATED_ROUNDS: u32 = 8;
 /// The measurements of one round.
 #[derive(Default)]
 pub(super) struct Sample {
-    /// Of the oldest unfinished write to the log or the state.
-    pub(super) write_age: Duration,
+    /// Of the oldest unfinished write to the log or the state, or of the read that probes the disk.
+    pub(super) io_age: Duration,
     /// Free disk space above the reserve.
     pub(super) available_bytes: u64,
     pub(super) largest_class_bytes: u64,
@@ -56,7 +56,7 @@ impl Sample {
     }
 
     fn is_unusual(&self, age: Duration) -> bool {
-        self.most_peers(|peer| Duration::from_millis(peer.write_age_ms) < age / SLOWER_FACTOR)
+        self.most_peers(|peer| Duration::from_millis(peer.io_age_ms) < age / SLOWER_FACTOR)
     }
 
     fn has_slow_links(&self) -> bool {
@@ -78,7 +78,7 @@ impl Sample {
 #[derive(Default)]
 pub(super) struct Detector {
     /// The newest is first.
-    write_ages: VecDeque<Duration>,
+    io_ages: VecDeque<Duration>,
     slow_rounds_left: u32,
     limiting_rounds_left: u32,
     isolated_rounds: u32,
@@ -89,11 +89,11 @@ pub(super) struct Detector {
 impl Detector {
     /// Adds a sample, and returns the conditions that hold now.
     pub(super) fn next(&mut self, sample: &Sample) -> Health {
-        let previous = self.write_ages.front().copied().unwrap_or_default();
-        let age = sample.write_age.min(previous + ROUND);
-        self.write_ages.push_front(age);
-        self.write_ages.resize(WINDOW_ROUNDS, Duration::ZERO);
-        let mut ages = Vec::from(self.write_ages.clone());
+        let previous = self.io_ages.front().copied().unwrap_or_default();
+        let age = sample.io_age.min(previous + ROUND);
+        self.io_ages.push_front(age);
+        self.io_ages.resize(WINDOW_ROUNDS, Duration::ZERO);
+        let mut ages = Vec::from(self.io_ages.clone());
         let median = *ages.select_nth_unstable(WINDOW_ROUNDS / 2).1;
         let is_stuck = age >= STUCK_ANYWAY || (age >= STUCK && sample.is_unusual(age));
         let is_slow = is_stuck || (median >= SLOW && sample.is_unusual(median));
@@ -101,10 +101,13 @@ impl Detector {
 
         let mut health = Health::default();
         if is_stuck {
-            let detail = format!("a write to its disk has not ended for {} s", age.as_secs());
+            let detail = format!(
+                "a read or write of its disk has not ended for {} s",
+                age.as_secs()
+            );
             health.add(ConditionKind::DiskStuck, None, detail);
         } else if is_slow {
-            let detail = "writes to its disk have been unusually slow";
+            let detail = "its disk has been unusually slow";
             health.add(ConditionKind::DiskSlow, None, detail);
         }
         // Without any space the disk is full, which is a condition of its own.
@@ -127,15 +130,15 @@ impl Detector {
         health
     }
 
-    /// The highest age of a write in the recent samples.
+    /// The highest age of a read or write in the recent samples.
     pub(super) fn highest_age(&self) -> Duration {
-        self.write_ages.iter().copied().max().unwrap_or_default()
+        self.io_ages.iter().copied().max().unwrap_or_default()
     }
 
     /// Whether an idle host should make a synced write, because the disk of some host is in doubt. An idle disk would look fast,
     /// both in the comparison and after a slow host has lost its work.
     pub(super) fn needs_probe(&self, sample: &Sample) -> bool {
-        let is_slow = |peer: &HealthReport| Duration::from_millis(peer.write_age_ms) >= SLOW;
+        let is_slow = |peer: &HealthReport| Duration::from_millis(peer.io_age_ms) >= SLOW;
         sample.available_bytes > 0
             && (self.slow_rounds_left > 0 || sample.peers.iter().any(is_slow))
     }
@@ -170,12 +173,12 @@ mod tests {
 
     fn sample(own_ms: u64, others_ms: u64) -> Sample {
         let peer = HealthReport {
-            write_age_ms: others_ms,
+            io_age_ms: others_ms,
             available_bytes: 1_000 * MIB_U64,
             ..HealthReport::default()
         };
         Sample {
-            write_age: Duration::from_millis(own_ms),
+            io_age: Duration::from_millis(own_ms),
             peers: vec![peer; 2],
             ..Sample::default()
         }

@@ -20,13 +20,19 @@ use std::time::Duration;
 use oprc_types::wire::{ConditionKind, Health, Severity};
 use parking_lot::Mutex;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use self::detector::{Detector, ROUND, Sample};
 use super::leadership_drain::{drain, led_groups};
 use crate::catalog::CATALOG_GROUP;
+use crate::error::blocking;
 use crate::partition::local_partitions::LocalPartitions;
 use crate::raft::{Group, GroupContext, HealthReport};
 use crate::storage::log_writer::LogOp;
+use crate::storage::pending_io::PendingIo;
+
+/// The pause between two reads that probe the disk.
+const READ_PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Determines the health of one host.
 pub(crate) struct HealthMonitor {
@@ -34,6 +40,7 @@ pub(crate) struct HealthMonitor {
     local: Arc<LocalPartitions>,
     /// The last result of the detector.
     detected: Mutex<Health>,
+    read_probe: PendingIo,
 }
 
 impl HealthMonitor {
@@ -42,6 +49,7 @@ impl HealthMonitor {
             context,
             local,
             detected: Mutex::default(),
+            read_probe: PendingIo::default(),
         })
     }
 
@@ -111,8 +119,9 @@ impl HealthMonitor {
             let peers = rpc.health().reachable();
             let log_age = writer.pending.oldest_age();
             let sample = Sample {
-                write_age: log_age
+                io_age: log_age
                     .max(store.state.applying.oldest_age())
+                    .max(self.read_probe.oldest_age())
                     .unwrap_or_default(),
                 available_bytes: store.state.disk.available_bytes(),
                 largest_class_bytes: store.state.usage.largest_bytes(),
@@ -131,7 +140,7 @@ impl HealthMonitor {
             let health = self.of_host();
             rpc.health().publish(HealthReport {
                 severity: health.severity(None) as i32,
-                write_age_ms: detector.highest_age().as_millis() as u64,
+                io_age_ms: detector.highest_age().as_millis() as u64,
                 available_bytes: sample.available_bytes,
                 round_trip_ms: sample.round_trip.as_millis() as u64,
                 ..HealthReport::default()
@@ -139,6 +148,26 @@ impl HealthMonitor {
             log_changes(&before, &health);
             before = health;
             sleep(ROUND).await;
+        }
+    }
+
+    /// Reads from the disk regularly until `stop` is cancelled, if there are hosts that could take over.
+    ///
+    /// A call reads before it writes, so a disk can hang without any pending write. The reads of calls are not timed themselves:
+    /// they can run on threads of low priority, where a busy processor looks like a slow disk.
+    pub(crate) async fn probe_reads(self: Arc<Self>, stop: CancellationToken) {
+        while stop
+            .run_until_cancelled(sleep(READ_PROBE_INTERVAL))
+            .await
+            .is_some()
+        {
+            if self.context.rpc.health().reachable().is_empty() {
+                continue;
+            }
+            let dir = self.context.store.dir().clone();
+            let _pending = self.read_probe.begin();
+            // Only the time matters: the databases report the errors of their own files.
+            drop(blocking(move || dir.read_from_disk()).await);
         }
     }
 

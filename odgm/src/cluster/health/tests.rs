@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::fs::{self, File};
+use std::process::Command;
 use std::sync::{Arc, mpsc};
 
 use oprc_types::wire::ConditionKind;
@@ -57,6 +59,35 @@ async fn leader_whose_log_hangs_is_replaced_and_knows_it() {
     others_take_over(&mut cluster, partition, &old, ConditionKind::DiskStuck).await;
     until("it leads nothing", || old.leadership().borrow().is_empty()).await;
     drop(release);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_whose_reads_hang_is_replaced_and_knows_it() {
+    let (mut cluster, partition, old) = start().await;
+    let number = cluster
+        .hosts
+        .iter()
+        .position(|host| Arc::ptr_eq(host, &old));
+    let dir = cluster.dirs[number.unwrap()].path();
+    let (pipe, probed) = (dir.join("pipe"), dir.join("format"));
+    // A read of an empty pipe waits until its writer is closed.
+    assert!(
+        Command::new("mkfifo")
+            .arg(&pipe)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let writer = File::options().read(true).write(true).open(&pipe).unwrap();
+    fs::rename(pipe, &probed).unwrap();
+    others_take_over(&mut cluster, partition, &old, ConditionKind::DiskStuck).await;
+    fs::remove_file(probed).unwrap();
+    drop(writer);
+    until("it recovers", || {
+        !old.health().has(ConditionKind::DiskStuck)
+    })
+    .await;
     cluster.stop().await;
 }
 

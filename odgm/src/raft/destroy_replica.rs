@@ -34,7 +34,14 @@ pub(crate) fn is_stored(store: &Store, group: u64) -> Result<bool, OdgmError> {
 
 /// Destroys the replica of a group, which must not be running.
 pub(crate) async fn destroy_replica(context: &GroupContext, group: u64) -> Result<(), OdgmError> {
-    let last = last_entry(&context.store, group)?;
+    // The new tombstone names the last entry that this host ever had, in this replica or an earlier one.
+    let earlier = context
+        .store
+        .log
+        .extent(group)?
+        .tombstone
+        .and_then(|tombstone| tombstone.last);
+    let last = newest([last_entry(&context.store, group)?, earlier]);
     write_tombstone(context, group, last, false).await?;
     delete_state(context, group, last).await
 }
@@ -56,7 +63,7 @@ pub(crate) async fn finish_interrupted(context: &GroupContext) -> Result<(), Odg
     Ok(())
 }
 
-/// The last entry of the group that this host ever had.
+/// The last entry that the replica of a group has, in its log or its state.
 pub(crate) fn last_entry(store: &Store, group: u64) -> Result<Option<LogIdRecord>, OdgmError> {
     let extent = store.log.extent(group)?;
     let in_log = extent
@@ -66,15 +73,17 @@ pub(crate) fn last_entry(store: &Store, group: u64) -> Result<Option<LogIdRecord
     let ids = [
         in_log.map(|id| log_codec::log_id_record(&id)),
         extent.purged,
-        extent.tombstone.and_then(|tombstone| tombstone.last),
         GroupState::open(&store.state, group)?
             .applied()?
             .last_applied,
     ];
-    Ok(ids
-        .into_iter()
+    Ok(newest(ids))
+}
+
+fn newest(ids: impl IntoIterator<Item = Option<LogIdRecord>>) -> Option<LogIdRecord> {
+    ids.into_iter()
         .flatten()
-        .max_by_key(|id| (id.term, id.index)))
+        .max_by_key(|id| (id.term, id.index))
 }
 
 async fn delete_state(

@@ -192,3 +192,29 @@ async fn host_keeps_and_serves_all_that_it_has_at_each_stage_of_a_split() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_that_is_being_rebuilt_ends_at_its_own_last_entry() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = OdgmConfig::new(dir.path());
+    Odgm::open(config.clone()).await.unwrap().shutdown().await;
+    let context = Odgm::prepare(config.clone())
+        .await
+        .unwrap()
+        .offline()
+        .unwrap();
+    destroy_replica(&context, LOG).await.unwrap();
+    let first = log_codec::encode_entry(&RaftEntry {
+        log_id: log_codec::log_id(LogIdRecord { term: 0, index: 0 }),
+        payload: EntryPayload::Blank,
+    });
+    context
+        .writer
+        .write(LOG, LogOp::Append(vec![first]))
+        .await
+        .unwrap();
+    context.writer.stop();
+    drop(context);
+    let host = SurvivingHost::open(config).await.unwrap();
+    assert_eq!(host.log_ends().unwrap()[&LOG], (0, 0));
+}

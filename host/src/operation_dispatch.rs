@@ -62,6 +62,10 @@ impl OperationHandler for Server {
             .map_err(move |problem| problem.on(operation, subject))
             .boxed()
     }
+
+    fn is_available(&self) -> bool {
+        self.odgm.is_available()
+    }
 }
 
 impl Server {

@@ -202,6 +202,11 @@ impl Odgm {
         self.health.current()
     }
 
+    /// False while a condition of the whole host keeps it from committing. This is what its heartbeats report.
+    pub fn is_available(&self) -> bool {
+        self.context.rpc.health().severity() != Severity::Unavailable
+    }
+
     /// Whether this host reaches another one whose conditions are less severe than `severity`.
     pub fn has_healthier_host(&self, severity: Severity) -> bool {
         self.context.rpc.health().has_healthier_host(severity)

@@ -39,6 +39,8 @@ pub struct Directory {
     leaders: RwLock<HashMap<u64, Leadership>>,
     stalled: RwLock<HashMap<u64, StalledHosts>>,
     nodes: watch::Sender<BTreeSet<NodeId>>,
+    /// The live hosts that can commit nothing.
+    unavailable: RwLock<BTreeSet<NodeId>>,
     /// For members to which this process has no link, the host that forwards its calls.
     detours: watch::Sender<BTreeMap<NodeId, NodeId>>,
 }
@@ -51,6 +53,7 @@ impl Default for Directory {
             leaders: RwLock::default(),
             stalled: RwLock::default(),
             nodes: watch::Sender::new(BTreeSet::new()),
+            unavailable: RwLock::default(),
             detours: watch::Sender::default(),
         }
     }
@@ -297,10 +300,18 @@ impl Directory {
         }
     }
 
-    /// Whether this process reaches no majority of any partition, not even by detours. It then reaches no leader that can commit,
-    /// because such a leader would be a detour to its majority. An election does not change the result.
-    pub fn is_cut_off(&self) -> bool {
-        let reachable = self.reachable_nodes();
+    /// Records whether a live host can commit.
+    pub(crate) fn set_available(&self, node: NodeId, is_available: bool) {
+        if is_available {
+            self.unavailable.write().remove(&node);
+        } else {
+            self.unavailable.write().insert(node);
+        }
+    }
+
+    /// See [`crate::Mesh::is_cut_off`].
+    pub(crate) fn is_cut_off(&self) -> bool {
+        let reachable = &self.reachable_nodes() - &self.unavailable.read();
         let is_reached = |id: &&u64| reachable.contains(&NodeId(**id));
         let lacks_majority = |replicas: &[u64]| {
             !replicas.is_empty() && 2 * replicas.iter().filter(is_reached).count() <= replicas.len()
@@ -319,6 +330,7 @@ impl Directory {
     /// Records that a host is no longer reachable. It then leads no group.
     pub fn remove_live_node(&self, node: NodeId) {
         self.leaders.write().retain(|_, leads| leads.node != node.0);
+        self.unavailable.write().remove(&node);
         self.nodes.send_if_modified(|nodes| nodes.remove(&node));
     }
 }

@@ -195,6 +195,17 @@ impl Mesh {
                 .await
     }
 
+    /// Whether this process reaches no majority of [available](OperationHandler::is_available) hosts in any partition, not even by
+    /// detours. It then reaches no leader that can commit, because such a leader would be a detour to its majority. An election does
+    /// not change the result.
+    pub fn is_cut_off(&self) -> bool {
+        // A process does not ping its own host.
+        if let (Some(own), Some(handler)) = (self.node.id, &*self.node.handler.read()) {
+            self.directory().set_available(own, handler.is_available());
+        }
+        self.directory().is_cut_off()
+    }
+
     /// Whether this process is a host, and knows that another one leads the object.
     pub fn is_led_elsewhere(&self, class: &ClassName, object: &ObjectId) -> bool {
         let is_other = |me| {

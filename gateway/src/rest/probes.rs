@@ -26,7 +26,7 @@ pub(crate) async fn health() -> Json<Health> {
 
 /// Check that the gateway can serve calls
 ///
-/// It can if it has a current catalog and reaches a majority of some partition, until it shuts down.
+/// It can if it has a current catalog and reaches a majority of working hosts in some partition, until it shuts down.
 #[utoipa::path(get, path = "/readyz", operation_id = "readiness",
     responses((status = 200, description = "The gateway can serve calls.", body = Health)))]
 pub(crate) async fn ready(context: Context) -> Result<Json<Health>> {
@@ -43,8 +43,8 @@ pub(crate) fn check_ready(state: &GatewayState) -> Result<()> {
         "no host is alive"
     } else if state.catalog().revision == 0 {
         "the gateway has not received the catalog yet"
-    } else if state.mesh.directory().is_cut_off() {
-        "the gateway reaches no majority of any partition"
+    } else if state.mesh.is_cut_off() {
+        "the gateway reaches no majority of working hosts in any partition"
     } else {
         return Ok(());
     };

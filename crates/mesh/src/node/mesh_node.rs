@@ -249,17 +249,24 @@ impl MeshNode {
         })
     }
 
-    /// Pings `node` by one route. Returns whether it answered. The mesh answers itself, without the host's
-    /// handler.
+    /// Pings `node` by one route. Returns whether it answered. The mesh answers itself, with `unavailable` if the host can commit
+    /// nothing. The directory records that.
     pub(crate) async fn ping(
         &self,
         peer_route: PeerRoute,
         node: NodeId,
         deadline: Instant,
     ) -> bool {
-        self.round_trip(peer_route, node, None, None, deadline)
+        let Ok(reply) = self
+            .round_trip(peer_route, node, None, None, deadline)
             .await
-            .is_ok()
+        else {
+            return false;
+        };
+        let code = reply.problem.map(|problem| problem.kind());
+        self.directory
+            .set_available(node, code != Some(Code::Unavailable));
+        true
     }
 
     /// Sends a request by one route, and waits for the reply. Without an operation it is a ping.

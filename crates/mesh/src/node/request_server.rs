@@ -189,6 +189,12 @@ impl RequestServer {
         let span = Span::from_wire(request.trace.as_ref());
         let tasks = node.tasks.clone();
         let task = async move {
+            // Pings are answered in the task, so that a host whose threads hang counts as lost, and the calls to it end.
+            if request.op.is_none() && !handler.is_available() {
+                let problem = Problem::not_run(Code::Unavailable, "the host can commit nothing");
+                reply_route.reply(&node, Err(problem));
+                return;
+            }
             let handle = |op, deadline| match request.forward_to {
                 0 => handler.handle(op, deadline),
                 // never by a detour, so that no request travels in a circle

@@ -24,6 +24,7 @@ const LEADER: Leadership = Leadership {
 struct Member {
     leads: bool,
     is_catching_up: AtomicBool,
+    is_available: AtomicBool,
 }
 
 impl OperationHandler for Member {
@@ -58,6 +59,10 @@ impl OperationHandler for Member {
             _ => Err(Problem::new(Code::NotLeader, "a follower")),
         }))
     }
+
+    fn is_available(&self) -> bool {
+        self.is_available.load(Ordering::SeqCst)
+    }
 }
 
 /// Starts a host that has not caught up. Only host 1 listens, so the other processes have no links to each other.
@@ -76,6 +81,7 @@ async fn member(id: u64, endpoint: &str) -> (Mesh, Arc<Member>) {
     let member = Arc::new(Member {
         leads: id == LEADER.node,
         is_catching_up: true.into(),
+        is_available: true.into(),
     });
     mesh.serve(member.clone()).await.unwrap();
     (mesh, member)
@@ -118,9 +124,9 @@ async fn gateway_calls_the_leader_through_a_follower_or_is_cut_off() {
     state.is_catching_up.store(false, Ordering::SeqCst);
     let (gateway, client) = gateway(&endpoint).await;
     let directory = gateway.directory();
-    eventually("one host is no majority", || directory.is_cut_off()).await;
+    eventually("one host is no majority", || gateway.is_cut_off()).await;
     let (leader, _) = member(LEADER.node, &endpoint).await;
-    eventually("there is a detour", || !directory.is_cut_off()).await;
+    eventually("there is a detour", || !gateway.is_cut_off()).await;
     let request = |_: &CatalogView| ClusterRequest {
         op: Op::ReadStatus(Empty {}),
         idempotency: Idempotency::None,
@@ -131,6 +137,23 @@ async fn gateway_calls_the_leader_through_a_follower_or_is_cut_off() {
         .unwrap();
     assert!(!directory.is_alive(NodeId(LEADER.node)));
     leader.close().await;
-    eventually("the detour has ended", || directory.is_cut_off()).await;
+    eventually("the detour has ended", || gateway.is_cut_off()).await;
     tokio::join!(gateway.close(), follower.close());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unavailable_host_is_no_part_of_a_majority_for_itself_or_others() {
+    let endpoint = free_endpoint();
+    let (sick, state) = member(1, &endpoint).await;
+    let (healthy, _) = member(2, &endpoint).await;
+    for is_available in [false, true] {
+        state.is_available.store(is_available, Ordering::SeqCst);
+        for mesh in [&sick, &healthy] {
+            eventually("the process knows whether there is a majority", || {
+                mesh.directory().live_nodes().len() == 2 && mesh.is_cut_off() != is_available
+            })
+            .await;
+        }
+    }
+    tokio::join!(sick.close(), healthy.close());
 }

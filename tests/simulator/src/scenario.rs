@@ -2,8 +2,8 @@
 //!
 //! 1. One host of a healthy cluster gets one fault. Writes must go on within [`FAILOVER_MAX`].
 //! 2. Any hosts get any faults, also all at once, while hosts are replaced and groups are split. Only safety is required.
-//! 3. All hosts but one are healed. All calls must end within [`RECOVERY_MAX`], and have the right effects.
-//! 4. The last host is healed. All replicas must become equal, and no call may take effect again.
+//! 3. All hosts but one are healed. All calls must end within [`RECOVERY_MAX`], and have the right effects. Nested calls must work again.
+//! 4. The last host is healed. All conditions must end, all replicas must become equal, and no call may take effect again.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use oprc_odgm::OdgmConfig;
 use oprc_types::catalog::CATALOG_GROUP;
+use oprc_types::wire::Health;
 use rand::{random_bool, random_range};
 
 use crate::clock;
@@ -199,6 +200,39 @@ impl Scenario {
         self.finish_calls("although only one host is sick");
         self.workload.may_refuse.store(false, Ordering::Relaxed);
         self.check_results();
+        self.require_nested_calls("although only one host is sick");
+    }
+
+    /// Makes one call of each kind that calls other objects, and accepts no failure of these.
+    fn require_nested_calls(&mut self, situation: &str) {
+        self.workload.may_time_out.store(false, Ordering::Relaxed);
+        for kind in [Kind::Durable, Kind::Atomic, Kind::Audit] {
+            self.workload.begin(&mut self.cluster, kind);
+            self.finish_calls(situation);
+        }
+    }
+
+    fn wait_for_health(&mut self) {
+        let deadline = clock::now() + RECOVERY_MAX;
+        for machine in faults::hosts(&self.cluster) {
+            loop {
+                let odgm = self.cluster.hosts[&machine].odgm();
+                let health = self
+                    .cluster
+                    .complete(machine, Duration::from_secs(1), async move {
+                        odgm.map(|odgm| odgm.health())
+                    })
+                    .flatten();
+                if health == Some(Health::default()) {
+                    break;
+                }
+                assert!(
+                    clock::now() < deadline,
+                    "machine {machine} stays unhealthy: {health:?}"
+                );
+                self.cluster.run_for(Duration::from_millis(500));
+            }
+        }
     }
 
     fn heal_all(&mut self) {
@@ -206,6 +240,8 @@ impl Scenario {
         self.cluster.wait_for_hosts();
         self.wait_for_placement();
         self.compare_replicas();
+        self.wait_for_health();
+        self.require_nested_calls("after all faults have ended");
         self.check_results();
     }
 

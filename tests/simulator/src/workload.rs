@@ -60,7 +60,7 @@ impl Kind {
 pub(crate) struct Workload {
     /// The calls that have no result yet.
     pub(crate) pending: TaskTracker,
-    /// Set from the first fault on. Before, no nested call may fail.
+    /// Set from the first fault until a majority has recovered. At other times no nested call may fail.
     pub(crate) may_time_out: Arc<AtomicBool>,
     /// Set while a majority may need a host whose disk is full. At other times no call may be refused.
     pub(crate) may_refuse: Arc<AtomicBool>,

@@ -431,12 +431,13 @@ fn group_document<'s>(
     let leader = leading.map(|(node, _)| node).or(known_leader);
     let last = leading.map(|(_, status)| status.last_index);
     let lag = |node| Some(last?.saturating_sub(replica(node)?.applied_index));
-    // A deposed leader gets no replies, so it reports healthy replicas as stalled.
+    // A leader that is deposed, stuck or isolated makes no progress with any replica, so it reports healthy replicas as stalled.
     let terms = hosts.iter().filter_map(|&node| Some(replica(node)?.term));
     let highest_term = terms.max();
     let of_leader = leading
         .filter(|(_, status)| Some(status.term) == highest_term)
-        .and_then(|(node, _)| reported.get(&node));
+        .and_then(|(node, _)| reported.get(&node))
+        .filter(|status| status.health.severity(Some(group)) != Severity::Unavailable);
     let stalled = of_leader.map_or(&[][..], |status| &status.stalled);
     let replica_document = |&node: &NodeId| {
         let status = reported.get(&node);

@@ -346,3 +346,13 @@ fn stalled_replicas_of_a_deposed_leader_are_ignored() {
     assert!(!is_stalled(status(0, 5, 80, 80)));
     assert!(!is_stalled(status(3, 5, 95, 95)));
 }
+
+#[test]
+fn stalled_replicas_of_a_stuck_leader_are_ignored() {
+    let cluster = with_second_report(Some(NodeStatus {
+        health: health(ConditionKind::DiskStuck, None, ""),
+        stalled: vec![StalledReplica { group: 7, node: 1 }],
+        ..status(2, 4, 90, 90)
+    }));
+    assert!(!cluster.partitions[0].status.replicas[0].stalled);
+}

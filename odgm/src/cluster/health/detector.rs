@@ -79,6 +79,7 @@ impl Sample {
 pub(super) struct Detector {
     /// The newest is first.
     io_ages: VecDeque<Duration>,
+    is_stuck: bool,
     slow_rounds_left: u32,
     limiting_rounds_left: u32,
     isolated_rounds: u32,
@@ -95,12 +96,14 @@ impl Detector {
         self.io_ages.resize(WINDOW_ROUNDS, Duration::ZERO);
         let mut ages = Vec::from(self.io_ages.clone());
         let median = *ages.select_nth_unstable(WINDOW_ROUNDS / 2).1;
-        let is_stuck = age >= STUCK_ANYWAY || (age >= STUCK && sample.is_unusual(age));
-        let is_slow = is_stuck || (median >= SLOW && sample.is_unusual(median));
+        // A stuck disk stays so until its operation ends, even if other disks begin to hang too.
+        self.is_stuck =
+            age >= STUCK_ANYWAY || (age >= STUCK && (self.is_stuck || sample.is_unusual(age)));
+        let is_slow = self.is_stuck || (median >= SLOW && sample.is_unusual(median));
         let is_slow = prolong(&mut self.slow_rounds_left, is_slow);
 
         let mut health = Health::default();
-        if is_stuck {
+        if self.is_stuck {
             let detail = format!(
                 "a read or write of its disk has not ended for {} s",
                 age.as_secs()
@@ -201,6 +204,13 @@ mod tests {
         assert_eq!(kinds(5_000, 5), [DiskStuck]);
         assert_eq!(kinds(5_000, 2_000), []);
         assert_eq!(kinds(30_000, 30_000), [DiskStuck]);
+    }
+
+    #[test]
+    fn disk_stays_stuck_when_others_hang_too() {
+        let detector = &mut Detector::default();
+        assert_eq!(after(detector, 8, &sample(2_000, 0)), [DiskStuck]);
+        assert_eq!(after(detector, 8, &sample(4_000, 2_000)), [DiskStuck]);
     }
 
     #[test]

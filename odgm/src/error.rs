@@ -232,7 +232,7 @@ impl From<OdgmError> for Problem {
                 ..
             } => Problem::new(Code::Unavailable, error.to_string()),
             full if full.fault() == Some(StorageFault::DiskFull) => {
-                Problem::new(Code::DiskFull, full.to_string())
+                Problem::new(Code::DiskFull, full.to_string()).hint("enlarge the disk, or remove files of other programs: even a deletion needs some space")
             }
             other => Problem::new(Code::Unavailable, other.to_string()),
         }

@@ -90,7 +90,14 @@ impl HealthMonitor {
             );
         }
         if let Some(shortage) = store.state.disk.shortage() {
-            health.add(ConditionKind::DiskFull, None, shortage);
+            // A failed host accepts no deletions either.
+            let has_failed = health.has(ConditionKind::StorageFailed);
+            let detail = if has_failed {
+                "its disk is full"
+            } else {
+                &shortage
+            };
+            health.add(ConditionKind::DiskFull, None, detail);
         }
         if let Some(ahead_ms) = rpc.clock().wrong_by_ms() {
             let side = if ahead_ms > 0 { "ahead of" } else { "behind" };

@@ -50,9 +50,13 @@ pub(super) async fn check(args: &ClientArgs, is_expected: bool) -> Vec<Finding> 
 }
 
 fn unreadable(subject: &'static str, failure: &Failure) -> Finding {
-    let remedy =
-        "if the key does not permit this, use one with the scopes admin and read: --key-file FILE";
-    Finding::error(subject, failure.with_sources()).remedy(remedy)
+    let finding = Finding::error(subject, failure.with_sources());
+    match failure.code() {
+        "unauthenticated" | "denied" => {
+            finding.remedy("use a key with the scopes admin and read: --key-file FILE")
+        }
+        _ => finding,
+    }
 }
 
 fn cluster_findings(cluster: &ClusterDocument) -> Vec<Finding> {

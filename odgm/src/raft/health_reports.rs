@@ -27,6 +27,9 @@ pub(crate) struct HealthReport {
     /// Free disk space above the reserve.
     #[prost(uint64, tag = "3")]
     pub(crate) available_bytes: u64,
+    /// The number of hosts with which the sender exchanges heartbeats.
+    #[prost(uint32, tag = "4")]
+    pub(crate) reached_hosts: u32,
     /// The round trip within which the sender reaches half of the other hosts.
     #[prost(uint64, tag = "5")]
     pub(crate) round_trip_ms: u64,

@@ -43,6 +43,8 @@ const PREFERRED_ALIVE: Duration = Duration::from_secs(10);
 const PREFERRED_LED: Duration = Duration::from_secs(30);
 /// The same for [`PREFERRED_LED`] after a split. Then leaders change to spread the load, and not because one has failed.
 const LED_AFTER_SPLIT: Duration = Duration::from_secs(1);
+/// How long another host must reach more hosts before it gets the catalog. Hosts notice a start or a crash at different times.
+const BETTER_CONNECTED: Duration = Duration::from_secs(1);
 /// Time for another host to take over a leadership.
 const TRANSFER: Duration = Duration::from_secs(2);
 /// Stands for the plan among the numbers of busy groups.
@@ -62,6 +64,8 @@ pub(crate) struct Reconciler {
     transfer_permit: Arc<Semaphore>,
     /// Until this time, a split of a log counts as recent.
     split_recent_until: Instant,
+    /// Since when this host has led the catalog although another voter reaches more hosts.
+    worse_connected_since: Option<Instant>,
     steps: JoinSet<()>,
 }
 
@@ -87,6 +91,7 @@ impl Reconciler {
             step_permits: Arc::new(Semaphore::new(STEPS_MAX)),
             transfer_permit: Arc::new(Semaphore::new(1)),
             split_recent_until: Instant::now(),
+            worse_connected_since: None,
             steps: JoinSet::new(),
         }
     }
@@ -137,6 +142,7 @@ impl Reconciler {
     fn examine_groups(&mut self, groups: Vec<Arc<Group>>, view: &CatalogView) -> bool {
         let now = Instant::now();
         let led_before = std::mem::take(&mut self.led);
+        let worse_connected_since = self.worse_connected_since.take().unwrap_or(now);
         if view.partitions().any(PartitionInfo::is_changing_log) {
             self.split_recent_until = now + PREFERRED_LED;
         }
@@ -155,6 +161,15 @@ impl Reconciler {
             }
             let info = infos.get(&id).copied();
             let observed = self.observe(&group);
+            if id == CATALOG_GROUP
+                && let Some(voter) = better_connected_voter(&group, &observed)
+            {
+                if now >= worse_connected_since + BETTER_CONNECTED {
+                    self.start(group, MembershipStep::Transfer(voter), None);
+                    continue;
+                }
+                self.worse_connected_since = Some(worse_connected_since);
+            }
             let Some(desired) = desired_state(info, id, view, &observed) else {
                 continue;
             };
@@ -290,6 +305,20 @@ impl Reconciler {
         });
         self.busy.insert(group, task);
     }
+}
+
+/// The voter of the catalog that reaches the most hosts, if those are more than this leader reaches, and it can take over.
+///
+/// A majority is enough for other groups. But every host needs the entries of the catalog, and gets them only from its leader: without
+/// them, it can neither run a new version of a class nor start the log that a split has created.
+fn better_connected_voter(catalog: &Group, observed: &ObservedState) -> Option<u64> {
+    let peers = catalog.rpc().health().reachable();
+    let voters = observed.members.voters.iter().copied();
+    let (reached, best) = voters
+        .filter(|node| observed.is_caught_up(*node) && catalog.may_lead(*node))
+        .filter_map(|node| Some((peers.get(&node)?.reached_hosts, node)))
+        .max()?;
+    (reached as usize > peers.len()).then_some(best)
 }
 
 /// The desired members of a group; `None` if the catalog does not know the group, or has no hosts.

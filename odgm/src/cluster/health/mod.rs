@@ -124,6 +124,7 @@ impl HealthMonitor {
         let mut before = Health::default();
         loop {
             let peers = rpc.health().reachable();
+            let reached_hosts = peers.len() as u32;
             let log_age = writer.pending.oldest_age();
             let sample = Sample {
                 io_age: log_age
@@ -149,6 +150,7 @@ impl HealthMonitor {
                 severity: health.severity(None) as i32,
                 io_age_ms: detector.highest_age().as_millis() as u64,
                 available_bytes: sample.available_bytes,
+                reached_hosts,
                 round_trip_ms: sample.round_trip.as_millis() as u64,
                 ..HealthReport::default()
             });

@@ -102,3 +102,20 @@ async fn leader_that_sends_but_receives_nothing_is_replaced() {
     until("it recovers", || !old.health().has(ConditionKind::Isolated)).await;
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn catalog_moves_to_the_host_that_reaches_all_others() {
+    let (mut cluster, ..) = start().await;
+    cluster
+        .hosts
+        .sort_by_cached_key(|host| !host.catalog_group.is_leader());
+    let [old, cut_off, third] = [0, 1, 2].map(|at| cluster.hosts[at].node_id());
+    cluster.network.cut(old, cut_off);
+    cluster.network.cut(cut_off, old);
+    let follows = |host: &Arc<Odgm>| host.catalog_group.leader() == Some(third.0);
+    until("all hosts follow the third", || {
+        cluster.hosts.iter().all(follows)
+    })
+    .await;
+    cluster.stop().await;
+}

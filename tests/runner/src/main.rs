@@ -21,8 +21,11 @@ const USAGE: &str = "usage: scripts/test [--all] [--lib | --bins | --test NAME].
 const LONG_SUITE: &str = "long_suite::";
 /// The arguments of libtest that select the quick suite.
 const QUICK_SUITE: [&str; 2] = ["--skip", LONG_SUITE];
-/// These compile components of up to 19 MB with low priority. Beside other tests, that could take many minutes.
-const LANGUAGE_TESTS: &str = "long_suite::guest_languages::";
+/// The module whose tests build components of up to 19 MB, and have hosts compile them.
+///
+/// A host compiles with low priority, so beside other work of normal priority a compilation takes 10 to 40 times as long. These tests
+/// therefore run after the others, and with the lowest priority: then their build tools and the compilers get equal shares.
+const LANGUAGE_TESTS: &str = "guest_languages";
 /// The options of Cargo that select the tests of real processes.
 const PROCESS_TESTS: [&str; 4] = ["--test", "cluster", "--test", "e2e"];
 /// A test that takes longer is stopped, with the rest of its binary.
@@ -115,8 +118,12 @@ fn run_binaries<'b>(
     report: &mut Report,
 ) -> io::Result<()> {
     let cores = thread::available_parallelism().map_or(1, NonZero::get);
+    let niceness = match selection {
+        [filter] if filter.contains(LANGUAGE_TESTS) => 19,
+        _ => 0,
+    };
     for binary in binaries {
-        let mut command = binary.command();
+        let mut command = binary.command(niceness);
         command.args(selection);
         command.arg(format!("--test-threads={}", binary.concurrent_tests(cores)));
         let start = Instant::now();

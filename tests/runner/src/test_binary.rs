@@ -92,9 +92,10 @@ impl TestBinary {
         }
     }
 
-    /// The command that starts the binary as `cargo test` does.
-    pub(crate) fn command(&self) -> Command {
-        let mut command = Command::new(&self.program);
+    /// The command that starts the binary as `cargo test` does. A `niceness` from 1 to 19 lowers the priority of all its processes.
+    pub(crate) fn command(&self, niceness: u8) -> Command {
+        let mut command = Command::new("nice");
+        command.arg(format!("-n{niceness}")).arg(&self.program);
         command.current_dir(&self.package_dir);
         command.env("CARGO_MANIFEST_DIR", &self.package_dir);
         command

@@ -4,13 +4,15 @@
 //! from any process namespace.
 
 use std::fs::{self, File};
-use std::net::{TcpListener, UdpSocket};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{LazyLock, Once};
 use std::time::Duration;
 
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 
 /// These ports are below the kernel's ephemeral range, so a port is still free when its server restarts.
 const PORT_FIRST: u16 = 12_000;
@@ -30,11 +32,21 @@ pub fn free_port() -> u16 {
     loop {
         let offset = NEXT.fetch_add(1, Ordering::Relaxed);
         assert!(offset < BLOCK_PORTS, "no free port from {first} on");
-        let address = ("127.0.0.1", first + offset);
-        if TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok() {
+        if bind_briefly((Ipv4Addr::LOCALHOST, first + offset).into()).is_ok() {
             return first + offset;
         }
     }
+}
+
+/// Fails if a server uses the address.
+///
+/// The TCP socket does not listen. A process that another thread is starting has a copy of it until its `exec`, and a listening copy
+/// would keep the caller from binding the port.
+fn bind_briefly(address: SocketAddr) -> io::Result<()> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    UdpSocket::bind(address).map(drop)
 }
 
 /// Reserves a block of ports. Returns it with its lock.

@@ -41,6 +41,11 @@ pub(super) fn quorum_timeout() -> Duration {
     2 * lease()
 }
 
+/// The interval of the heartbeats of a group that is awake.
+pub(super) fn heartbeat_interval() -> Duration {
+    lease() / 5
+}
+
 /// How long a leader waits for the reply to a heartbeat before it sends the next one. openraft suggests the interval of heartbeats,
 /// but a follower whose round trip is longer than this timeout never confirms the lease.
 pub(super) fn heartbeat_timeout() -> Duration {
@@ -52,7 +57,7 @@ pub(super) fn config(group: u64) -> Result<Arc<Config>, OdgmError> {
     let lease_ms = lease().as_millis() as u64;
     let config = Config {
         cluster_name: format!("oprc/{group}"),
-        heartbeat_interval: lease_ms / 5,
+        heartbeat_interval: heartbeat_interval().as_millis() as u64,
         election_timeout_min: lease_ms * 3 / 5,
         // openraft uses this as the lease
         election_timeout_max: lease_ms,

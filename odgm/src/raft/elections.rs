@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::config::lease;
+use super::config::{heartbeat_interval, lease};
 use super::entry_applier::EntryApplier;
 use super::group_log::GroupLog;
 use super::host_heartbeats::HostHeartbeats;
@@ -61,7 +61,7 @@ impl Elections {
     /// for one interval of heartbeats after the replica wakes up, in which a leader that is alive renews the lease.
     pub(super) fn follow_hibernation(&self, awake_for: Duration) {
         let mut is_paused = self.is_paused.lock();
-        let pauses = awake_for.is_zero() || (*is_paused && awake_for < lease() / 5);
+        let pauses = awake_for.is_zero() || (*is_paused && awake_for < heartbeat_interval());
         if pauses != *is_paused {
             *is_paused = pauses;
             let is_enabled = self.is_enabled.load(Ordering::Relaxed);

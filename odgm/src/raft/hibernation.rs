@@ -26,6 +26,7 @@ use oprc_mesh::Priority;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::config::heartbeat_interval;
 use super::entry_applier::EntryApplier;
 use super::log_codec;
 use super::rpc_client::{Destination, RpcClient};
@@ -226,29 +227,39 @@ impl Hibernation {
         rpc: Arc<RpcClient>,
         proposal: SleepProposal,
     ) {
-        let SleepProposal { request, others } = proposal;
-        let deadline = Instant::now() + AGREEMENT_TIMEOUT;
-        let replies = others.into_iter().map(|node| {
-            let to = Destination {
-                node,
-                group: self.group,
-                priority: Priority::Urgent,
-            };
-            let mut pending = rpc.request(to, Body::Sleep(request.clone()));
-            async move { pending.reply(deadline).await }
-        });
-        let all_agree = join_all(replies)
-            .await
-            .iter()
-            .all(|reply| matches!(reply, Ok(Body::Done(()))));
-        if !all_agree || self.is_used() {
+        if !self.ask_others(&rpc, &proposal).await || self.is_used() {
             return;
         }
         self.sleep();
         // work that came before `sleep` found the replica awake, and woke nothing
         let last = self.data.borrow_watched().last_log;
-        if self.is_used() || last.as_ref().map(log_codec::log_id_record) != request.last {
+        if self.is_used() || last.as_ref().map(log_codec::log_id_record) != proposal.request.last {
+            self.wake();
+            return;
+        }
+        // A heartbeat that was sent during the round trip has woken its receiver again, which would soon miss its leader. So the
+        // request is repeated after the last heartbeat, which may still wait for the reply to the one before.
+        tokio::time::sleep(2 * heartbeat_interval()).await;
+        if self.is_hibernating() && !self.ask_others(&rpc, &proposal).await {
             self.wake();
         }
+    }
+
+    /// Asks the other members to hibernate. Returns whether all have agreed in time.
+    async fn ask_others(&self, rpc: &Arc<RpcClient>, proposal: &SleepProposal) -> bool {
+        let deadline = Instant::now() + AGREEMENT_TIMEOUT;
+        let replies = proposal.others.iter().map(|&node| {
+            let to = Destination {
+                node,
+                group: self.group,
+                priority: Priority::Urgent,
+            };
+            let mut pending = rpc.request(to, Body::Sleep(proposal.request.clone()));
+            async move { pending.reply(deadline).await }
+        });
+        let replies = join_all(replies).await;
+        replies
+            .iter()
+            .all(|reply| matches!(reply, Ok(Body::Done(()))))
     }
 }

@@ -140,9 +140,7 @@ impl<'a> Assignment<'a> {
 
     fn repaired(&self, partition: usize) -> BTreeSet<u64> {
         let before = &self.replicas[partition];
-        let available =
-            |id: &&u64| matches!(self.state(**id), NodeState::Live | NodeState::Draining);
-        if !before.is_empty() && before.iter().filter(available).count() * 2 <= before.len() {
+        if !before.is_empty() && !self.has_available_majority(before) {
             // Without a majority, the group cannot change its members. It waits for its hosts to return.
             return before.clone();
         }
@@ -152,8 +150,17 @@ impl<'a> Assignment<'a> {
             .copied()
             .filter(|id| self.is_live(*id))
             .collect();
-        // An existing replica is not deleted just to make the number odd.
-        let size = effective_replicas(replicas, self.zones.len()).max(hosts.len().min(replicas));
+        let down = before
+            .iter()
+            .filter(|id| self.state(**id) == NodeState::Down);
+        let size_before = before.len().min(replicas);
+        // An existing replica is not deleted just to make the number odd, and a host that is down can complete an odd number.
+        let size = effective_replicas(replicas, self.zones.len())
+            .max(hosts.len().min(replicas))
+            .max(effective_replicas(
+                size_before,
+                self.zones.len() + down.clone().count(),
+            ));
         while hosts.len() < size {
             let Some(next) = self.best_new_host(&hosts) else {
                 break;
@@ -162,19 +169,19 @@ impl<'a> Assignment<'a> {
         }
         // There are no replacements for the remaining hosts that are down. They stay members, because they
         // may return, and fewer members would tolerate fewer failures meanwhile.
-        for id in before
-            .iter()
-            .filter(|id| self.state(**id) == NodeState::Down)
-        {
-            if hosts.len() < before.len().min(replicas) {
-                hosts.insert(*id);
-            }
-        }
-        if hosts.is_empty() {
-            before.clone()
-        } else {
+        hosts.extend(down.take(size_before.saturating_sub(hosts.len())));
+        // A draining host stays as long as the others would have no majority without it.
+        if self.has_available_majority(&hosts) {
             hosts
+        } else {
+            before.clone()
         }
+    }
+
+    fn has_available_majority(&self, hosts: &BTreeSet<u64>) -> bool {
+        let is_available =
+            |id: &&u64| matches!(self.state(**id), NodeState::Live | NodeState::Draining);
+        hosts.iter().filter(is_available).count() * 2 > hosts.len()
     }
 
     /// The live host that should get the next replica: one in a new zone, if possible, with the lowest load.

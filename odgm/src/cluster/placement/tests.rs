@@ -177,6 +177,18 @@ fn removed_or_draining_host_is_left_without_deleting_other_replicas() {
 }
 
 #[test]
+fn drain_beside_a_host_that_is_down_leaves_a_majority() {
+    let nodes = [
+        node(1, "", NodeState::Live),
+        node(2, "", NodeState::Down),
+        node(3, "", NodeState::Draining),
+        node(4, "", NodeState::Live),
+    ];
+    assert_eq!(moved(&nodes, placed_on(&[1, 2, 3], 3)), [1, 2, 4]);
+    assert_eq!(moved(&nodes[..3], placed_on(&[1, 2, 3], 3)), [1, 2, 3]);
+}
+
+#[test]
 fn group_without_a_majority_does_not_change() {
     let states = [
         (1, NodeState::Live),
@@ -433,10 +445,11 @@ proptest! {
                 matches!(state(id), NodeState::Draining | NodeState::Removed)
             });
             prop_assert!(!to.is_empty() && to.len() + leaving.count() >= placed.nodes.len());
-            // The available hosts are a majority, so that the group can carry out the change.
-            let available = placed.nodes.iter().filter(|id| matches!(state(id), NodeState::Live | NodeState::Draining));
+            // The available hosts are a majority before and after, so that the group can carry out the change.
+            let is_available = |id: &&u64| matches!(state(id), NodeState::Live | NodeState::Draining);
+            let has_majority = |hosts: &[u64]| hosts.iter().filter(is_available).count() * 2 > hosts.len();
             prop_assert!(placed.nodes.iter().collect::<BTreeSet<_>>() == to.iter().collect()
-                || available.count() * 2 > placed.nodes.len());
+                || (has_majority(&placed.nodes) && has_majority(to)));
             let mut added = to.iter().filter(|id| !placed.nodes.contains(id));
             prop_assert!(added.all(|id| state(id) == NodeState::Live));
         }

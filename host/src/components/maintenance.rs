@@ -25,7 +25,7 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Fetches the components of earlier versions and removed classes, which rollbacks and backups need.
 ///
 /// [`super::preload`] fetches only those of current versions. A host that joins or was down would never get the others, so
-/// replacing all hosts would lose them. This also replaces the files that the store has removed because they were damaged.
+/// replacing all hosts would lose them. This also replaces the files that the store has found damaged.
 pub(crate) async fn backfill(odgm: Arc<Odgm>, fetcher: ComponentFetcher) {
     let mut views = odgm.catalog().watch();
     let mut pause = BACKFILL_INTERVAL;

@@ -13,6 +13,7 @@ use oprc_types::id::Digest;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, COMPONENT_CHUNK_BYTES};
 use oprc_types::wire::{ChunkRead, ChunkStored, PutChunk};
 use parking_lot::{Mutex, MutexGuard};
+use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
@@ -40,7 +41,7 @@ struct Shared {
     dir: PathBuf,
     /// The uploads that wait for their next chunk. One is taken out while a chunk is written, so the disk never blocks the lock.
     uploads: Mutex<HashMap<UploadKey, Upload>>,
-    /// Damaged components that were removed since the start.
+    /// Components whose files were found unreadable or wrong. They count as missing, so an upload or another host replaces them.
     damaged: Mutex<HashSet<Digest>>,
     /// When a component was first seen to be unused. [`ComponentStore::renew`] removes the entry.
     unused_since: Mutex<HashMap<Digest, Instant>>,
@@ -82,7 +83,7 @@ impl ComponentStore {
 
     /// Returns whether the component is stored.
     pub fn contains(&self, digest: &Digest) -> bool {
-        self.path(digest).is_file()
+        self.path(digest).is_file() && !self.0.damaged.lock().contains(digest)
     }
 
     /// Returns whether the component is stored. If so, it stays for at least [`UNUSED_RETENTION`], so that it can be deployed.
@@ -115,7 +116,7 @@ impl ComponentStore {
     /// the reader can turn to a host with an intact one.
     ///
     /// # Errors
-    /// `not-found` if the component is not stored or its file is damaged, `internal` if the disk fails.
+    /// As [`Self::read`].
     pub async fn read_chunk(&self, digest: Digest, offset: u64) -> Result<ChunkRead, Problem> {
         let store = self.clone();
         blocking(move || {
@@ -136,7 +137,7 @@ impl ComponentStore {
     /// Returns the size of a component in bytes.
     ///
     /// # Errors
-    /// `not-found` if the component is not stored, `internal` if the file system fails.
+    /// As [`Self::read`].
     pub(crate) fn size(&self, digest: &Digest) -> Result<u64, Problem> {
         let metadata = fs::metadata(self.path(digest));
         metadata
@@ -147,17 +148,16 @@ impl ComponentStore {
     /// Reads a component. Blocks on the file system.
     ///
     /// # Errors
-    /// `not-found` if the component is not stored or its file is damaged, `internal` if the file cannot be read.
+    /// `not-found` if the component is not stored, or its file is unreadable or wrong; `internal` for lack of memory or descriptors.
     pub fn read(&self, digest: &Digest) -> Result<Vec<u8>, Problem> {
         let bytes =
             fs::read(self.path(digest)).map_err(|error| self.read_problem(&error, digest))?;
         if Digest::of(&bytes) != *digest {
-            tracing::error!(%digest, "the file of a component is damaged");
-            // without the damaged file, an upload or another host can restore the component
-            self.0.damaged.lock().insert(*digest);
+            // Unlike an unreadable file, this one cannot become right again.
             self.remove(digest)?;
-            return Err(self.read_problem(&io::ErrorKind::NotFound.into(), digest));
+            return Err(self.read_problem(&io::Error::other("it has another digest"), digest));
         }
+        self.0.damaged.lock().remove(digest);
         Ok(bytes)
     }
 
@@ -205,9 +205,18 @@ impl ComponentStore {
         self.0.dir.join(digest.to_string())
     }
 
+    /// Explains a failed read, and marks the component as damaged if its file is the cause.
     fn read_problem(&self, error: &io::Error, digest: &Digest) -> Problem {
-        if error.kind() != io::ErrorKind::NotFound {
+        let lacks_descriptors = matches!(
+            Errno::from_io_error(error),
+            Some(Errno::MFILE | Errno::NFILE)
+        );
+        if lacks_descriptors || error.kind() == io::ErrorKind::OutOfMemory {
             return internal(format!("component {digest} cannot be read: {error}"));
+        }
+        if error.kind() != io::ErrorKind::NotFound {
+            tracing::error!(%digest, %error, "the file of a component is damaged");
+            self.0.damaged.lock().insert(*digest);
         }
         let detail = if self.0.damaged.lock().contains(digest) {
             format!("component {digest} is damaged on this host's disk")

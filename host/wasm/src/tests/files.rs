@@ -168,6 +168,22 @@ async fn damaged_component_is_detected_and_can_be_restored() {
 }
 
 #[tokio::test]
+async fn unreadable_component_is_kept_until_an_upload_replaces_it() {
+    let (fixture, component) = (Fixture::new(), guest("guest_empty"));
+    let digest = upload(&fixture.runtime, &component).await.unwrap();
+    let path = fixture.dir.path().join(format!("components/{digest}"));
+    fs::remove_file(&path).unwrap();
+    // A read of this regular file fails with EIO, like one of a bad sector.
+    std::os::unix::fs::symlink("/proc/self/mem", &path).unwrap();
+    let problem = fixture.load_stored(&digest).await.err().unwrap();
+    assert_eq!(problem.kind(), Code::NotFound);
+    assert!(problem.detail.contains("is damaged"), "{problem}");
+    assert!(path.is_file(), "it may be the only copy");
+    upload(&fixture.runtime, &component).await.unwrap();
+    fixture.load_stored(&digest).await.unwrap();
+}
+
+#[tokio::test]
 async fn compiled_code_is_private_and_reused() {
     let fixture = Fixture::new();
     let digest = upload(&fixture.runtime, &guest("guest_empty"))

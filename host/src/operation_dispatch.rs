@@ -266,6 +266,7 @@ impl Server {
             verifications: self.odgm.verifications(),
             stalled: self.odgm.stalled_replicas().borrow().clone(),
             old_copies: self.odgm.old_copies(),
+            unheard: self.odgm.unheard_hosts(),
             reached_limits: self.odgm.reached_limits(),
             processor_percent: self.odgm.processor_percent(),
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -308,6 +308,15 @@ impl Odgm {
         self.context.rpc.old_copies().refused()
     }
 
+    /// The other hosts of the catalog from which this one has got no heartbeat for some seconds.
+    pub fn unheard_hosts(&self) -> Vec<u64> {
+        let is_unheard =
+            |id: &u64| *id != self.node_id().0 && self.context.rpc.health().is_unheard(*id);
+        let view = self.catalog.view();
+        let hosts = view.nodes.iter().map(|node| node.id);
+        hosts.filter(is_unheard).collect()
+    }
+
     /// Takes a step of a backup, or of the archive.
     ///
     /// # Errors

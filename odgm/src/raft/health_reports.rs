@@ -14,6 +14,9 @@ use super::config::{lease, quorum_timeout};
 /// An unhealthy host waits this many leases longer than others before it asks for votes. That is enough for a healthy one to
 /// reach its election timeout.
 const CANDIDACY_DELAY_LEASES: u32 = 2;
+/// For this time after it was degraded, a host gets no leadership that only serves to spread the load. A slow disk or a narrow link
+/// may show only under the load of a leader, so the host looks healthy as soon as it has handed over.
+const PROBATION: Duration = Duration::from_mins(5);
 
 /// The health of the sender of a heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -49,6 +52,8 @@ struct Received {
     /// The time that the report has taken, plus the difference between the uptimes of the two hosts. In the sum for both directions
     /// the differences cancel out, which leaves the round trip (RFC 5905, section 8).
     transit_ms: i64,
+    /// When the last report with [`Severity::Degraded`] arrived.
+    degraded_at: Option<Instant>,
 }
 
 impl Received {
@@ -58,10 +63,20 @@ impl Received {
 }
 
 /// The latest reports of this host and of the others.
-#[derive(Default)]
 pub(crate) struct HealthReports {
     own: Mutex<HealthReport>,
     received: Mutex<BTreeMap<u64, Received>>,
+    started: Instant,
+}
+
+impl Default for HealthReports {
+    fn default() -> Self {
+        Self {
+            own: Mutex::default(),
+            received: Mutex::default(),
+            started: Instant::now(),
+        }
+    }
 }
 
 impl HealthReports {
@@ -92,12 +107,18 @@ impl HealthReports {
     }
 
     pub(super) fn record(&self, from: u64, report: HealthReport) {
+        let (at, mut all) = (Instant::now(), self.received.lock());
+        let degraded_at = match report.severity() {
+            Severity::Degraded => Some(at),
+            _ => all.get(&from).and_then(|last| last.degraded_at),
+        };
         let received = Received {
             report,
-            at: Instant::now(),
+            at,
             transit_ms: uptime_ms().wrapping_sub(report.sent_ms),
+            degraded_at,
         };
-        self.received.lock().insert(from, received);
+        all.insert(from, received);
     }
 
     fn recent(&self, node: u64) -> Option<Received> {
@@ -140,7 +161,20 @@ impl HealthReports {
 
     /// Whether the heartbeats of a host have ended. After a storage failure, its process can still be on the mesh.
     pub(crate) fn has_fallen_silent(&self, node: u64) -> bool {
-        self.silence(node) > 2 * quorum_timeout()
+        self.silence(node) > silence_max()
+    }
+
+    /// Whether the heartbeats of a host have ended, or have not begun in the same time since the start of this host.
+    pub(crate) fn is_unheard(&self, node: u64) -> bool {
+        let last = self.received.lock().get(&node).map(|last| last.at);
+        last.unwrap_or(self.started).elapsed() > silence_max()
+    }
+
+    /// Whether a host has reported [`Severity::Degraded`] in the last [`PROBATION`].
+    pub(crate) fn is_on_probation(&self, node: u64) -> bool {
+        let received = self.received.lock();
+        let degraded_at = received.get(&node).and_then(|last| last.degraded_at);
+        degraded_at.is_some_and(|at| at.elapsed() < PROBATION)
     }
 
     /// The time since the last report of a host; zero if there was none.
@@ -163,6 +197,11 @@ impl HealthReports {
         let is_healthier = |report: &HealthReport| report.severity() < severity;
         severity > Severity::Healthy && self.reachable().values().any(is_healthier)
     }
+}
+
+/// The time without a heartbeat after which a host, or the link from it, counts as failed.
+fn silence_max() -> Duration {
+    2 * quorum_timeout()
 }
 
 fn uptime_ms() -> i64 {
@@ -190,6 +229,30 @@ impl Candidacy {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn host_is_unheard_also_if_its_link_has_never_worked() {
+        let reports = HealthReports::default();
+        assert!(!reports.is_unheard(2), "this host has just started");
+        tokio::time::advance(2 * silence_max()).await;
+        assert!(reports.is_unheard(2));
+        reports.record(2, HealthReport::default());
+        assert!(!reports.is_unheard(2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn probation_follows_a_degraded_host_and_not_a_restarted_one() {
+        let reports = HealthReports::default();
+        for (node, severity) in [(2, Severity::Degraded), (3, Severity::Stopping)] {
+            let mut report = HealthReport::default();
+            report.set_severity(severity);
+            reports.record(node, report);
+            reports.record(node, HealthReport::default());
+        }
+        assert!(reports.is_on_probation(2) && !reports.is_on_probation(3));
+        tokio::time::advance(PROBATION).await;
+        assert!(!reports.is_on_probation(2));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn unhealthy_host_asks_for_votes_late_but_not_never() {

@@ -140,3 +140,26 @@ fn replica_that_does_not_catch_up_is_no_copy() {
         measured(&cluster, 1, None).await;
     });
 }
+
+#[test]
+fn status_names_broken_links_that_stop_no_call() {
+    run(async {
+        let cluster = Plan::of(3).cuttable().start().await;
+        let _logs_on_panic = cluster.show_logs_on_panic();
+        let leader = cluster.leader_of("Any", "any").await;
+        let [one, other] = [1, 2].map(|step| Party::Host((leader + step) % 3));
+        for (from, problem, has_spare) in [
+            (other, "it gets no heartbeats from", false),
+            (Party::Gateway(0), "this gateway has no link to it", true),
+        ] {
+            cluster.part(&[from], &[one]);
+            eventually(problem, || async {
+                let status = cluster.cli(&["status"]).await.out;
+                (status.contains(problem) && status.contains("can be lost") == has_spare)
+                    .then_some(())
+            })
+            .await;
+            cluster.heal();
+        }
+    });
+}

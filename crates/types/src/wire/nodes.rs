@@ -191,6 +191,9 @@ pub struct NodeStatus {
     /// The hosts that it refuses, because they have started from old copies of their data directories.
     #[prost(uint64, repeated, tag = "42")]
     pub old_copies: Vec<u64>,
+    /// The hosts from which it has got no heartbeat for some seconds. They may be down, or their link to it may be.
+    #[prost(uint64, repeated, tag = "43")]
+    pub unheard: Vec<u64>,
 }
 
 /// A replica that does not catch up with its leader.

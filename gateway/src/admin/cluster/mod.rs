@@ -2,6 +2,7 @@
 
 pub(crate) mod archive;
 pub(crate) mod backup;
+mod broken_links;
 pub(crate) mod hosts;
 pub(crate) mod resize;
 pub(crate) mod status;

@@ -12,6 +12,7 @@ use oprc_types::wire::{
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::broken_links::BrokenLinks;
 use super::hosts::{Reports, log_sizes, read_statuses};
 use super::verify::VerificationDocument;
 use crate::admin::text::non_empty;
@@ -24,6 +25,8 @@ const CATALOG_GROUP: u64 = 0;
 const OLD_COPY: &str = "it has started from an old copy of its data directory, and is refused";
 /// The reason of a live host without a report.
 const NO_REPORT: &str = "it is connected, but has not reported its status in time";
+/// The reason of a host that this gateway reaches by a detour.
+const NO_LINK: &str = "this gateway has no link to it, and calls it through another host";
 
 /// The state of the cluster.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -79,12 +82,21 @@ pub struct NodeDocument {
     /// What is wrong with the whole host, such as `disk-full`; absent if nothing is. It leads only where no healthier host can.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<String>,
-    /// The conditions in words, or why the host is refused or its status unknown.
+    /// The conditions and broken links in words, or why the host is refused or its status unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Counters since the host's start; absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub work: Option<NodeCounters>,
+}
+
+impl NodeDocument {
+    fn add_reason(&mut self, clause: &str) {
+        self.reason = Some(match &self.reason {
+            Some(reason) => format!("{reason}; {clause}"),
+            None => clause.to_owned(),
+        });
+    }
 }
 
 /// Whether a host serves.
@@ -203,7 +215,14 @@ pub(crate) async fn read(context: Context) -> Json<ClusterDocument> {
     let view = context.state.mesh.directory().last_known_catalog();
     let known_leader = |group| context.state.mesh.directory().leader(group);
     let is_alive = |node| alive.contains(&node);
-    Json(cluster_document(&view, is_alive, &reported, known_leader))
+    let mut cluster = cluster_document(&view, is_alive, &reported, known_leader);
+    for forwarded in &alive - &context.state.mesh.directory().live_nodes() {
+        let id = forwarded.to_string();
+        if let Some(node) = cluster.nodes.iter_mut().find(|node| node.id == id) {
+            node.add_reason(NO_LINK);
+        }
+    }
+    Json(cluster)
 }
 
 /// Combines the catalog with the status that hosts `reported`.
@@ -217,6 +236,7 @@ fn cluster_document(
     let old_copies: HashSet<NodeId> = old_copies.map(|node| NodeId(*node)).collect();
     let is_alive = |node| is_alive(node) && !old_copies.contains(&node);
     let partitions = partition_documents(view, reported, &known_leader);
+    let broken_links = BrokenLinks::of(reported, is_alive);
     let mut nodes = Vec::new();
     for node in &view.nodes {
         let id = NodeId(node.id);
@@ -229,6 +249,8 @@ fn cluster_document(
             document.reason = Some(OLD_COPY.to_owned());
         } else if is_alive(id) && !reported.contains_key(&id) {
             document.reason = Some(NO_REPORT.to_owned());
+        } else if let Some(links) = broken_links.reason(id) {
+            document.add_reason(&links);
         }
         nodes.push(document);
     }
@@ -241,8 +263,12 @@ fn cluster_document(
 
     let stalled = stalled_replicas(&partitions);
     let redundancy = Redundancy::of(view, is_alive, |partition, node| {
-        !stores_data(reported.get(&node), partition.log)
-            || stalled.contains(&(partition.log, node.to_string()))
+        let keeps_up = |node: &NodeId| {
+            stores_data(reported.get(node), partition.log)
+                && !stalled.contains(&(partition.log, node.to_string()))
+        };
+        let replicas = partition.current_nodes.iter().copied().map(NodeId);
+        !keeps_up(&node) || broken_links.counts_as_lost(node, replicas.filter(keeps_up))
     });
     ClusterDocument {
         id: view.founding.map(|first| format!("{:016x}", first.cluster)),

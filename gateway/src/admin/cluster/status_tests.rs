@@ -302,6 +302,31 @@ fn condition_is_named_and_counts_as_a_loss_if_it_prevents_writes() {
 }
 
 #[test]
+fn broken_links_of_a_host_are_named_and_count_as_one_loss() {
+    for unheard in [vec![1], vec![3], vec![1, 3]] {
+        let first = NodeId(unheard[0]);
+        let cluster = with_second_report(Some(NodeStatus {
+            unheard,
+            ..NodeStatus::default()
+        }));
+        let reason = cluster.nodes[1].reason.as_ref().unwrap();
+        assert!(reason.starts_with(&format!("it gets no heartbeats from {first}")));
+        assert_eq!(cluster.spare_hosts, 0);
+        let last = cluster.warnings.last().unwrap();
+        assert!(last.contains("if one more host is lost"), "{last}");
+    }
+}
+
+#[test]
+fn link_to_a_lost_host_is_not_broken() {
+    let cluster = with_second_report(Some(NodeStatus {
+        unheard: vec![4],
+        ..NodeStatus::default()
+    }));
+    assert_eq!((&cluster.nodes[1].reason, cluster.spare_hosts), (&None, 1));
+}
+
+#[test]
 fn failed_node_has_a_reason() {
     let failed = NodeStatus {
         health: health(ConditionKind::StorageFailed, None, "fsync failed"),

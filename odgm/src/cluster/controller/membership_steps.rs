@@ -118,12 +118,8 @@ fn change_voters(desired: &DesiredState, observed: &ObservedState) -> Option<Mem
     if members.joint || desired.voters.contains(&observed.me) {
         return Some(MembershipStep::ChangeVoters(desired.voters.clone()));
     }
-    let successor = desired
-        .voters
-        .iter()
-        .find(|id| members.voters.contains(id) && observed.is_caught_up(**id));
-    Some(match successor {
-        Some(successor) => MembershipStep::Transfer(*successor),
+    Some(match successors(desired, observed).next() {
+        Some(successor) => MembershipStep::Transfer(successor),
         // No remaining host has a vote yet. They get one, and this host keeps its own until it can transfer
         // the leadership.
         None => MembershipStep::ChangeVoters(
@@ -135,6 +131,15 @@ fn change_voters(desired: &DesiredState, observed: &ObservedState) -> Option<Mem
                 .collect(),
         ),
     })
+}
+
+/// The voters that have caught up and stay in the group. One that leaves would have to pass the leadership on again.
+pub(super) fn successors<'s>(
+    desired: &'s DesiredState,
+    observed: &'s ObservedState,
+) -> impl Iterator<Item = u64> {
+    let staying = desired.voters.intersection(&observed.members.voters);
+    staying.copied().filter(|id| observed.is_caught_up(*id))
 }
 
 /// Whether a majority of these voters has caught up, so that the group can commit entries after the change.

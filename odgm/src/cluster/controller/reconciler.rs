@@ -15,7 +15,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::membership_steps::{
-    DesiredState, MembershipStep, ObservedState, RecordedMembers, next_step,
+    DesiredState, MembershipStep, ObservedState, RecordedMembers, next_step, successors,
 };
 use super::node_liveness::NodeLiveness;
 use super::placement_plan::{PlanConfig, plan};
@@ -161,8 +161,11 @@ impl Reconciler {
             }
             let info = infos.get(&id).copied();
             let observed = self.observe(&group);
+            let Some(desired) = desired_state(info, id, view, &observed) else {
+                continue;
+            };
             if id == CATALOG_GROUP
-                && let Some(voter) = better_connected_voter(&group, &observed)
+                && let Some(voter) = better_connected_voter(&group, &desired, &observed)
             {
                 if now >= worse_connected_since + BETTER_CONNECTED {
                     self.start(group, MembershipStep::Transfer(voter), None);
@@ -170,19 +173,11 @@ impl Reconciler {
                 }
                 self.worse_connected_since = Some(worse_connected_since);
             }
-            let Some(desired) = desired_state(info, id, view, &observed) else {
-                continue;
-            };
             match next_step(&desired, &observed) {
                 // This host leaves the group, so it must transfer even if no successor is healthy.
                 Some(MembershipStep::Transfer(first)) => {
-                    let voters = desired
-                        .voters
-                        .intersection(&observed.members.voters)
-                        .copied();
-                    let healthiest = voters
-                        .filter(|node| observed.is_caught_up(*node))
-                        .min_by_key(|node| group.severity_of(*node));
+                    let healthiest =
+                        successors(&desired, &observed).min_by_key(|node| group.severity_of(*node));
                     self.start(
                         group,
                         MembershipStep::Transfer(healthiest.unwrap_or(first)),
@@ -193,7 +188,9 @@ impl Reconciler {
                 None if is_reached(&desired, &observed) => {
                     let preferred =
                         info.and_then(|info| self.preferred_leader(id, info, &observed, now));
-                    if let Some(leader) = preferred.filter(|node| group.may_lead(*node))
+                    if let Some(leader) = preferred
+                        && group.may_lead(leader)
+                        && !group.rpc().health().is_on_probation(leader)
                         && !group.running_tasks.defer_move()
                     {
                         self.start(group, MembershipStep::Transfer(leader), info);
@@ -311,11 +308,14 @@ impl Reconciler {
 ///
 /// A majority is enough for other groups. But every host needs the entries of the catalog, and gets them only from its leader: without
 /// them, it can neither run a new version of a class nor start the log that a split has created.
-fn better_connected_voter(catalog: &Group, observed: &ObservedState) -> Option<u64> {
+fn better_connected_voter(
+    catalog: &Group,
+    desired: &DesiredState,
+    observed: &ObservedState,
+) -> Option<u64> {
     let peers = catalog.rpc().health().reachable();
-    let voters = observed.members.voters.iter().copied();
-    let (reached, best) = voters
-        .filter(|node| observed.is_caught_up(*node) && catalog.may_lead(*node))
+    let (reached, best) = successors(desired, observed)
+        .filter(|node| catalog.may_lead(*node))
         .filter_map(|node| Some((peers.get(&node)?.reached_hosts, node)))
         .max()?;
     (reached as usize > peers.len()).then_some(best)

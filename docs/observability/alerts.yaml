@@ -3,8 +3,9 @@
 groups:
   - name: oprc
     rules:
+      # An isolated host sees no quorum and no leader although the others serve. OprcHostUnhealthy reports it.
       - alert: OprcNoQuorum
-        expr: sum by (instance) (oprc_odgm_groups_without_quorum) > 0
+        expr: sum by (instance) (oprc_odgm_groups_without_quorum) > 0 unless on (instance) oprc_odgm_unhealthy{condition="isolated"} > 0
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -12,14 +13,15 @@ groups:
           description: "Requests to these groups fail with no-quorum. `oprc status` shows which hosts are missing."
 
       - alert: OprcNoLeader
-        expr: sum by (instance) (oprc_odgm_groups_leaderless) > 0
+        expr: sum by (instance) (oprc_odgm_groups_leaderless) > 0 unless on (instance) oprc_odgm_unhealthy{condition="isolated"} > 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} holds groups without a known leader"
 
+      # The median, because one process that is cut off sees no majority either.
       - alert: OprcMajorityLost
-        expr: max by (job) (oprc_mesh_partitions_at_risk{risk="no-majority"}) > 0
+        expr: quantile by (job) (0.5, oprc_mesh_partitions_at_risk{risk="no-majority"}) > 0
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -123,6 +125,13 @@ groups:
         annotations:
           summary: "Replicas on {{ $labels.instance }} differed from the others and are rebuilt"
           description: "No acknowledged write is lost. If this happens again, test the host's memory and disk."
+
+      - alert: OprcHostRebuilt
+        expr: oprc_odgm_rebuilt > 0 unless oprc_odgm_rebuilt offset 1h > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} had a damaged file, and is rebuilt from the others"
+          description: "No acknowledged write is lost. Check its disk."
 
       - alert: OprcReplicasUndecided
         expr: sum by (instance) (oprc_odgm_groups_undecided) > 0

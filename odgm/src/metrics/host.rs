@@ -237,6 +237,11 @@ impl Odgm {
             "Replicas on this host whose states differed from the others.",
             self.context.store.state.counters.quarantines.get(),
         )?;
+        encoder.gauge(
+            "oprc_odgm_rebuilt",
+            "1 if this process began with a rebuild, because a file was damaged.",
+            u64::from(self.context.store.is_rebuilt),
+        )?;
         let last = self.verifications();
         let undecided = last
             .iter()

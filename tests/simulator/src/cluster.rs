@@ -148,6 +148,22 @@ impl Cluster {
             .collect()
     }
 
+    /// The highest term of the catalog and of each partition among the running hosts.
+    pub(crate) fn terms(&self) -> BTreeMap<u64, u64> {
+        let mut terms = BTreeMap::new();
+        for odgm in self.hosts.values().filter_map(HostMachine::odgm) {
+            let partitions = odgm
+                .partitions()
+                .into_iter()
+                .map(|partition| partition.status());
+            for replica in partitions.chain([odgm.catalog_status()]) {
+                let term = terms.entry(replica.group).or_default();
+                *term = replica.term.max(*term);
+            }
+        }
+        terms
+    }
+
     pub(crate) fn run_for(&mut self, time: Duration) {
         let end = clock::now() + time;
         while clock::now() < end {

@@ -2,7 +2,8 @@
 //!
 //! 1. One host of a healthy cluster gets one fault. Writes must go on within [`FAILOVER_MAX`].
 //! 2. Any hosts get any faults, also all at once, while hosts are replaced and groups are split. Only safety is required.
-//! 3. All hosts but one are healed. All calls must end within [`RECOVERY_MAX`], and have the right effects. Nested calls must work again.
+//! 3. All hosts but one are healed. All calls must end within [`RECOVERY_MAX`], and have the right effects. Nested calls must work again,
+//!    and leaders must stay.
 //! 4. The last host is healed. All conditions must end, all replicas must become equal, and no call may take effect again.
 
 use std::collections::BTreeSet;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use oprc_odgm::OdgmConfig;
 use oprc_types::catalog::CATALOG_GROUP;
-use oprc_types::wire::Health;
+use oprc_types::wire::{Health, Severity};
 use rand::{random_bool, random_range};
 
 use crate::clock;
@@ -25,6 +26,10 @@ use crate::world::World;
 const FAILOVER_MAX: Duration = Duration::from_secs(5);
 /// Longer, because locks of interrupted turns must expire, and retries have backed off.
 const RECOVERY_MAX: Duration = Duration::from_mins(1);
+/// The time in which leaderships must settle after the last fault, and for which they are watched then.
+const STEADY: Duration = Duration::from_secs(40);
+/// For one group in that time: the return to its preferred leader, with a split vote.
+const ELECTIONS_MAX: u64 = 2;
 
 /// The measurements of a run that has passed.
 pub(crate) struct Summary {
@@ -196,11 +201,36 @@ impl Scenario {
         {
             faults::heal(&mut self.cluster, host, Some(self.unlucky));
         }
+        // The second phase has often healed it too.
+        let fault = Fault::random(&self.cluster);
+        self.workload
+            .may_refuse
+            .fetch_or(fault.fills_disk(), Ordering::Relaxed);
+        fault.inject(&mut self.cluster, self.unlucky);
         self.burst();
         self.finish_calls("although only one host is sick");
+        // A host whose disk was full is no part of a healthy majority before it has restarted.
+        self.wait_for_health(Some(self.unlucky), Severity::Degraded);
         self.workload.may_refuse.store(false, Ordering::Relaxed);
         self.check_results();
         self.require_nested_calls("although only one host is sick");
+        if random_bool(0.1) {
+            self.require_steady_leaders();
+        }
+    }
+
+    /// Lets the leaderships settle, and then requires that none moves back and forth, neither while awake nor in hibernation.
+    fn require_steady_leaders(&mut self) {
+        self.cluster.run_for(STEADY);
+        let before = self.cluster.terms();
+        self.cluster.run_for(STEADY);
+        for (group, term) in self.cluster.terms() {
+            let elections = term.saturating_sub(*before.get(&group).unwrap_or(&term));
+            assert!(
+                elections <= ELECTIONS_MAX,
+                "group {group} has had {elections} elections in {STEADY:?} without a new fault"
+            );
+        }
     }
 
     /// Makes one call of each kind that calls other objects, and accepts no failure of these.
@@ -212,9 +242,19 @@ impl Scenario {
         }
     }
 
-    fn wait_for_health(&mut self) {
+    /// Waits until all hosts but `except` run, and have no condition that is worse than `allowed`.
+    fn wait_for_health(&mut self, except: Option<MachineId>, allowed: Severity) {
+        let is_well = |health: &Health| {
+            health
+                .conditions
+                .iter()
+                .all(|one| one.kind().severity() <= allowed)
+        };
         let deadline = clock::now() + RECOVERY_MAX;
         for machine in faults::hosts(&self.cluster) {
+            if Some(machine) == except {
+                continue;
+            }
             loop {
                 let odgm = self.cluster.hosts[&machine].odgm();
                 let health = self
@@ -223,7 +263,7 @@ impl Scenario {
                         odgm.map(|odgm| odgm.health())
                     })
                     .flatten();
-                if health == Some(Health::default()) {
+                if health.as_ref().is_some_and(is_well) {
                     break;
                 }
                 assert!(
@@ -240,7 +280,7 @@ impl Scenario {
         self.cluster.wait_for_hosts();
         self.wait_for_placement();
         self.compare_replicas();
-        self.wait_for_health();
+        self.wait_for_health(None, Severity::Healthy);
         self.require_nested_calls("after all faults have ended");
         self.check_results();
     }

@@ -9,7 +9,6 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::catalog::PartitionInfo;
-use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{Deliver, Delivered, PeerOperation, PeerResult};
@@ -69,6 +68,7 @@ pub(crate) async fn relay_messages(context: &RelayContext, partition: &Partition
                 to_group,
                 leader,
                 has_reply: leader.is_some(),
+                guesses: 0,
             };
             relays.push(relay.run());
         }
@@ -91,6 +91,8 @@ struct OutboxRelay<'p> {
     leader: Option<NodeId>,
     /// Whether the last request to `leader` has succeeded.
     has_reply: bool,
+    /// How often a holder was asked because no leader was known.
+    guesses: usize,
 }
 
 impl OutboxRelay<'_> {
@@ -164,10 +166,10 @@ impl OutboxRelay<'_> {
         let Some(info) = view.partition(self.to_group) else {
             return self.take_back(&deliver).await;
         };
-        let Some(host) = self.leader.or_else(|| self.any_holder(info)) else {
+        let Some(host) = self.leader.or_else(|| self.next_holder(info)) else {
             return Err(Problem::new(
                 Code::Unavailable,
-                "no host of the partition is alive",
+                "no other host holds the partition",
             ));
         };
         // The host may not lead, or may have the batch from an attempt that has timed out.
@@ -200,15 +202,12 @@ impl OutboxRelay<'_> {
         }
     }
 
-    /// A live host that holds the group, and so knows its leader. Another one each time.
-    fn any_holder(&self, info: &PartitionInfo) -> Option<NodeId> {
-        let alive = self.context.peers.others();
-        let holders: Vec<NodeId> = info
-            .desired_hosts()
-            .filter(|host| alive.contains(host))
-            .collect();
-        let turn = now_ms() as usize;
-        holders.get(turn % holders.len().max(1)).copied()
+    /// Another host that holds the group, and so should know its leader. Another one each time.
+    fn next_holder(&mut self, info: &PartitionInfo) -> Option<NodeId> {
+        let peers = &self.context.peers;
+        let holders = info.replica_hosts().filter(|host| *host != peers.me());
+        self.guesses += 1;
+        in_turn(holders.collect(), &peers.others(), self.guesses - 1)
     }
 
     /// Moves the messages to this partition's own delivery queues, because the receiving group was deleted
@@ -235,6 +234,12 @@ impl OutboxRelay<'_> {
     }
 }
 
+/// The host to ask in a turn, counted from 0. Those with a direct link come first, but the mesh may have a detour to the others.
+fn in_turn(mut hosts: Vec<NodeId>, linked: &[NodeId], turn: usize) -> Option<NodeId> {
+    hosts.sort_by_key(|host| !linked.contains(host));
+    hosts.get(turn % hosts.len().max(1)).copied()
+}
+
 /// Deletes the messages up to number `through` from an outbox. `trimmed` is the number of the last deleted one.
 async fn trim(
     partition: &Partition,
@@ -258,4 +263,15 @@ async fn trim(
         *trimmed = step;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_holder_is_asked_also_without_a_direct_link() {
+        let asked = |turn| in_turn(vec![NodeId(1), NodeId(2)], &[NodeId(2)], turn);
+        assert_eq!([0, 1, 2].map(asked), [2, 1, 2].map(|id| Some(NodeId(id))));
+    }
 }

@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::mem::MaybeUninit;
 
-use libc::{c_int, c_uint, c_void, clockid_t, off_t, size_t, ssize_t, syscall, timespec};
+use libc::{c_char, c_int, c_uint, c_void, clockid_t, off_t, size_t, ssize_t, syscall, timespec};
 use rand::rngs::StdRng;
 use rand::{RngCore as _, SeedableRng as _};
 
@@ -74,9 +74,7 @@ unsafe extern "C" fn clock_gettime(id: clockid_t, result: *mut timespec) -> c_in
 #[unsafe(no_mangle)]
 unsafe extern "C" fn write(file: c_int, buffer: *const c_void, length: size_t) -> ssize_t {
     if file > libc::STDERR_FILENO && disk::rejects_writes() && regular_file(file).is_some() {
-        // SAFETY: the pointer is valid for the life of the thread.
-        unsafe { libc::__errno_location().write(libc::ENOSPC) };
-        return -1;
+        return fail_with(libc::ENOSPC) as ssize_t;
     }
     // SAFETY: these are the caller's arguments.
     unsafe { syscall(libc::SYS_write, file, buffer, length) as ssize_t }
@@ -99,6 +97,19 @@ extern "C" fn fdatasync(file: c_int) -> c_int {
 #[unsafe(no_mangle)]
 extern "C" fn fallocate(_file: c_int, _mode: c_int, _offset: off_t, _length: off_t) -> c_int {
     0
+}
+
+/// Fails. After `ENOSPC`, a thread of RocksDB waits for free space, and would then flush and delete files at any moment of the run.
+#[unsafe(no_mangle)]
+extern "C" fn statvfs(_path: *const c_char, _result: *mut libc::statvfs) -> c_int {
+    fail_with(libc::EIO)
+}
+
+/// Sets `errno`, and returns the result of a failed call.
+fn fail_with(error: c_int) -> c_int {
+    // SAFETY: the pointer is valid for the life of the thread.
+    unsafe { libc::__errno_location().write(error) };
+    -1
 }
 
 /// The status of an open file, if it is a regular one with a name.

@@ -139,6 +139,12 @@ fn leaving_leader_transfers_its_leadership_first() {
 }
 
 #[test]
+fn neither_a_leaving_voter_nor_a_learner_is_a_successor() {
+    let (desired, observed) = (desired(&[1, 2, 4]), observed(&[1, 2, 3], &[4]));
+    assert!(successors(&desired, &observed).eq([1, 2]));
+}
+
+#[test]
 fn voters_change_only_if_a_majority_of_the_new_ones_is_alive() {
     let mut one_alive = observed(&[1, 2, 3], &[]);
     one_alive.alive = set(&[1]);

@@ -6,8 +6,7 @@ use std::fs::{self, File};
 use std::process::Command;
 use std::sync::{Arc, mpsc};
 
-use oprc_types::catalog::NodeState;
-use oprc_types::wire::{AuditedOperation, ConditionKind};
+use oprc_types::wire::ConditionKind;
 
 use crate::node::Odgm;
 use crate::recovery::verification_tests::{Cluster, until};
@@ -121,37 +120,6 @@ async fn catalog_moves_to_the_host_that_reaches_all_others() {
     let unheard = |at: usize| cluster.hosts[at].unheard_hosts();
     until("only the ends of the link miss each other", || {
         [0, 1, 2].map(unheard) == [vec![cut_off.0], vec![old.0], vec![]]
-    })
-    .await;
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn catalog_does_not_return_to_a_host_that_is_drained() {
-    let (mut cluster, ..) = start().await;
-    // Among equal voters, a leader that leaves chooses the lowest id, and one with a broken link the highest.
-    cluster.hosts.sort_by_key(|host| host.node_id());
-    let dir = tempfile::tempdir().unwrap();
-    cluster.add_host(&dir).await;
-    let [lowest, _, leaving, new] = [0, 1, 2, 3].map(|at| cluster.hosts[at].node_id());
-    cluster.network.cut(lowest, new);
-    cluster.network.cut(new, lowest);
-    let (catalog, group) = (&cluster.hosts[2].catalog, &cluster.hosts[2].catalog_group);
-    for host in cluster
-        .hosts
-        .iter()
-        .filter(|host| host.catalog_group.is_leader())
-    {
-        host.catalog_group
-            .transfer_leadership(leaving.0)
-            .await
-            .unwrap();
-    }
-    let operation = AuditedOperation::default();
-    let drain = catalog.set_node_state(leaving, NodeState::Draining, &operation);
-    drain.await.unwrap();
-    until("the drained host has no vote", || {
-        !group.members().voters.contains(&leaving.0)
     })
     .await;
     cluster.stop().await;

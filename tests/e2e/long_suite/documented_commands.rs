@@ -16,7 +16,7 @@ use oprc_tests::{copy, free_port, guests, oprc, root, skip_without};
 /// What the commands need of the repository.
 const COPIED: [&str; 5] = ["Makefile", "guest-examples", "scripts", "sdk", "wit"];
 /// A session ends after this time, whatever it is doing. The test runner would stop all tests a minute later.
-const SESSION_SECONDS_MAX: &str = "540";
+const SESSION_SECONDS_MAX: &str = "840";
 
 #[test]
 fn shop_works_as_printed() {

@@ -131,11 +131,9 @@ async fn messages_to_a_missing_class(server: Server) {
     let dead = dies(&late, 1).await;
     assert_eq!(dead[0]["problem"]["code"], "not-found");
     late.redeploy(guests::mailer(), "").await.expect(201);
-    late.http
-        .post(format!("{}/dead-letters/retry", late.path()))
-        .send()
-        .await
-        .expect(200);
+    let retry = format!("{}/dead-letters/retry", late.path());
+    let retried = late.http.post(retry).send().await.expect(200);
+    assert_eq!(retried.json()["count"], 1);
     counts_to(&receiver, 1).await;
 }
 

@@ -78,7 +78,7 @@ pub(crate) async fn change(
     }
     partition.confirm_leadership(Consistency::Lease).await?;
     // retried messages that fail again become dead letters of a later entry, and are not retried twice
-    let last = partition.last_dead_letter_index();
+    let last = partition.messages().last_dead_letter(class.as_str())?;
     let mut after = None;
     loop {
         let (mut page, more) = partition.messages().dead_letters(
@@ -87,7 +87,7 @@ pub(crate) async fn change(
             LETTERS_PER_ENTRY,
             PAGE_BYTES_MAX,
         )?;
-        page.retain(|(key, _)| key.index <= last);
+        page.retain(|(key, _)| Some(*key) <= last);
         after = page.last().map(|(key, _)| *key);
         page.retain(|(_, letter)| !is_for_purged_class(turns, &letter.message));
         page.retain(|(_, letter)| change.purge || letter.effects.is_none());

@@ -23,7 +23,7 @@ use crate::partition::group_command::{COMMAND_MAX, run_holding};
 use crate::partition::handle::Partition;
 use crate::partition::problems::{not_leader, stopped_while_pending, unconfirmed};
 use crate::raft::{Command, Reply};
-use crate::state_machine::{CommittedState as _, EntryNumbers};
+use crate::state_machine::CommittedState as _;
 use crate::storage::records::{PartitionMessages, SharedOperation};
 
 /// Attempts to cancel a call that fails and runs again meanwhile.
@@ -125,12 +125,6 @@ impl Partition {
             CommitReply::Rejected(Rejection::Base { .. }) => Ok(false),
             _ => Err(busy("a turn that called others holds the object")),
         }
-    }
-
-    /// The highest index that the key of a dead letter can have now.
-    pub fn last_dead_letter_index(&self) -> u64 {
-        let status = self.status();
-        EntryNumbers::new(status.term, status.applied_index).position
     }
 
     /// Retries or deletes dead letters, with several entries if they are large. Returns how many there were.

@@ -227,6 +227,13 @@ impl<'s> Messages<'s> {
         })
     }
 
+    /// The key of a class's newest dead letter. Those of later entries have greater keys.
+    pub fn last_dead_letter(self, class: &str) -> Result<Option<DeadLetterKey>, OdgmError> {
+        let letters = self.prefix(&keys::DEAD_LETTER.text(class)).reversed();
+        let mut keys = letters.map(|key, _| keys::parse_dead_letter(key));
+        keys.next().transpose()
+    }
+
     /// An accepted call that has no outcome yet. `object` is empty for a function.
     pub fn pending_invocation(
         self,

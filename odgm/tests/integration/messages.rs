@@ -274,7 +274,13 @@ async fn dead_letters_are_listed_in_pages_and_can_be_purged_and_retried() {
             ..SettleMessage::default()
         };
         partition.settle(term, settle).await.unwrap();
+        // A retry of all letters ends at this key, so it must not lag behind the listing.
+        let messages = partition.messages();
+        let (listed, _) = messages.dead_letters("R", None, 99, 1 << 20).unwrap();
+        let last = messages.last_dead_letter("R").unwrap();
+        assert_eq!(last, Some(listed.last().unwrap().0));
     }
+    assert_eq!(partition.messages().last_dead_letter("S").unwrap(), None);
     let mut found = Vec::new();
     loop {
         let after = found.last().map(|(key, _)| *key);

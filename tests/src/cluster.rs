@@ -35,6 +35,9 @@ impl Plan {
         }
         cluster.ready().await;
         cluster.settled(cluster.0.plan.hosts).await;
+        for number in 0..cluster.0.plan.gateways {
+            cluster.linked(number).await;
+        }
         cluster
     }
 }

@@ -38,6 +38,17 @@ impl Cluster {
         .await
     }
 
+    /// Waits until a gateway has its own link to every host. It calls a host that has started after it through another one at first.
+    pub(crate) async fn linked(&self, gateway: usize) {
+        within(PATIENCE, "a gateway has a link to every host", || async {
+            let status = self.gateway(gateway).get("/api/v1/cluster");
+            let reply = status.try_send().await.ok()?;
+            let has_detour = || reply.json().to_string().contains("has no link to it");
+            (reply.status == 200 && !has_detour()).then_some(())
+        })
+        .await;
+    }
+
     /// Waits until the status fulfils a condition, and returns it.
     pub async fn wait_for_status(
         &self,

@@ -31,7 +31,7 @@ pub(super) struct GroupLog {
     /// The last entry of an earlier replica that this host has destroyed.
     pub(super) last_destroyed: Option<LogIdRecord>,
     /// Locked briefly, and never during an await or a disk read.
-    pub(super) memory: Mutex<LogMemory>,
+    pub(super) memory: Arc<Mutex<LogMemory>>,
 }
 
 /// The part of a log that is in memory.
@@ -81,7 +81,7 @@ impl GroupLog {
             poison: poison.clone(),
             writer: writer.clone(),
             last_destroyed: extent.tombstone.and_then(|tombstone| tombstone.last),
-            memory: Mutex::new(memory),
+            memory: Arc::new(Mutex::new(memory)),
         })
     }
 

@@ -46,13 +46,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = RaftEntry> + Send,
         I::IntoIter: Send,
     {
-        let log = self.0.clone();
+        let memory = self.0.memory.clone();
         let mut encoded = Vec::new();
         let mut last = None;
         for entry in entries {
             let stored = log_codec::encode_entry(&entry);
             last = Some(entry.log_id);
-            let mut memory = log.memory.lock();
+            let mut memory = memory.lock();
             memory.last = last;
             memory.sizes.push(stored.index, stored.bytes.len());
             memory.cache.push(entry, stored.bytes.len());
@@ -60,7 +60,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
         let on_written = Box::new(move |result: io::Result<()>| {
             if let (Ok(()), Some(last)) = (&result, last) {
-                log.memory.lock().cache.set_durable(last.index);
+                memory.lock().cache.set_durable(last.index);
             }
             callback.io_completed(result);
         });

@@ -20,7 +20,8 @@ use crate::storage::GroupState;
 
 /// Logs that entries of an archive are applied to.
 pub struct ReplayedLogs {
-    context: GroupContext,
+    /// Keeps the data directory open.
+    _context: GroupContext,
     logs: BTreeMap<u64, ReplayedLog>,
 }
 
@@ -50,7 +51,10 @@ impl ReplayedLogs {
             };
             logs.insert(log, replayed);
         }
-        Ok(Self { context, logs })
+        Ok(Self {
+            _context: context,
+            logs,
+        })
     }
 
     /// Applies the next entries of the archive. Skips entries that the states contain already, and those of other logs. Blocks.
@@ -100,12 +104,6 @@ impl ReplayedLogs {
         let replayed = self.logs.get(&log);
         let replayed = replayed.ok_or_else(|| corrupt_archive(log, "it is not replayed".into()))?;
         Ok(&replayed.state)
-    }
-}
-
-impl Drop for ReplayedLogs {
-    fn drop(&mut self) {
-        self.context.writer.stop();
     }
 }
 

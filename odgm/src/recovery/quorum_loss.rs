@@ -40,7 +40,6 @@ impl SurvivingHost {
         let catalog = read_catalog(&context.store)?;
         let node = context.node.0;
         if catalog.nodes.iter().all(|other| other.id != node) {
-            context.writer.stop();
             let problem = Problem::new(Code::Conflict, "this host belongs to no cluster");
             return Err(OdgmError::Catalog(problem));
         }
@@ -109,14 +108,7 @@ impl SurvivingHost {
     }
 }
 
-impl Drop for SurvivingHost {
-    /// Otherwise the writer's thread could close the database while the process exits.
-    fn drop(&mut self) {
-        self.context.writer.stop();
-    }
-}
-
-/// Makes this host the only one of its cluster, and stops its log writer.
+/// Makes this host the only one of its cluster.
 /// `restored` describes the host if the catalog does not know it, because its states come from a backup.
 pub(super) async fn continue_alone(
     context: &GroupContext,
@@ -133,9 +125,7 @@ pub(super) async fn continue_alone(
         restored,
         skipped_numbers: SKIPPED_NUMBERS,
     });
-    become_sole_voter(context, CATALOG_GROUP, Some(keep.into())).await?;
-    context.writer.stop();
-    Ok(())
+    become_sole_voter(context, CATALOG_GROUP, Some(keep.into())).await
 }
 
 /// The catalog with all entries of its log.

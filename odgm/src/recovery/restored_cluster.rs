@@ -29,7 +29,6 @@ impl RestoredCluster {
         let context = Odgm::prepare(config).await?.offline()?;
         let dir = context.store.dir();
         if dir.cluster()?.is_some() || !groups_with_entries(&context.store)?.is_empty() {
-            context.writer.stop();
             return Err(OdgmError::NotEmpty { path });
         }
         dir.begin_restore()?;

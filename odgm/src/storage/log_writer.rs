@@ -81,7 +81,7 @@ fn delete_entries(batch: &mut WriteBatch, group: u64, indexes: Range<u64>) {
     }
 }
 
-/// Called once with the result of the write.
+/// Called once with the result of the write. It must not own a [`LogWriter`], because the last one waits for the thread that calls it.
 pub(crate) type OnWritten = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 struct QueuedOp {
@@ -136,17 +136,27 @@ pub(crate) struct LogWriter {
     thread: Arc<Thread>,
 }
 
-/// Ends the thread when the last handle is dropped without [`LogWriter::stop`], as after a start that failed
-/// half-way.
+/// Stops the thread when the last handle is dropped. A thread that ran on would close the database while the process exits and
+/// destroys RocksDB's static objects.
 struct Thread {
     shared: Arc<Shared>,
     join: Mutex<Option<JoinHandle<()>>>,
 }
 
+impl Thread {
+    fn stop(&self) {
+        self.shared.close();
+        if let Some(thread) = self.join.lock().take()
+            && thread.join().is_err()
+        {
+            self.shared.poison.latch(&"the log writer panicked");
+        }
+    }
+}
+
 impl Drop for Thread {
     fn drop(&mut self) {
-        // Without a join: the last handle may be dropped by an `OnWritten`, which runs on the thread itself.
-        self.shared.close();
+        self.stop();
     }
 }
 
@@ -251,12 +261,7 @@ impl LogWriter {
 
     /// Writes what is queued, then ends the thread. Blocks. Later operations fail.
     pub(crate) fn stop(&self) {
-        self.shared.close();
-        if let Some(thread) = self.thread.join.lock().take()
-            && thread.join().is_err()
-        {
-            self.shared.poison.latch(&"the log writer panicked");
-        }
+        self.thread.stop();
     }
 
     /// Makes the next write fail before anything is written, like a full or broken disk.

@@ -109,3 +109,21 @@ async fn closed_log_rejects_writes() {
             .contains("closed")
     );
 }
+
+/// Otherwise the thread would close the database later, perhaps while the process exits.
+#[test]
+fn last_handle_waits_for_the_thread() {
+    let dir = TestDataDir::new();
+    let Shared {
+        db,
+        poison,
+        checkpoint,
+        ..
+    } = &*dir.writer.shared;
+    let owners = Arc::strong_count(db);
+    let writer = LogWriter::start(db.clone(), poison.clone(), *checkpoint).unwrap();
+    let slow = |_| std::thread::sleep(std::time::Duration::from_millis(100));
+    writer.submit(1, append(0), Box::new(slow));
+    drop(writer);
+    assert_eq!(Arc::strong_count(db), owners);
+}

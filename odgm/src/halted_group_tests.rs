@@ -6,8 +6,8 @@ use tokio::sync::oneshot;
 
 use super::*;
 use crate::catalog::records::{CatalogChange, CatalogCommand};
+use crate::disaster_recovery::SurvivingHost;
 use crate::raft::Command;
-use crate::recovery::quorum_loss::SurvivingHost;
 use crate::storage::StoredEntry;
 use crate::storage::log_writer::{CheckpointLimits, LogOp, LogWriter};
 

@@ -18,22 +18,21 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::catalog::CATALOG_GROUP;
-use crate::catalog::client::Catalog;
+use crate::catalog_client::Catalog;
+use crate::cluster::PeerRequests;
 use crate::cluster::bootstrap::{Bootstrap, join_cluster, wait_for_rejection};
 use crate::cluster::health::HealthMonitor;
 use crate::cluster::leadership_drain::{drain, led_groups};
-use crate::cluster::load_statistics::ProcessorMonitor;
-use crate::cluster::peers::peer_requests::PeerRequests;
 use crate::error::{OdgmError, blocking};
-use crate::messaging::while_leading;
+use crate::leader_tasks::while_leading;
+use crate::load_statistics::ProcessorMonitor;
 use crate::partition::handle::Partition;
 use crate::partition::leadership::HostLeaderships;
 use crate::partition::local_partitions::LocalPartitions;
-use crate::raft::{Group, GroupContext, RpcReceiver};
+use crate::raft::{Group, GroupContext, RpcReceiver, last_verification};
 use crate::recovery::backup::HostBackup;
 use crate::recovery::replica_verification::begin_verification;
 use crate::recovery::storage_faults::Outcome;
-use crate::recovery::verification_state::last_verification;
 use crate::storage::log_writer::LogStats;
 
 /// The Object Data Grid Manager of a host: its partitions and its copy of the catalog.

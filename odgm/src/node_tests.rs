@@ -12,14 +12,14 @@ use oprc_types::wire::{FieldWrite, PeerOperation, SendState, Tag};
 
 use super::*;
 use crate::catalog::records::{CatalogCommand, MembersReport, SplitLogCommand};
-use crate::commit::{Change, Commit, CommitReply};
 use crate::config::OdgmConfig;
-use crate::locks::{BeginLock, LockChange};
-use crate::messaging::{AcceptMessages, Message};
 use crate::partition::group_command::run_command;
 use crate::raft::Command;
+use crate::records::{
+    AcceptMessages, BeginLock, Change, Commit, CommitReply, LockChange, Message, SharedOperation,
+    SplitLog,
+};
 use crate::storage::failure_latch::Poison;
-use crate::storage::records::{SharedOperation, SplitLog};
 use crate::storage::{GroupState, Store};
 use crate::testing::{copy_dir, fields, id, pairs};
 

@@ -10,29 +10,28 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::catalog::client::Catalog;
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
+use crate::catalog_client::Catalog;
+use crate::cluster::PeerRequests;
 use crate::cluster::bootstrap::Bootstrap;
 use crate::cluster::controller::{PlanConfig, Reconciler};
 use crate::cluster::health::HealthMonitor;
 use crate::cluster::load_monitor::LoadMonitor;
-use crate::cluster::peers::no_peers::NoPeers;
-use crate::cluster::peers::peer_client::PeerClient;
-use crate::cluster::peers::peer_requests::PeerRequests;
 use crate::cluster::shared_logs::manage_logs;
 use crate::cluster::stall_monitor::monitor_stalls;
 use crate::config::OdgmConfig;
 use crate::error::{OdgmError, StorageFault, blocking};
-use crate::index::maintain_indexes;
-use crate::messaging::{RelayContext, fire_timers, relay_messages, run_schedules, while_leading};
+use crate::leader_tasks::{
+    RelayContext, expire_outcomes, fire_timers, maintain_indexes, purge_classes, relay_messages,
+    run_schedules, while_leading,
+};
 use crate::node::Odgm;
 use crate::objects::garbage_collector;
 use crate::partition::leadership::HostLeaderships;
 use crate::partition::local_partitions::LocalPartitions;
-use crate::purge::purge_classes;
-use crate::raft::{
-    Group, GroupContext, GroupKind, RaftRpc, checkpoint, finish_destroying_replicas,
-};
+use crate::peers::{NoPeers, PeerClient};
+use crate::raft::group::checkpoint;
+use crate::raft::{Group, GroupContext, GroupKind, RaftRpc, finish_destroying_replicas};
 use crate::recovery::backup::HostBackup;
 use crate::recovery::replica_verification;
 use crate::recovery::storage_faults::{FaultRecovery, SPACE_RETRY};
@@ -346,7 +345,7 @@ fn spawn_relays(odgm: &Odgm) {
             tokio::join!(
                 relay_messages(&context, &partition),
                 fire_timers(&partition),
-                partition.expire_outcomes(),
+                expire_outcomes(&partition),
                 run_schedules(&partition, &context.catalog),
                 purge_classes(&partition, &context.catalog),
                 maintain_indexes(&partition, &context.catalog),

@@ -17,20 +17,18 @@ use prost::Message as _;
 use rocksdb::WriteBatch;
 use tempfile::TempDir;
 
-use crate::commit::{Change, Commit, CommitReply};
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 use crate::messaging::{MessageStore, MessageTransaction, Messages, Record, Records};
 use crate::objects::field_range::FieldRange;
 use crate::objects::reader::Reader;
-use crate::state_machine::apply_batch;
+use crate::records::{
+    AppliedRecord, Change, Commit, CommitBatch, CommitReply, LogIdRecord, LogPartitions,
+    PartitionCommits, SharedCommits, SharedOperation,
+};
+use crate::state_machine::{apply_batch, put_writes};
 use crate::storage::failure_latch::Poison;
 use crate::storage::log_writer::{CheckpointLimits, LogWriter};
-use crate::storage::records::{
-    AppliedRecord, CommitBatch, LogIdRecord, LogPartitions, PartitionCommits, SharedCommits,
-    SharedOperation,
-};
-use crate::storage::state_machine_io::put_writes;
 use crate::storage::{GroupState, Store, put_generation};
 
 /// An open data directory, deleted when it is dropped.
@@ -243,10 +241,12 @@ fn apply_entry(
     let mut messages = MessageTransaction::new(group, group.space().group, index, 0);
     let (writes, replies) = apply_batch(group, &mut messages, &entry, 1, index).unwrap();
     let mut batch = WriteBatch::default();
-    put_writes(group, &mut batch, &writes);
-    crate::idempotency::put_outcomes(group, &mut batch, &writes).unwrap();
+    put_writes(group, &mut batch, &writes).unwrap();
     let mut events = crate::events::EventWriter::open(group).unwrap();
-    events.append(group, &mut batch, events_after, &writes);
+    let appended = writes
+        .iter()
+        .filter_map(crate::state_machine::StateWrite::event);
+    events.append(group, &mut batch, events_after, appended);
     Messages(group).put(&mut batch, messages);
     let last_applied = Some(LogIdRecord { term: 1, index });
     group

@@ -16,7 +16,7 @@ use crate::catalog::records::CatalogItem;
 const HASH_BYTES: usize = 32;
 
 /// Changes an API key.
-pub(super) fn change(state: &CatalogState, change: &ChangeKey, index: u64) -> CommandResult {
+pub(crate) fn change(state: &CatalogState, change: &ChangeKey, index: u64) -> CommandResult {
     match &change.change {
         Some(KeyChange::Create(key)) => create(state, key, index),
         Some(KeyChange::Rotate(rotate)) => self::rotate(state, rotate, index),

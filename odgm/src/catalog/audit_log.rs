@@ -8,7 +8,7 @@ use rocksdb::WriteBatch;
 
 use crate::catalog::records::{AuditLogBounds, StoredAuditRecord};
 use crate::error::OdgmError;
-use crate::storage::group_state::GroupState;
+use crate::storage::GroupState;
 use crate::storage::scan::decode;
 
 /// Records that one page examines at most, including those that the request excludes.
@@ -63,7 +63,7 @@ impl AuditLog<'_> {
     }
 
     /// Returns a page of the log.
-    pub(super) fn read(self, read: &ReadAuditLog) -> Result<AuditPage, OdgmError> {
+    pub(crate) fn read(self, read: &ReadAuditLog) -> Result<AuditPage, OdgmError> {
         let bounds = self.bounds()?;
         let end = match read.before {
             0 => bounds.last + 1,

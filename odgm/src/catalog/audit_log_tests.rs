@@ -8,7 +8,7 @@ use oprc_types::catalog::CLUSTER_VERSION;
 
 use super::*;
 use crate::catalog::records::AuditEntry;
-use crate::storage::records::AppliedRecord;
+use crate::records::AppliedRecord;
 use crate::testing::TestDataDir;
 
 /// The audit log of a catalog.

@@ -18,7 +18,7 @@ use super::state::{CatalogState, ClassEntry};
 use crate::catalog::records::{CanaryRecord, CatalogItem, ClassRecord, PromoteRecord};
 
 /// Deploys a canary, replaces it by another component, or changes its percentage.
-pub(super) fn deploy(state: &CatalogState, record: &CanaryRecord, index: u64) -> CommandResult {
+pub(crate) fn deploy(state: &CatalogState, record: &CanaryRecord, index: u64) -> CommandResult {
     let CanaryRecord { deploy, share } = record;
     let (entry, stable) = find(state, &deploy.class)?;
     check(stable, record)?;
@@ -68,7 +68,7 @@ pub(super) fn deploy(state: &CatalogState, record: &CanaryRecord, index: u64) ->
 }
 
 /// Makes the canary the current version. A rollback can restore the previous one.
-pub(super) fn promote(state: &CatalogState, promote: &PromoteRecord, index: u64) -> CommandResult {
+pub(crate) fn promote(state: &CatalogState, promote: &PromoteRecord, index: u64) -> CommandResult {
     let (entry, stable) = find(state, &promote.class)?;
     let canary = stable.canary.as_deref().ok_or_else(|| {
         Problem::new(
@@ -89,7 +89,7 @@ pub(super) fn promote(state: &CatalogState, promote: &PromoteRecord, index: u64)
 }
 
 /// Ends the canary of the current version, which then serves all objects again.
-pub(super) fn end(state: &CatalogState, stable: &Class, index: u64) -> CommandResult {
+pub(crate) fn end(state: &CatalogState, stable: &Class, index: u64) -> CommandResult {
     let mut changes = ChangeSet::new(state, index);
     let class = Class {
         revision: index,

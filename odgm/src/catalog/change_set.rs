@@ -19,14 +19,14 @@ pub(super) type CommandResult = Result<Accepted, Problem>;
 pub(super) struct Accepted {
     /// Empty if the command changes nothing.
     pub(super) writes: Vec<CatalogWrite>,
-    pub(super) reply: CatalogReply,
+    pub(crate) reply: CatalogReply,
 }
 
 /// The reply to an accepted command: the revision from which on the catalog has the requested content, and what it has deployed.
 pub(crate) type CatalogReply = Proposed;
 
 impl Accepted {
-    pub(super) fn new(writes: Vec<CatalogWrite>, revision: u64) -> Self {
+    pub(crate) fn new(writes: Vec<CatalogWrite>, revision: u64) -> Self {
         let reply = CatalogReply {
             revision,
             deployed: None,
@@ -35,7 +35,7 @@ impl Accepted {
     }
 
     /// Adds the result of a deployment to the reply, with the revision and whether it has changed anything.
-    pub(super) fn with(mut self, mut deployed: Deployed) -> Self {
+    pub(crate) fn with(mut self, mut deployed: Deployed) -> Self {
         deployed.revision = self.reply.revision;
         deployed.unchanged = self.writes.is_empty();
         self.reply.deployed = Some(Box::new(deployed));
@@ -68,7 +68,7 @@ pub(super) struct ChangeSet {
 
 impl ChangeSet {
     /// Begins the changes of the command at position `index` of the log, which becomes the catalog's revision.
-    pub(super) fn new(state: &CatalogState, index: u64) -> Self {
+    pub(crate) fn new(state: &CatalogState, index: u64) -> Self {
         Self {
             writes: Vec::new(),
             counters: Counters {
@@ -149,7 +149,7 @@ impl ChangeSet {
     }
 
     /// Ends a command that deploys a class. Sets the revision in `deployed`.
-    pub(super) fn deployed(self, deployed: Deployed) -> CommandResult {
+    pub(crate) fn deployed(self, deployed: Deployed) -> CommandResult {
         self.changed().map(|accepted| accepted.with(deployed))
     }
 

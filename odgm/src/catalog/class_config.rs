@@ -11,7 +11,7 @@ use crate::catalog::records::{CatalogItem, ClassRecord};
 
 /// Sets and removes values or secrets. The class gets a new revision: a host that runs a later call knows it, and so the new
 /// configuration.
-pub(super) fn change(state: &CatalogState, change: &ChangeConfig, index: u64) -> CommandResult {
+pub(crate) fn change(state: &CatalogState, change: &ChangeConfig, index: u64) -> CommandResult {
     let mut record = state.deployed(&change.class)?.0.record.clone();
     for name in &change.removed {
         remove(&mut record.config, name, change)?;

@@ -11,7 +11,7 @@ use super::class_config::put_record;
 use super::state::CatalogState;
 
 /// Begins or ends a suspension. The class gets a new revision: a host that runs a later call knows it, and so the suspension.
-pub(super) fn change(state: &CatalogState, change: &ChangeSuspension, index: u64) -> CommandResult {
+pub(crate) fn change(state: &CatalogState, change: &ChangeSuspension, index: u64) -> CommandResult {
     let (entry, current) = state.deployed(&change.class)?;
     let mut record = entry.record.clone();
     match &change.method {

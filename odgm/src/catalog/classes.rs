@@ -17,7 +17,7 @@ use crate::catalog::records::{
 pub(super) const VERSIONS_MAX: usize = 256;
 
 /// Deploys a new version of a class. The same component, settings and methods as before change nothing.
-pub(super) fn deploy(state: &CatalogState, deploy: &DeployRecord, index: u64) -> CommandResult {
+pub(crate) fn deploy(state: &CatalogState, deploy: &DeployRecord, index: u64) -> CommandResult {
     let current = state.current(&deploy.class);
     if let Some(class) = current {
         if let Some(canary) = &class.canary {
@@ -259,7 +259,7 @@ pub(super) fn check_drained(state: &CatalogState, change: &CatalogChange) -> Res
 
 /// Removes a class. Its objects remain, and a new deployment restores the class. A purge deletes both; it
 /// also works for a class that was removed before.
-pub(super) fn remove(state: &CatalogState, remove: &RemoveRecord, index: u64) -> CommandResult {
+pub(crate) fn remove(state: &CatalogState, remove: &RemoveRecord, index: u64) -> CommandResult {
     let absent = || no_class(&remove.class);
     let entry = state.classes.get(&remove.class).ok_or_else(absent)?;
     let mut changes = ChangeSet::new(state, index);
@@ -298,7 +298,7 @@ pub(super) fn remove(state: &CatalogState, remove: &RemoveRecord, index: u64) ->
 }
 
 /// What identifies a version and its canary.
-pub(super) fn version_summary(class: &Class) -> Class {
+pub(crate) fn version_summary(class: &Class) -> Class {
     let canary = class.canary.as_ref().map(|canary| Canary {
         percent: canary.percent,
         class: version_summary(&canary.class),

@@ -19,7 +19,7 @@ const LISTED_MAX: usize = 100;
 /// New methods break no callers. The generic handler accepts any method name, so its removal breaks all
 /// callers; what it does with a name is unknown, so a class may replace typed methods by it only with
 /// `force`. The removal of the class's own HTTP handler breaks callers, too.
-pub(super) fn check(before: &Class, deploy: &DeployRecord) -> Result<(), Problem> {
+pub(crate) fn check(before: &Class, deploy: &DeployRecord) -> Result<(), Problem> {
     let mut broken: Vec<String> = before
         .methods
         .iter()

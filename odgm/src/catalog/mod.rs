@@ -1,9 +1,8 @@
 //! The catalog: the hosts, grids, classes and API keys of the cluster.
 //!
 //! Raft group 0 replicates its commands. [`apply_command`] decides what each of them does, as a pure function
-//! of the state, and [`SharedCatalog`] holds the resulting state in memory on every host. [`client::Catalog`]
-//! is the interface for the rest of the host: it reads the local copy, and sends commands to the leader of
-//! the group.
+//! of the state, and [`SharedCatalog`] holds the resulting state in memory on every host. The rest of the host uses it through
+//! [`crate::catalog_client`].
 
 mod api_keys;
 mod apply_command;
@@ -20,11 +19,8 @@ mod class_suspension;
 mod classes;
 #[cfg(test)]
 mod classes_tests;
-pub(crate) mod client;
-mod command_router;
 mod compatibility;
 mod initial_placement;
-mod leader_search;
 mod lost_hosts;
 pub(crate) mod new_revision;
 mod nodes;
@@ -41,16 +37,26 @@ mod schedule_starts;
 mod shared_catalog;
 #[cfg(test)]
 mod shared_logs_tests;
-mod stale_deployments;
+pub(crate) mod stale_deployments;
 #[cfg(test)]
 mod stale_deployments_tests;
 mod state;
+mod stored;
 #[cfg(test)]
 pub(crate) mod test_catalog;
-mod voter_changes;
 
 pub(crate) use self::change_set::CatalogReply;
+pub(crate) use self::classes::version_summary;
 pub(crate) use self::old_copies::{check_start, is_rolled_back, old_copy};
 pub(crate) use self::record_keys::{CatalogKey, CatalogWrite};
+#[cfg(test)]
+pub(crate) use self::records::DeployRecord;
+pub(crate) use self::records::{
+    CatalogChange, CatalogCommand, NodeStateChange, PromoteRecord, RemoveRecord, RollbackRecord,
+    SplitLogCommand,
+};
+pub(crate) use self::rollback::target;
 pub(crate) use self::shared_catalog::{CatalogContent, SharedCatalog};
 pub(crate) use self::state::CATALOG_GROUP;
+pub(crate) use self::state::CatalogState;
+pub(crate) use self::stored::put_catalog;

@@ -37,7 +37,7 @@ pub struct NewRevision {
 }
 
 impl NewRevision {
-    pub(super) fn into_command(self) -> CatalogCommand {
+    pub(crate) fn into_command(self) -> CatalogCommand {
         let deploy = DeployRecord {
             class: self.class.as_str().to_owned(),
             digest: Bytes::copy_from_slice(self.digest.as_bytes()),

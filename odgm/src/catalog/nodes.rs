@@ -11,7 +11,7 @@ use super::state::{CatalogState, DEFAULT_GRID};
 use crate::catalog::records::{CatalogItem, NodeStateChange};
 
 /// Founds the cluster.
-pub(super) fn found(state: &CatalogState, founding: Founding, index: u64) -> CommandResult {
+pub(crate) fn found(state: &CatalogState, founding: Founding, index: u64) -> CommandResult {
     match state.founding {
         Some(founded) if founded.cluster == founding.cluster => return unchanged(state),
         Some(founded) => {
@@ -28,7 +28,7 @@ pub(super) fn found(state: &CatalogState, founding: Founding, index: u64) -> Com
 
 /// Adds a host, or updates its zone and start. Creates the default grid when the expected number of
 /// hosts has joined.
-pub(super) fn set_node(state: &CatalogState, node: &Node, index: u64) -> CommandResult {
+pub(crate) fn set_node(state: &CatalogState, node: &Node, index: u64) -> CommandResult {
     let Some(founding) = state.founding else {
         return Err(Problem::new(
             Code::Unavailable,

@@ -93,7 +93,7 @@ pub(super) fn report_members(
 
 /// Lets some of the partitions that share a log move to a new one on the same hosts. The leader of the log carries it out,
 /// and the first report of the new log's leader ends it.
-pub(super) fn split_log(
+pub(crate) fn split_log(
     state: &CatalogState,
     split: &SplitLogCommand,
     index: u64,

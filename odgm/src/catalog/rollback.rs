@@ -48,7 +48,7 @@ pub(super) fn roll_back(
 /// # Errors
 /// `not-found` if there is no such class or version; `conflict` if the version is the canary, or there is no
 /// previous one.
-pub(super) fn target<'s>(
+pub(crate) fn target<'s>(
     state: &'s CatalogState,
     class: &str,
     to: u64,

@@ -15,7 +15,7 @@ use crate::catalog::records::{
 };
 
 /// The start of a deployment of `class` that begins now.
-pub(super) fn start(state: &CatalogState, class: &str, at_ms: u64) -> DeploymentStart {
+pub(crate) fn start(state: &CatalogState, class: &str, at_ms: u64) -> DeploymentStart {
     DeploymentStart {
         revision: state.counters.revision,
         class_id: state.classes.get(class).map_or(0, |entry| entry.record.id),

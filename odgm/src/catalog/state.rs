@@ -24,8 +24,8 @@ pub(super) const DEFAULT_GRID: &str = "default";
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct CatalogState {
     pub(super) counters: Counters,
-    pub(super) founding: Option<Founding>,
-    pub(super) nodes: BTreeMap<u64, Node>,
+    pub(crate) founding: Option<Founding>,
+    pub(crate) nodes: BTreeMap<u64, Node>,
     pub(super) grids: BTreeMap<String, Grid>,
     pub(super) classes: BTreeMap<String, ClassEntry>,
     /// The keys of `classes`, by the numbers of the classes.
@@ -40,9 +40,9 @@ pub(crate) struct CatalogState {
 pub(super) struct ClassEntry {
     pub(super) record: ClassRecord,
     /// Oldest first. The last one is current. Views and readers share them, because a copy of all could take 100 MB.
-    pub(super) versions: Vec<Arc<Class>>,
+    pub(crate) versions: Vec<Arc<Class>>,
     /// Size of the encoded versions.
-    pub(super) bytes: u64,
+    pub(crate) bytes: u64,
     /// Size of the encoded configuration in `record`.
     pub(super) config_bytes: u64,
 }
@@ -211,7 +211,7 @@ impl CatalogState {
     }
 
     /// The content that other components see: sorted by name and id, without removed classes.
-    pub(super) fn view(&self) -> CatalogView {
+    pub(crate) fn view(&self) -> CatalogView {
         self.view_after(&CatalogView::default(), self.classes.keys())
     }
 
@@ -260,7 +260,7 @@ impl CatalogState {
     ///
     /// # Errors
     /// `not-found`
-    pub(super) fn deployed(&self, class: &str) -> Result<(&ClassEntry, &Class), Problem> {
+    pub(crate) fn deployed(&self, class: &str) -> Result<(&ClassEntry, &Class), Problem> {
         let deployed = self.classes.get(class).zip(self.current(class));
         deployed.ok_or_else(|| no_class(class))
     }
@@ -333,7 +333,7 @@ impl CatalogState {
     }
 
     /// All partitions of all grids.
-    pub(super) fn partitions(&self) -> impl Iterator<Item = &PartitionInfo> {
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = &PartitionInfo> {
         self.grids.values().flat_map(|grid| &grid.partitions)
     }
 

@@ -18,7 +18,7 @@ use crate::catalog::records::{CatalogChange, CatalogCommand, CatalogItem, Deploy
 /// The state of a catalog, and the records that would be stored. Checks after each command that both have the
 /// same content.
 pub(crate) struct TestCatalog {
-    pub(super) state: CatalogState,
+    pub(crate) state: CatalogState,
     /// `None` in long simulations, which would be slow with it.
     stored: Option<BTreeMap<Vec<u8>, CatalogItem>>,
     /// The log index of the last command.
@@ -34,7 +34,7 @@ impl Default for TestCatalog {
     }
 }
 
-pub(super) fn node(id: u64) -> Node {
+pub(crate) fn node(id: u64) -> Node {
     Node {
         id,
         ..Node::default()
@@ -52,7 +52,7 @@ impl TestCatalog {
     }
 
     /// A founded cluster with hosts 1 to `nodes`.
-    pub(super) fn founded(founding: Founding, nodes: u64) -> Self {
+    pub(crate) fn founded(founding: Founding, nodes: u64) -> Self {
         let mut catalog = Self::default();
         catalog.run(&CatalogCommand::Found(founding)).unwrap();
         for id in 1..=nodes {

@@ -11,8 +11,8 @@ use std::time::Duration;
 use oprc_types::catalog::{CatalogView, NodeState, PartitionInfo};
 use oprc_types::id::NodeId;
 
-use super::load_statistics::GuestWork;
 use crate::catalog::records::SplitLogCommand;
+use crate::load_statistics::GuestWork;
 use crate::raft::Members;
 
 /// Interval in which the work of guests is measured.
@@ -72,7 +72,7 @@ pub(super) struct Load {
 
 impl Load {
     /// Records the work of each partition in one [`WORK_INTERVAL`].
-    pub(super) fn record(&mut self, view: &CatalogView, work: &BTreeMap<u64, GuestWork>) {
+    pub(crate) fn record(&mut self, view: &CatalogView, work: &BTreeMap<u64, GuestWork>) {
         let mut logs = BTreeMap::<u64, GuestWork>::new();
         let before = std::mem::take(self).busy_intervals;
         for info in view.partitions() {

@@ -12,9 +12,9 @@ use super::automatic_split::{
     LedLogs, Load, Replication, WORK_INTERVAL, choose_split_by_load, choose_split_by_size,
     splittable_logs,
 };
-use super::load_statistics::{ProcessorMonitor, SAMPLE_INTERVAL};
-use crate::catalog::client::Catalog;
 use crate::catalog::records::{CatalogCommand, SplitLogCommand};
+use crate::catalog_client::Catalog;
+use crate::load_statistics::{ProcessorMonitor, SAMPLE_INTERVAL};
 use crate::partition::local_partitions::LocalPartitions;
 
 /// Takes the samples of all load that this host reports.

@@ -8,13 +8,13 @@
 
 mod automatic_split;
 pub(crate) mod bootstrap;
-pub(crate) mod clock;
 pub(crate) mod controller;
 pub(crate) mod health;
 pub(crate) mod leadership_drain;
 pub(crate) mod load_monitor;
-pub(crate) mod load_statistics;
-pub(crate) mod peers;
+mod peer_requests;
 pub(crate) mod placement;
 pub(crate) mod shared_logs;
 pub(crate) mod stall_monitor;
+
+pub(crate) use self::peer_requests::PeerRequests;

@@ -2,10 +2,10 @@
 //!
 //! The leader of a log proposes both. A split takes these steps, and each can be repeated by the next leader:
 //! 1. The catalog chooses the partitions that move, and the number of their new log.
-//! 2. The leader stops serving them, and proposes an entry after which they use the new log (`raft/shared_log.rs`).
+//! 2. The leader stops serving them, and proposes an entry after which they use the new log (`raft/apply/shared_log.rs`).
 //! 3. Each host that applies the entry starts its replica of the new log (`partition/local_partitions.rs`).
 //! 4. The leader of the new log reports to the catalog (`controller/reconciler.rs`), which ends the split.
-//! 5. Each host purges the first entries of the old log (`raft/checkpoint.rs`), so that new replicas begin with a snapshot.
+//! 5. Each host purges the first entries of the old log (`raft/group/checkpoint.rs`), so that new replicas begin with a snapshot.
 //!
 //! The leader must stop serving before it proposes: the new log may elect another leader as soon as one replica has applied
 //! the entry, and this host may apply it later. Calls that arrive meanwhile are repeated until there is a new leader.
@@ -23,7 +23,7 @@ use crate::partition::group_command::run_command;
 use crate::partition::handle::Partition;
 use crate::partition::local_partitions::LocalPartitions;
 use crate::raft::Group;
-use crate::storage::records::{LogPartitions, SharedOperation, SplitLog};
+use crate::records::{LogPartitions, SharedOperation, SplitLog};
 
 /// Interval at which the logs are examined if the catalog does not change. A log may have a new leader.
 const INTERVAL: Duration = Duration::from_millis(500);

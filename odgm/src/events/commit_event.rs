@@ -6,8 +6,8 @@ use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, int32, message, string};
 
 use super::records::StoredEvent;
-use crate::commit::{Change, Commit, Head};
 use crate::error::OdgmError;
+use crate::records::{Change, Commit, Head};
 
 /// Size of the old values that commits that take effect together read for their events: the database reads a value even to find
 /// its key. The events only count further fields. This number is part of the log's meaning.

@@ -4,10 +4,9 @@
 //! The events of a log entry are one record, which every replica writes together with the effects of the commits. The log is
 //! bounded: its start moves forward block by block, and compactions drop the records before it (`storage/expiry.rs`).
 //!
-//! `commit_event` describes a commit, `writer` appends, `reads` returns pages, and `notify` wakes the readers that wait.
+//! `commit_event` describes a commit, `writer` appends, and `reads` returns pages.
 
 mod commit_event;
-mod notify;
 mod reads;
 #[cfg(test)]
 mod reads_tests;
@@ -15,8 +14,6 @@ mod records;
 mod writer;
 
 pub(crate) use self::commit_event::{AppliedCommit, OLD_VALUES_BYTES_MAX, commit_event};
-pub(crate) use self::notify::EventNotify;
-pub use self::notify::EventWaiter;
 pub use self::reads::EventFilter;
 pub(crate) use self::reads::read_events;
 pub(crate) use self::records::StoredEvent;

@@ -8,8 +8,8 @@ use oprc_types::wire::{Emitted, Event, FieldAction, ObjectAction, Tag};
 use proptest::prelude::*;
 
 use super::reads::{EventFilter, PAGE_STEPS_MAX, read_events};
-use crate::commit::{Change, Commit};
-use crate::storage::group_state::GroupState;
+use crate::records::{Change, Commit};
+use crate::storage::GroupState;
 use crate::testing::{TestDataDir, applied, apply_after, apply_at, commit};
 
 const ALL: EventFilter<'static> = EventFilter {
@@ -176,7 +176,7 @@ fn commits_of_one_entry_see_each_other() {
     use FieldAction::{Create, Delete, Update};
     let dir = TestDataDir::new();
     let group = dir.group(1);
-    let incarnation = 1 << crate::commit::INCARNATION_POSITION_BITS;
+    let incarnation = 1 << crate::records::INCARNATION_POSITION_BITS;
     let at = |version| Tag {
         incarnation,
         version,

@@ -33,7 +33,7 @@ impl StoredEvent {
 /// The record of one entry.
 pub(super) struct EntryEvents<'r> {
     /// The number of the last event.
-    pub(super) last: u64,
+    pub(crate) last: u64,
     /// The class and the encoding of each event.
     pub(super) events: Vec<(u64, &'r [u8])>,
 }
@@ -86,7 +86,7 @@ impl BoundsRecord {
 pub(super) struct Block {
     /// The number of its last event.
     #[prost(uint64, tag = "1")]
-    pub(super) last: u64,
+    pub(crate) last: u64,
     /// How many events it has. Their numbers do not tell, because a recovery skips some.
     #[prost(uint64, tag = "2")]
     events: u64,

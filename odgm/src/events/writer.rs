@@ -3,9 +3,8 @@
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
-use super::records::{Block, BoundsRecord, EntryEvents};
+use super::records::{Block, BoundsRecord, EntryEvents, StoredEvent};
 use crate::error::OdgmError;
-use crate::state_machine::StateWrite;
 use crate::storage::GroupState;
 
 /// The end of a partition's event log after the last applied entry.
@@ -35,18 +34,14 @@ impl EventWriter {
         })
     }
 
-    /// Adds the events among the writes of an entry to its batch, with numbers above `numbers_after`.
-    pub(crate) fn append(
+    /// Adds the events of an entry to its batch, with numbers above `numbers_after`.
+    pub(crate) fn append<'e>(
         &mut self,
         state: &GroupState,
         batch: &mut WriteBatch,
         numbers_after: u64,
-        writes: &[StateWrite<'_>],
+        events: impl Iterator<Item = &'e StoredEvent> + Clone,
     ) {
-        let events = writes.iter().filter_map(|write| match write {
-            StateWrite::AppendEvent(event) => Some(event),
-            _ => None,
-        });
         let count = events.clone().count();
         if count == 0 {
             return;
@@ -82,7 +77,6 @@ mod tests {
     use oprc_types::limits::EVENT_LOG_EVENTS_MAX;
 
     use super::*;
-    use crate::events::StoredEvent;
     use crate::testing::TestDataDir;
 
     #[test]
@@ -94,15 +88,13 @@ mod tests {
             class: 1,
             encoded: Vec::new(),
         };
-        let entry: Vec<_> = (0..128)
-            .map(|_| StateWrite::AppendEvent(event.clone()))
-            .collect();
+        let entry = vec![event; 128];
         let mut writer = EventWriter::open(&group).unwrap();
         for number in 1..=EVENT_LOG_EVENTS_MAX / 128 + 4 {
             assert_eq!(writer.bounds.trimmed, 0, "skipped numbers are no events");
             let mut batch = WriteBatch::default();
             let after = if number > 1 { SKIPPED } else { 0 };
-            writer.append(&group, &mut batch, after, &entry);
+            writer.append(&group, &mut batch, after, entry.iter());
             assert_eq!(batch.len(), if number % 4 == 0 { 2 } else { 1 });
             group.db().write(batch).unwrap();
             writer.publish(&group);

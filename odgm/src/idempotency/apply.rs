@@ -4,15 +4,11 @@ use oprc_types::limits::{KIB, NESTED_CALL_RETENTION_MS};
 use oprc_types::wire::Tag;
 use prost::Message as _;
 
-use super::records::{Bucket, OutcomeWrite};
-use crate::commit::Commit;
 use crate::error::OdgmError;
-use crate::state_machine::class_usage::ClassUsage;
-use crate::state_machine::state_write::StateWrite;
-use crate::storage::records::CommitBatch;
+use crate::records::{ClassUsage, Commit, CommitBatch, CommitOutcome};
 
 /// The clock moves only by at least this much, so that few entries write it.
-pub(super) const CLOCK_STEP_MS: u64 = 1_000;
+pub(crate) const CLOCK_STEP_MS: u64 = 1_000;
 /// Outcomes with the same retention have up to this many buckets. So they count for less than 1 % longer than they exist.
 const BUCKETS_MAX: u64 = 256;
 /// Approximate size of the record of an outcome, without texts and the outcome itself.
@@ -20,6 +16,43 @@ const OVERHEAD_BYTES: usize = 64;
 /// An outcome up to this size with a short retention does not count for its class. Every call stores one, also a call that
 /// deletes data, and the rate of commits bounds their number.
 const UNCOUNTED_BYTES_MAX: usize = KIB;
+
+/// Names the sum of the counted outcomes of a class that expire shortly before `at_ms`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Bucket {
+    pub(crate) at_ms: u64,
+    pub(crate) class: u64,
+}
+
+/// A write that stores an outcome, or accounts for the expiry of outcomes.
+#[derive(Debug, PartialEq)]
+pub(crate) enum OutcomeWrite<'a> {
+    /// Stores the outcome of a call for retries.
+    Store {
+        class: u64,
+        object: &'a str,
+        invocation: &'a str,
+        outcome: &'a CommitOutcome,
+        /// The object's version after the call.
+        tag: Option<Tag>,
+        expires_ms: u64,
+    },
+    SetClock(u64),
+    AddToBucket(Bucket, ClassUsage),
+    /// Deletes a bucket that has this sum.
+    DeleteBucket(Bucket, ClassUsage),
+}
+
+impl OutcomeWrite<'_> {
+    /// The class whose counters this write changes, and the change.
+    pub(crate) fn usage(&self) -> Option<(u64, ClassUsage)> {
+        match *self {
+            Self::AddToBucket(bucket, added) => Some((bucket.class, added)),
+            Self::DeleteBucket(bucket, sum) => Some((bucket.class, sum.negated())),
+            Self::Store { .. } | Self::SetClock(_) => None,
+        }
+    }
+}
 
 /// What `apply` reads of a partition's stored outcomes.
 pub(crate) trait RetainedOutcomes {
@@ -54,18 +87,14 @@ pub(crate) fn outcome_usage(commit: &Commit) -> Option<ClassUsage> {
 pub(crate) fn expire_outcomes(
     stored: &impl RetainedOutcomes,
     batch: &CommitBatch,
-    writes: &mut Vec<StateWrite<'_>>,
+    mut write: impl FnMut(OutcomeWrite<'static>),
 ) -> Result<u64, OdgmError> {
     let clock_ms = stored.outcome_clock_ms()?;
     let now_ms = batch.now_ms.max(clock_ms);
     if now_ms - clock_ms >= CLOCK_STEP_MS {
-        writes.push(StateWrite::Outcomes(OutcomeWrite::SetClock(now_ms)));
+        write(OutcomeWrite::SetClock(now_ms));
         for (bucket, usage) in stored.due_buckets(now_ms)? {
-            writes.push(StateWrite::AddUsage {
-                class: bucket.class,
-                change: usage.negated(),
-            });
-            writes.push(StateWrite::Outcomes(OutcomeWrite::DeleteBucket(bucket)));
+            write(OutcomeWrite::DeleteBucket(bucket, usage));
         }
     }
     Ok(now_ms)
@@ -76,7 +105,7 @@ pub(crate) fn store_outcome<'a>(
     commit: &'a Commit,
     tag: Option<Tag>,
     now_ms: u64,
-    writes: &mut Vec<StateWrite<'a>>,
+    mut write: impl FnMut(OutcomeWrite<'a>),
 ) {
     let Some(outcome) = &commit.outcome else {
         return;
@@ -87,11 +116,9 @@ pub(crate) fn store_outcome<'a>(
         // A power of two, so that similar retentions share their buckets.
         let width_ms = CLOCK_STEP_MS.max(outcome.retention_ms / BUCKETS_MAX);
         let at_ms = (expires_ms | (width_ms.next_power_of_two() - 1)).saturating_add(1);
-        let added = OutcomeWrite::AddToBucket(Bucket { at_ms, class }, change);
-        writes.push(StateWrite::Outcomes(added));
-        writes.push(StateWrite::AddUsage { class, change });
+        write(OutcomeWrite::AddToBucket(Bucket { at_ms, class }, change));
     }
-    writes.push(StateWrite::StoreOutcome {
+    write(OutcomeWrite::Store {
         class,
         object: &commit.object,
         invocation: &commit.invocation,

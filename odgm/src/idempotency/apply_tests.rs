@@ -4,7 +4,7 @@
 
 use oprc_types::wire::Tag;
 
-use crate::commit::{Change, Commit, CommitReply};
+use crate::records::{Change, Commit, CommitReply};
 use crate::state_machine::apply_tests::{ABSENT, call, outcome};
 use crate::state_machine::test_model::Model;
 use crate::testing::commit;

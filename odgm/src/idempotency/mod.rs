@@ -7,22 +7,22 @@
 //! Large and long-lived outcomes count for the limits of their class. Those that expire at about the same time share a *bucket*
 //! with their sum, which is subtracted when the clock reaches its end.
 //!
-//! `apply` decides, `stored` reads and writes the database, and `partition` has the listing and the leader's task.
+//! `apply` decides, and `stored` reads and writes the database.
 
 mod apply;
 #[cfg(test)]
 mod apply_tests;
-mod partition;
-mod records;
 mod stored;
 #[cfg(test)]
 pub(crate) mod stored_tests;
 
-pub(crate) use self::apply::{
-    RetainedOutcomes, expire_outcomes, is_under_client_key, outcome_usage, store_outcome,
-};
 #[cfg(test)]
-pub(crate) use self::records::Bucket;
-pub use self::records::ListedOutcome;
-pub(crate) use self::records::{OutcomeWrite, StoredOutcomeRecord};
+pub(crate) use self::apply::Bucket;
+pub(crate) use self::apply::CLOCK_STEP_MS;
+pub(crate) use self::apply::{
+    OutcomeWrite, RetainedOutcomes, expire_outcomes, is_under_client_key, outcome_usage,
+    store_outcome,
+};
+pub use self::stored::ListedOutcome;
+pub(crate) use self::stored::outcome_page;
 pub(crate) use self::stored::{put_outcomes, read_outcome};

@@ -6,29 +6,26 @@ use prost::Message as _;
 use prost::encoding::{message, uint64};
 use rocksdb::WriteBatch;
 
-use super::apply::RetainedOutcomes;
-use super::records::{Bucket, ListedOutcome, OutcomeWrite, StoredOutcomeRecord};
-use crate::commit::StoredOutcome;
+use super::apply::{Bucket, OutcomeWrite, RetainedOutcomes};
 use crate::error::OdgmError;
-use crate::state_machine::{ClassUsage, StateWrite};
+use crate::records::{ClassUsage, NumberRecord, StoredOutcome, StoredOutcomeRecord};
 use crate::storage::key_layout::KeySpace;
-use crate::storage::records::NumberRecord;
 use crate::storage::scan::{ScanSource, decode};
 use crate::storage::state_key::StateKey;
 use crate::storage::{GroupState, PageRange, RecordPage, read_meter};
 
 /// Adds those writes of an entry to its batch that concern outcomes. The earlier entries must be written.
-pub(crate) fn put_outcomes(
+pub(crate) fn put_outcomes<'w>(
     state: &GroupState,
     batch: &mut WriteBatch,
-    writes: &[StateWrite<'_>],
+    writes: impl Iterator<Item = &'w OutcomeWrite<'w>>,
 ) -> Result<(), OdgmError> {
     let space = state.space();
     let mut buckets = BTreeMap::<Bucket, ClassUsage>::new();
     let mut record = Vec::new();
     for write in writes {
         match *write {
-            StateWrite::StoreOutcome {
+            OutcomeWrite::Store {
                 class,
                 object,
                 invocation,
@@ -45,18 +42,17 @@ pub(crate) fn put_outcomes(
                 let key = space.stored_outcome(class, object, invocation);
                 batch.put_cf(state.db().family_of(&key), key, &record);
             }
-            StateWrite::Outcomes(OutcomeWrite::SetClock(value)) => {
+            OutcomeWrite::SetClock(value) => {
                 state.cached.begin_write().retention.insert((), value);
                 batch.put(space.retention(), NumberRecord { value }.encode_to_vec());
             }
-            StateWrite::Outcomes(OutcomeWrite::AddToBucket(bucket, usage)) => {
+            OutcomeWrite::AddToBucket(bucket, usage) => {
                 let sum = buckets.entry(bucket).or_default();
                 *sum = sum.plus(usage);
             }
-            StateWrite::Outcomes(OutcomeWrite::DeleteBucket(bucket)) => {
+            OutcomeWrite::DeleteBucket(bucket, _) => {
                 batch.delete(space.outcome_expiry(bucket.at_ms, bucket.class));
             }
-            _ => {}
         }
     }
     for (bucket, added) in buckets {
@@ -81,8 +77,17 @@ pub(crate) fn read_outcome(
     Ok((record.expires_ms >= source.number(&space.retention())?).then(|| record.into()))
 }
 
+/// A stored outcome in a listing.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ListedOutcome {
+    /// The outcome.
+    pub stored: StoredOutcome,
+    /// When its retention began, by the partition's clock. A restore moves this time by the age of the backup.
+    pub stored_ms: u64,
+}
+
 /// A page of an object's outcomes. Their positions are their invocation ids.
-pub(super) fn outcome_page(
+pub(crate) fn outcome_page(
     state: &GroupState,
     class: u64,
     object: &str,

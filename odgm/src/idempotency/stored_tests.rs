@@ -7,7 +7,7 @@ use oprc_types::wire::{Invoked, Tag};
 
 use super::RetainedOutcomes as _;
 use super::stored::outcome_page;
-use crate::commit::{Change, Commit, CommitOutcome, CommitReply, StoredResult};
+use crate::records::{Change, Commit, CommitOutcome, CommitReply, StoredResult};
 use crate::storage::PageRange;
 use crate::testing::{TestDataDir, apply_timed, commit};
 

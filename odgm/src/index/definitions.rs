@@ -9,15 +9,14 @@ use prost::Message as _;
 use rocksdb::WriteBatch;
 
 use super::keys::row_key;
-use super::records::{
-    BuildIndex, ClassIndexes, DefineIndexes, IndexChange, IndexOperation, StoredIndex, row_value,
-};
 use super::rows::row_tag;
 use super::values::IndexValues;
-use crate::commit::INCARNATION_POSITION_BITS;
 use crate::error::OdgmError;
-use crate::purge::records::ClassRevisionRecord;
-use crate::state_machine::CommittedState as _;
+use crate::objects::CommittedState as _;
+use crate::records::{
+    BuildIndex, ClassIndexes, ClassRevisionRecord, DefineIndexes, INCARNATION_POSITION_BITS,
+    IndexChange, IndexOperation, StoredIndex, row_value,
+};
 use crate::storage::GroupState;
 
 /// Adds the writes of a change to the batch of its entry, which is at `position` in the log.

@@ -11,11 +11,9 @@ use oprc_types::limits::{
 use oprc_types::wire::{QueryObjects, Tag};
 
 use super::*;
-use crate::commit::Change;
 use crate::index::query::QueryReader;
 use crate::objects::reader::Reader;
-use crate::purge::records::PurgeClass;
-use crate::storage::records::{AppliedRecord, LogIdRecord};
+use crate::records::{AppliedRecord, Change, LogIdRecord, PurgeClass};
 use crate::testing::{TestDataDir, applied, commit};
 
 fn index(name: &str, fields: &[&str]) -> Index {

@@ -12,12 +12,11 @@ use oprc_types::wire::{Condition, Field, ObjectEntry, QueryMatch, QueryObjects};
 
 use super::keys::{field_of, meets_condition};
 use super::query_rows::RowMerge;
-use super::records::parse_row_value;
-use crate::commit::Head;
 use crate::error::OdgmError;
 use crate::objects::reader::Reader;
+use crate::records::{Head, parse_row_value};
+use crate::storage::GroupState;
 use crate::storage::database_snapshot::DatabaseSnapshot;
-use crate::storage::group_state::GroupState;
 
 /// Answers queries from one snapshot of some partitions; see [`crate::Partition::query_reader`]. Drop it soon: deleted data
 /// stays on the disk while it exists.

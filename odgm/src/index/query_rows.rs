@@ -13,10 +13,9 @@ use oprc_types::limits::{SCAN_BYTES_MAX, SCAN_OBJECTS_MAX};
 use oprc_types::wire::{ObjectEntry, QueryObjects};
 
 use super::keys::{invert, matching_ranges, push_field, row_key};
-use super::records::ClassIndexes;
-use crate::commit::Head;
 use crate::error::OdgmError;
 use crate::objects::reader::Reader;
+use crate::records::{ClassIndexes, Head};
 use crate::storage::scan::Records;
 
 /// Stands for the prefix of an index's rows in a scan.
@@ -28,9 +27,9 @@ pub(super) struct Row {
     /// The row's key without its prefix, inverted if the index is read from its end. So positions ascend in the result.
     pub(super) position: Vec<u8>,
     /// The row's value, which names the object.
-    pub(super) object: Vec<u8>,
+    pub(crate) object: Vec<u8>,
     /// The place of the row's partition among the readers of the merge.
-    pub(super) partition: usize,
+    pub(crate) partition: usize,
     /// The place of the row's range in the merge.
     range: usize,
 }

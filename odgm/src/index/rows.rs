@@ -1,14 +1,16 @@
 //! The rows of indexes: they change with the objects, in the same commit. So an index is never behind.
 
 use oprc_types::wire::{FieldWrite, Tag};
+use rocksdb::WriteBatch;
 
-use super::records::{ClassIndexes, StoredIndex};
+use super::keys::row_key;
 use super::values::IndexValues;
-use crate::commit::{Change, Commit, Head};
 use crate::error::OdgmError;
-use crate::objects::record::{ObjectRecord, TIME_PREFIX};
-use crate::state_machine::committed_state::CommittedState;
-use crate::state_machine::state_write::StateWrite;
+use crate::objects::CommittedState;
+use crate::records::{
+    Change, ClassIndexes, Commit, Head, ObjectRecord, StoredIndex, TIME_PREFIX, row_value,
+};
+use crate::storage::key_layout::KeySpace;
 
 /// Counted for each index in which a commit may move its object: each replica deletes one row and writes another.
 pub(super) const ROW_OVERHEAD_BYTES: usize = 256;
@@ -28,6 +30,34 @@ pub struct ObjectWrite<'a> {
     pub writes: &'a [FieldWrite],
 }
 
+/// Moves an object in an index, from the row with the `old` values to the one with the `new` values.
+#[derive(Debug, PartialEq)]
+pub(crate) struct RowWrite<'a> {
+    pub(crate) class: u64,
+    pub(crate) index: u64,
+    pub(crate) object: &'a str,
+    pub(crate) old: Option<Vec<u8>>,
+    pub(crate) new: Option<Vec<u8>>,
+    /// The version in the new row, if it has one.
+    pub(crate) tag: Option<Tag>,
+}
+
+impl RowWrite<'_> {
+    /// Adds the move to the batch of its entry.
+    pub(crate) fn put(&self, batch: &mut WriteBatch, space: KeySpace) {
+        let key = |values| {
+            let prefix = space.index_rows_prefix(self.class, self.index);
+            row_key(prefix, values, self.object)
+        };
+        if let Some(old) = self.old.as_ref().filter(|_| self.old != self.new) {
+            batch.delete(key(old));
+        }
+        if let Some(new) = &self.new {
+            batch.put(key(new), row_value(self.object, self.tag));
+        }
+    }
+}
+
 /// Moves an object in the indexes of its class as a commit demands. `state` is the one before the commit.
 ///
 /// An index that is being built gets the rows of all changed objects too. If the object had no row yet, the
@@ -37,7 +67,7 @@ pub(crate) fn write_index_rows<'a>(
     commit: &'a Commit,
     before: Option<Head>,
     after: Option<Head>,
-    writes: &mut Vec<StateWrite<'a>>,
+    mut write_row: impl FnMut(RowWrite<'a>),
 ) -> Result<(), OdgmError> {
     let class = commit.class;
     let object = commit.object.as_str();
@@ -72,7 +102,7 @@ pub(crate) fn write_index_rows<'a>(
         let old = before.map(|_| old.row(&index.definition));
         let new = after.map(|_| new.row(&index.definition));
         if old != new || !has_same_tag {
-            writes.push(StateWrite::IndexRow {
+            write_row(RowWrite {
                 class,
                 index: index.number,
                 object,

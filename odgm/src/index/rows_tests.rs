@@ -11,13 +11,13 @@ use oprc_types::wire::Tag;
 use proptest::prelude::*;
 
 use super::keys::push_field;
-use super::records::{ClassIndexes, StoredIndex};
 use super::rows::{ObjectWrite, ROW_OVERHEAD_BYTES, index_work, write_index_rows};
-use crate::commit::{Change, Commit, CommitReply, StoredOutcome};
 use crate::error::OdgmError;
-use crate::objects::record::ObjectRecord;
+use crate::objects::CommittedState;
+use crate::records::{
+    Change, ClassIndexes, Commit, CommitReply, ObjectRecord, StoredIndex, StoredOutcome,
+};
 use crate::state_machine::apply_tests::any_commit;
-use crate::state_machine::committed_state::CommittedState;
 use crate::state_machine::test_model::Model;
 use crate::testing::commit;
 
@@ -193,7 +193,7 @@ fn commit_reads_each_field_once_for_all_indexes() {
         model: &model,
         keys: RefCell::default(),
     };
-    write_index_rows(&state, &write, head, head, &mut Vec::new()).unwrap();
+    write_index_rows(&state, &write, head, head, drop).unwrap();
     assert_eq!(state.keys.into_inner(), ["d", "t"]);
     model.apply(&[write], 2);
     check(&model);

@@ -6,13 +6,13 @@ use oprc_types::indexes::IndexField;
 use oprc_types::limits::INDEXED_VALUE_BYTES_MAX;
 
 use super::keys::push_field;
-use crate::commit::Head;
 use crate::error::OdgmError;
-use crate::state_machine::committed_state::CommittedState;
+use crate::objects::CommittedState;
+use crate::records::Head;
 
 /// The values of the distinct fields of some indexes.
 #[derive(Clone)]
-pub(super) struct IndexValues<'i> {
+pub(crate) struct IndexValues<'i> {
     fields: Vec<FieldValues<'i>>,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct FieldValues<'i> {
 
 impl<'i> IndexValues<'i> {
     /// Lists the fields of these indexes. Their values are not set yet.
-    pub(super) fn new(indexes: impl IntoIterator<Item = &'i Index>) -> Self {
+    pub(crate) fn new(indexes: impl IntoIterator<Item = &'i Index>) -> Self {
         let mut fields: Vec<FieldValues<'i>> = Vec::new();
         for field in indexes.into_iter().flat_map(Index::parsed_fields) {
             let key = field.key();
@@ -67,7 +67,7 @@ impl<'i> IndexValues<'i> {
     }
 
     /// The bytes that [`Self::read`] reads and parses.
-    pub(super) fn stored_bytes(
+    pub(crate) fn stored_bytes(
         &self,
         state: &impl CommittedState,
         class: u64,

@@ -1,9 +1,8 @@
 //! Decides whether the locks of a partition permit a commit, and how the commit changes them.
 
 use super::object_locks::{LOCK_BYTES_MAX, LOCKS_MAX, ObjectLocks};
-use super::records::{LockChange, ObjectLock};
-use crate::commit::{Change, Commit, Rejection};
 use crate::error::OdgmError;
+use crate::records::{Change, Commit, LockChange, ObjectLock, Rejection};
 
 /// The room divided by this is reserved for each class: 1,024 turns and 1 MiB.
 const RESERVE_DIVISOR: u64 = 64;

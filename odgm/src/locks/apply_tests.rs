@@ -6,9 +6,10 @@ use bytes::Bytes;
 use oprc_types::wire::Tag;
 
 use super::object_locks::{LOCK_BYTES_MAX, LOCKS_MAX};
-use super::{BeginLock, LockChange, NewInputs, ObjectLock, ReplaceTurn};
-use crate::commit::{Change, Commit, CommitOutcome, CommitReply, Rejection, StoredResult};
-use crate::messaging::{ReadyKey, SettleMessage};
+use crate::records::{
+    BeginLock, Change, Commit, CommitOutcome, CommitReply, LockChange, NewInputs, ObjectLock,
+    ReadyKey, Rejection, ReplaceTurn, SettleMessage, StoredResult,
+};
 use crate::state_machine::test_model::Model;
 use crate::testing::commit;
 

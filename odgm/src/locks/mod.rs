@@ -9,31 +9,24 @@
 //! next leader runs a durable turn again with the same inputs: the stored ones, and the object, which cannot
 //! change meanwhile. The host decides what the inputs are (`host/src/turn/durable`); here they are bytes.
 //!
-//! `apply` has the fence and the changes of locks, `stored` reads and writes the database, and `index` keeps in memory what each
-//! commit asks. `partition` is what the host calls.
+//! `apply` has the fence and the changes of locks, and `stored` reads and writes the database.
+//! `storage/group/lock_index.rs` keeps in memory what each commit asks, and the host calls
+//! `partition/locks.rs`.
 
 mod apply;
 #[cfg(test)]
 mod apply_tests;
-mod index;
 #[cfg(test)]
 mod interleaving_long_suite;
 #[cfg(test)]
 mod model;
 mod object_locks;
-mod partition;
-mod records;
 #[cfg(test)]
 mod simulation_tests;
 mod stored;
 
 pub(crate) use self::apply::{LockWrite, apply_lock, check_lock};
-pub(crate) use self::index::LockIndex;
-pub use self::object_locks::LockTotals;
-pub(crate) use self::object_locks::{LockHeader, ObjectLocks};
-pub use self::partition::Cancellation;
-pub use self::records::{
-    BeginLock, LockChange, NewInputs, ObjectLock, PlannedOutcome, ReplaceTurn,
-};
+pub(crate) use self::object_locks::ObjectLocks;
 pub use self::stored::LockedObject;
+pub(crate) use self::stored::lock_page;
 pub(crate) use self::stored::put_lock;

@@ -1,8 +1,7 @@
 //! What `apply` reads of a partition's durable turns, and their bounds.
 
-use super::records::ObjectLock;
 use crate::error::OdgmError;
-use crate::messaging::ReadyKey;
+use crate::records::{LockHeader, LockTotals, ObjectLock, ReadyKey};
 
 /// Turns that a partition has room to hold. The fence says how classes share the room.
 pub(super) const LOCKS_MAX: u64 = 1 << 16;
@@ -22,46 +21,4 @@ pub(crate) trait ObjectLocks {
 
     /// Number and size of the durable turns of a class; with `None`, of all classes.
     fn lock_totals(&self, class: Option<u64>) -> LockTotals;
-}
-
-/// A [`ObjectLock`] without its call.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct LockHeader {
-    pub(crate) id: u64,
-    pub(crate) invocation: String,
-    pub(crate) message: Option<ReadyKey>,
-    /// Size of [`ObjectLock::turn`].
-    pub(crate) turn_bytes: usize,
-    pub(super) bytes: u64,
-    pub(super) begun_ms: u64,
-}
-
-impl LockHeader {
-    pub(crate) fn of(held: &ObjectLock) -> Self {
-        Self {
-            id: held.id,
-            invocation: held.invocation.clone(),
-            message: held.message,
-            turn_bytes: held.turn.len(),
-            bytes: held.bytes,
-            begun_ms: held.begun_ms,
-        }
-    }
-}
-
-/// Number and size of durable turns.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct LockTotals {
-    /// Number of durable turns.
-    pub turns: u64,
-    /// Their size with all inputs, in bytes.
-    pub bytes: u64,
-}
-
-impl LockTotals {
-    /// Replaces a durable turn by another one in the totals, given their sizes. `None` stands for no turn.
-    pub(crate) fn replace(&mut self, before: Option<u64>, after: Option<u64>) {
-        self.turns = self.turns + u64::from(after.is_some()) - u64::from(before.is_some());
-        self.bytes = self.bytes + after.unwrap_or(0) - before.unwrap_or(0);
-    }
 }

@@ -5,13 +5,11 @@ use prost::Message as _;
 use rocksdb::WriteBatch;
 
 use super::apply::LockWrite;
-use super::index::lock_id;
-use super::object_locks::{LockHeader, LockTotals, ObjectLocks};
-use super::records::ObjectLock;
+use super::object_locks::ObjectLocks;
 use crate::error::OdgmError;
-use crate::messaging::ReadyKey;
-use crate::storage::GroupState;
+use crate::records::{LockHeader, LockTotals, ObjectLock, ReadyKey};
 use crate::storage::scan::decode;
+use crate::storage::{GroupState, lock_id};
 
 /// An object that a turn holds.
 #[derive(Debug, Clone, PartialEq)]
@@ -48,7 +46,7 @@ impl ObjectLocks for GroupState {
 }
 
 /// Up to `limit` locked objects of a class after the object `after`, and whether more follow.
-pub(super) fn lock_page(
+pub(crate) fn lock_page(
     state: &GroupState,
     class: u64,
     after: &str,
@@ -90,9 +88,8 @@ mod tests {
     use oprc_types::wire::Tag;
 
     use super::*;
-    use crate::commit::{Change, Commit, CommitReply, Rejection};
-    use crate::locks::{BeginLock, LockChange};
     use crate::messaging::MessageStore as _;
+    use crate::records::{BeginLock, Change, Commit, CommitReply, LockChange, Rejection};
     use crate::testing::{TestDataDir, applied, apply_at, commit};
 
     #[test]

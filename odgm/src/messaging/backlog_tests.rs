@@ -3,11 +3,12 @@
 #![allow(clippy::unwrap_used)]
 
 use super::reads::ReadyEntry;
-use super::{
-    FireTimers, Message, MessageCommand, MessageOperation, MessageReply, OutgoingMessage, ReadyKey,
-    SettleAction, SettleMessage, TrimOutbox, apply_command, send, settle,
-};
+use super::{apply_command, send, settle};
 use crate::messaging::Messages;
+use crate::records::{
+    FireTimers, Message, MessageCommand, MessageOperation, MessageReply, OutgoingMessage, ReadyKey,
+    SettleAction, SettleMessage, TrimOutbox,
+};
 use crate::storage::GroupState;
 use crate::testing::{TestDataDir, message_entry};
 

@@ -31,8 +31,8 @@
 use oprc_types::id::ClassName;
 use oprc_types::wire::JobKind;
 
-use super::records::{DeadLetterKey, JobAddress, Message, ReadyKey};
 use crate::error::OdgmError;
+use crate::records::{DeadLetterKey, JobAddress, Message, ReadyKey};
 use crate::storage::key_encoding::{push_text, take_text};
 
 pub(super) const CLOCK: Kind = Kind(&[0x04]);
@@ -53,7 +53,7 @@ pub(super) const QUEUED_INVOCATIONS: Kind = Kind(&[0x09, 0x04]);
 pub(crate) const JOB: Kind = Kind(&[0x09, 0x05]);
 pub(super) const JOURNAL: Kind = Kind(&[0x09, 0x06]);
 pub(super) const OUTBOX: Kind = Kind(&[0x0a, 0x00]);
-pub(super) const HIGH_WATER_MARK: Kind = Kind(&[0x0a, 0x01]);
+pub(crate) const HIGH_WATER_MARK: Kind = Kind(&[0x0a, 0x01]);
 
 /// Builds a key from its kind, part by part. A key that lacks its last parts is the prefix of all keys that have the others.
 pub(crate) trait KeyParts: Into<Vec<u8>> {
@@ -135,22 +135,22 @@ pub(super) fn queued_message(queue: &[u8], number: u64) -> Vec<u8> {
 }
 
 /// The entry that finds an asynchronous call by its invocation id.
-pub(super) fn invocation(class: u64, object: &str, invocation: &str) -> Vec<u8> {
+pub(crate) fn invocation(class: u64, object: &str, invocation: &str) -> Vec<u8> {
     INVOCATION.number(class).text(object).raw(invocation)
 }
 
 /// The prefix of the tasks or workflows of a class.
-pub(super) fn jobs(class: u64, kind: JobKind) -> Vec<u8> {
+pub(crate) fn jobs(class: u64, kind: JobKind) -> Vec<u8> {
     JOB.number(class).raw([kind as u8])
 }
 
 /// A task or a workflow.
-pub(super) fn job(job: JobAddress<'_>) -> Vec<u8> {
+pub(crate) fn job(job: JobAddress<'_>) -> Vec<u8> {
     jobs(job.class, job.kind).text(job.object).raw(job.name)
 }
 
 /// A dead letter.
-pub(super) fn dead_letter(class: &str, key: DeadLetterKey) -> Vec<u8> {
+pub(crate) fn dead_letter(class: &str, key: DeadLetterKey) -> Vec<u8> {
     DEAD_LETTER
         .text(class)
         .number(key.index)

@@ -3,7 +3,7 @@
 //! The path of a message:
 //! 1. The sender's commit [sends](send) it: into the outbox for the receiver's partition, or into the
 //!    timers of the sender's partition if it is not due yet.
-//! 2. [`relay`] delivers the outbox, and repeats deliveries until they succeed. The receiver's
+//! 2. `leader_tasks/relay.rs` delivers the outbox, and repeats deliveries until they succeed. The receiver's
 //!    partition accepts each message exactly once.
 //! 3. Accepted messages wait in delivery queues, one for each pair of sender and receiver. The first
 //!    message of each queue is ready, and runs as a turn.
@@ -12,27 +12,16 @@
 //! A client's asynchronous call begins at step 3, and so does the run of a schedule. Tasks and workflows are *jobs*: messages
 //! that take long, and that the job index finds by name. A sender can ask for replies.
 //!
-//! [`records`] and [`keys`] define what is stored, [`apply`] changes it, and [`Messages`] reads it. On the leader, [`operations`]
-//! proposes changes, and [`relay`] has the background tasks.
+//! `records/messaging` and [`keys`] define what is stored, [`apply`] changes it, and [`Messages`]
+//! reads it. On the leader, `partition/messages.rs` proposes changes.
 
 mod apply;
 #[cfg(test)]
 mod backlog_tests;
-mod due_work;
 pub(crate) mod keys;
-mod notify;
-mod operations;
-mod pending_messages;
 mod queue_depths;
 mod reads;
-mod records;
-mod relay;
 
 pub use self::apply::*;
-pub(crate) use self::notify::MessageNotify;
-pub use self::operations::READY_HORIZON;
-pub(crate) use self::pending_messages::{MessageBudgets, SenderLocks};
 pub(crate) use self::queue_depths::QueueDepths;
 pub use self::reads::{Messages, NamedTimer, ReadyEntry, ReadyMessage};
-pub use self::records::*;
-pub(crate) use self::relay::*;

@@ -4,9 +4,10 @@
 use oprc_types::limits::MIB;
 
 use super::reads::Messages;
-use super::records::{OutboxRecord, QueueRecord, ReadyRecord};
 use crate::error::OdgmError;
-use crate::messaging::keys::{self, KeyParts as _};
+use crate::messaging::keys;
+use crate::messaging::keys::KeyParts as _;
+use crate::records::{OutboxRecord, QueueRecord, ReadyRecord};
 use crate::storage::scan::decode;
 
 /// Size after which a count of one kind ends. The database reads the values too, and one can have 16 MiB.
@@ -90,9 +91,8 @@ impl QueueDepths {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::messaging::{
-        Message, OutgoingMessage, ReadyKey, SettleAction, SettleMessage, send, settle,
-    };
+    use crate::messaging::{send, settle};
+    use crate::records::{Message, OutgoingMessage, ReadyKey, SettleAction, SettleMessage};
     use crate::testing::{TestDataDir, message_entry};
 
     const GROUP: u64 = 5;

@@ -7,15 +7,16 @@ use oprc_types::id::ClassName;
 use oprc_types::wire::JobKind;
 use rocksdb::WriteBatch;
 
-use super::apply::{MessageStore, MessageTransaction, Record, Records, Wakeups};
-use super::keys::{self, KeyParts as _};
-use super::records::{
+use super::apply::{MessageStore, MessageTransaction, Record, Records};
+use super::keys;
+use super::keys::KeyParts as _;
+use crate::error::OdgmError;
+use crate::records::{
     DeadLetterKey, DeadLetterRecord, JobAddress, JobRecord, JournalEntry, Message, OutboxRecord,
     PendingInvocation, ReadyKey, ReadyRecord, TimerRecord,
 };
-use crate::error::OdgmError;
-use crate::storage::scan::{self, decode};
-use crate::storage::{GroupState, PageRange, RecordPage};
+use crate::storage::scan::decode;
+use crate::storage::{GroupState, PageRange, RecordPage, Wakeups, scan};
 
 /// A message that may be run.
 #[derive(Debug, Clone, PartialEq)]
@@ -79,12 +80,12 @@ impl<'s> Messages<'s> {
     }
 
     /// Reads a number; 0 if it is not stored.
-    pub(super) fn number(self, key: &[u8]) -> Result<u64, OdgmError> {
+    pub(crate) fn number(self, key: &[u8]) -> Result<u64, OdgmError> {
         Ok(self.get(key)?.unwrap_or(0))
     }
 
     /// The size of a record; 0 if it is not stored.
-    pub(super) fn size(self, key: &[u8]) -> Result<usize, OdgmError> {
+    pub(crate) fn size(self, key: &[u8]) -> Result<usize, OdgmError> {
         let record = self.0.db.newest().get_bytes(&self.stored_key(key))?;
         Ok(record.map_or(0, |record| record.len()))
     }
@@ -120,7 +121,7 @@ impl<'s> Messages<'s> {
     }
 
     /// The groups that there are undelivered messages for.
-    pub(super) fn outbox_receivers(self) -> Result<Vec<u64>, OdgmError> {
+    pub(crate) fn outbox_receivers(self) -> Result<Vec<u64>, OdgmError> {
         let receivers = self.prefix(keys::OUTBOX.0).map(|mut key, value| {
             let group = u64::from_be_bytes(keys::take_last(&mut key)?);
             Ok((decode::<OutboxRecord>(value)?.depth() > 0).then_some(group))
@@ -129,12 +130,12 @@ impl<'s> Messages<'s> {
     }
 
     /// The numbers of the messages for the group `to`.
-    pub(super) fn outbox(self, to: u64) -> Result<OutboxRecord, OdgmError> {
+    pub(crate) fn outbox(self, to: u64) -> Result<OutboxRecord, OdgmError> {
         Ok(self.get(&keys::OUTBOX.number(to))?.unwrap_or_default())
     }
 
     /// The encoded messages for the group `to` with these numbers, but no more after their size has reached `bytes`.
-    pub(super) fn outbox_messages(
+    pub(crate) fn outbox_messages(
         self,
         to: u64,
         numbers: impl Iterator<Item = u64>,
@@ -382,8 +383,9 @@ mod tests {
     use oprc_types::id::ObjectId;
 
     use super::*;
-    use crate::messaging::{EXPIRY_TIMER, OutgoingMessage, field_timer, send};
+    use crate::messaging::send;
     use crate::objects::reader::Reader;
+    use crate::records::{EXPIRY_TIMER, OutgoingMessage, field_timer};
     use crate::testing::{TestDataDir, message_entry};
 
     /// A message from an object to object `o`, which waits or runs at once.

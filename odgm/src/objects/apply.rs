@@ -8,9 +8,7 @@ use std::collections::BTreeMap;
 use oprc_types::wire::{FieldWrite, Tag};
 use rocksdb::WriteBatch;
 
-use super::record::ObjectRecord;
-use crate::commit::{Change, Head};
-use crate::storage::damaged_value::stored_value;
+use crate::records::{Change, Head, ObjectRecord, stored_value};
 use crate::storage::key_layout::KeySpace;
 
 /// An object of the entry that is being applied.

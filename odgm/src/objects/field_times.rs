@@ -10,9 +10,8 @@ use oprc_types::wire::{Field, FieldWrite};
 
 use super::field_range::FieldRange;
 use super::reader::Reader;
-use super::record::TIME_PREFIX;
-use crate::commit::Head;
 use crate::error::OdgmError;
+use crate::records::{Head, TIME_PREFIX};
 
 /// The write that sets when a field expires, in milliseconds since the Unix epoch. `None` removes the time.
 pub fn time_record(key: &str, at_ms: Option<u64>) -> FieldWrite {

@@ -12,8 +12,8 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::OdgmError;
+use crate::storage::GroupState;
 use crate::storage::dense_deletions::SKIPPED_KEYS_MAX;
-use crate::storage::group_state::GroupState;
 use crate::storage::key_encoding::prefix_end;
 use crate::storage::read_meter::{bytes_read, read_within};
 use crate::storage::state_key::StateKey;

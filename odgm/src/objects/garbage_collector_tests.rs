@@ -9,12 +9,10 @@ use oprc_types::limits::MIB;
 use oprc_types::wire::Tag;
 
 use super::*;
-use crate::commit::Change;
 use crate::objects::reader::Reader;
-use crate::objects::record::SMALL_BYTES_MAX;
+use crate::records::{AppliedRecord, Change, SMALL_BYTES_MAX};
 use crate::storage::key_layout::KeySpace;
 use crate::storage::read_meter::skipped_keys;
-use crate::storage::records::AppliedRecord;
 use crate::testing::{TestDataDir, applied, commit, fields, pairs};
 
 /// Number of records of a class's objects.

@@ -5,7 +5,7 @@
 use oprc_types::wire::Tag;
 
 use super::reader::Reader;
-use crate::commit::{Change, Commit, CommitOutcome};
+use crate::records::{Change, Commit, CommitOutcome};
 use crate::testing::{TestDataDir, applied, apply_at, commit, fields, id, pairs};
 
 /// The puts, deletes and gets of `run`.

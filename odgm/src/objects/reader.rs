@@ -12,19 +12,16 @@ use prost::Message as _;
 use rocksdb::DBPinnableSlice;
 
 use super::field_range::FieldRange;
-use super::record::{ObjectRecord, SMALL_BYTES_MAX};
-use crate::commit::{Head, StoredOutcome};
 use crate::error::OdgmError;
 use crate::idempotency::read_outcome;
 use crate::messaging::keys as message_keys;
-use crate::messaging::{ReadyKey, TimerTotals};
+use crate::records::{Head, ObjectRecord, ReadyKey, SMALL_BYTES_MAX, StoredOutcome, TimerTotals};
 use crate::storage::database_snapshot::DatabaseSnapshot;
-use crate::storage::group_state::GroupState;
 use crate::storage::key_layout::KeySpace;
-use crate::storage::read_meter;
 use crate::storage::read_meter::LOOKUP_BYTES;
 use crate::storage::scan::ScanSource;
 use crate::storage::state_key::StateKey;
+use crate::storage::{GroupState, read_meter};
 
 /// Fields that a listing of objects steps over before it seeks to the next object. A step is cheap and most
 /// objects are small. A seek costs a search, but some objects have millions of fields.

@@ -7,7 +7,7 @@ use oprc_types::wire::Tag;
 
 use super::field_range::FieldRange;
 use super::reader::Reader;
-use crate::commit::{Change, Head};
+use crate::records::{Change, Head};
 use crate::testing::{TestDataDir, applied, commit, fields as all_fields, id, pairs};
 
 /// Readers of an object while it is small, and after a hidden record has made it large. The head is from before that, like the
@@ -36,7 +36,7 @@ fn readers_with(dir: &TestDataDir, fields: &[(&str, &str)]) -> ([Reader; 2], Hea
     );
     let readers = [Reader::snapshot(&group), Reader::newest(group.clone())];
     let head = readers[0].head(1, &id("a")).unwrap().unwrap();
-    let large = "v".repeat(super::record::SMALL_BYTES_MAX);
+    let large = "v".repeat(crate::records::SMALL_BYTES_MAX);
     applied(
         &group,
         4,

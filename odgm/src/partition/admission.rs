@@ -22,16 +22,16 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::limits::{BACKLOG_DEFAULT, MIB_U64, OUTCOMES_DEFAULT};
 use oprc_types::wire::{ClassStorage, Quota, StorageLimit};
 
+use super::commit_growth::{Growth, growth, omit_details};
 use super::handle::Partition;
 use crate::catalog::SharedCatalog;
-use crate::commit::Commit;
 use crate::error::OdgmError;
 use crate::events::OLD_VALUES_BYTES_MAX;
 use crate::idempotency::{is_under_client_key, outcome_usage};
-use crate::locks::LockChange;
-use crate::state_machine::{ClassUsage, CommittedState as _, object_bytes_after};
+use crate::objects::CommittedState as _;
+use crate::records::{ClassUsage, Commit, LockChange};
+use crate::state_machine::object_bytes_after;
 use crate::storage::StateDb;
-use crate::storage::commit_growth::{Growth, growth, omit_details};
 use crate::{ReadyKey, SettleAction};
 
 /// A class may store this many times the space that is still available. So one class can fill 4/5 of the disk, two classes 4/9

@@ -24,9 +24,8 @@ use tokio_util::sync::CancellationToken;
 use super::entry_builder::EntryBuilder;
 use super::pending_entry::{Answer, CHECK_INTERVAL, answer_callers};
 use super::problems::{no_quorum, not_leader, proposal_failed};
-use crate::commit::{Commit, ENTRY_COMMITS_MAX};
 use crate::raft::Group;
-use crate::storage::records::SharedOperation;
+use crate::records::{Commit, ENTRY_COMMITS_MAX, SharedOperation};
 
 /// Size of an entry, with the [work](super::commit_work) of its commits. A single commit may be larger.
 const ENTRY_BYTES_MAX: usize = 1024 * 1024;

@@ -4,11 +4,11 @@
 //! Values, messages and timers that a commit removes do not count. They counted when they were written, and are removed only
 //! once. So a commit to a class without indexes needs no read of the database here.
 
-use crate::commit::{Change, Commit};
 use crate::error::OdgmError;
 use crate::index::rows::{ObjectWrite, index_work};
-use crate::locks::{LockChange, ObjectLocks as _};
-use crate::state_machine::CommittedState as _;
+use crate::locks::ObjectLocks as _;
+use crate::objects::CommittedState as _;
+use crate::records::{Change, Commit, LockChange};
 use crate::storage::GroupState;
 
 /// Counted for each message that a commit sends or timer that it cancels: each replica changes several records for it.

@@ -1,8 +1,7 @@
 //! Arranges the commits of one entry by partition. Commits to the same partition keep their order. Pure.
 
-use crate::commit::Commit;
-use crate::storage::records::{
-    CommitBatch, CommitPart, CrossPartitionCommit, PartitionCommits, SharedCommits,
+use crate::records::{
+    Commit, CommitBatch, CommitPart, CrossPartitionCommit, PartitionCommits, SharedCommits,
 };
 
 /// The commits of the next entry.

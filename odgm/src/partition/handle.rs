@@ -13,15 +13,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::leadership::HostLeaderships;
 use super::local_log::LocalLog;
+use super::pending_messages::SenderLocks;
 use super::problems::{majority_is_full, no_quorum, not_leader, proposal_failed};
-use crate::cluster::load_statistics::GuestWork;
 use crate::error::OdgmError;
-use crate::events::{EventFilter, EventWaiter, read_events};
+use crate::events::{EventFilter, read_events};
 use crate::index::query::QueryReader;
-use crate::messaging::SenderLocks;
+use crate::load_statistics::GuestWork;
 use crate::objects::reader::Reader;
 use crate::raft::{AwakeGuard, Group, LeaderStatus};
-use crate::storage::GroupState;
+use crate::storage::{EventWaiter, GroupState};
 
 /// One partition's replica on this host. It accepts commits while it leads, and reads at any time.
 pub struct Partition {

@@ -9,8 +9,8 @@ use tokio_util::task::TaskTracker;
 
 use super::batch_proposer::{Pacing, Proposer, Submission};
 use super::bytes_in_flight::BytesInFlight;
+use super::pending_messages::MessageBudgets;
 use crate::catalog::SharedCatalog;
-use crate::messaging::MessageBudgets;
 use crate::raft::Group;
 use crate::storage::failure_latch::Poison;
 

@@ -22,8 +22,8 @@ use super::handle::Partition;
 use super::leadership::HostLeaderships;
 use super::local_log::LocalLog;
 use crate::catalog::{CATALOG_GROUP, SharedCatalog};
-use crate::cluster::peers::peer_client::PeerClient;
 use crate::error::OdgmError;
+use crate::peers::PeerClient;
 use crate::raft::{Group, GroupContext, GroupKind, delete_tombstone, destroy_replica, is_stored};
 
 /// Time for the hosts of a group to reply whether this host may delete its replica.
@@ -357,7 +357,7 @@ impl LocalPartitions {
     /// - A group that the catalog has deleted needs no further check, however old the local copy is: its
     ///   number is not reused.
     /// - A group that is assigned to other hosts is deleted only if its leader agrees that this host is not a
-    ///   member (see [`crate::cluster::peers::peer_requests`]).
+    ///   member (see [`crate::cluster::peer_requests`]).
     /// - A group that the catalog does not know yet remains: the local copy is old.
     async fn delete_leftovers(&self, peers: &PeerClient) -> Result<bool, OdgmError> {
         let leftovers = self.stopped.lock().await.leftovers.clone();

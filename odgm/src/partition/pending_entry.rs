@@ -10,8 +10,8 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::commit::CommitReply;
 use crate::raft::Reply;
+use crate::records::CommitReply;
 
 /// Interval between two checks of whether a log can still commit entries.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);

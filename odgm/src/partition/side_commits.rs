@@ -5,11 +5,11 @@ use oprc_types::error::{Code, Execution, Problem};
 use super::group_command::run_command;
 use super::handle::Partition;
 use super::problems::not_leader;
-use crate::commit::{Change, Commit, CommitReply, Rejection};
-use crate::index::records::IndexChange;
-use crate::purge::records::PurgeClass;
-use crate::state_machine::CommittedState as _;
-use crate::storage::records::{PartitionIndexes, PartitionPurge, SharedOperation};
+use crate::objects::CommittedState as _;
+use crate::records::{
+    Change, Commit, CommitReply, IndexChange, PartitionIndexes, PartitionPurge, PurgeClass,
+    Rejection, SharedOperation,
+};
 
 /// Attempts to commit something beside an object while its class is deployed again and again.
 const ATTEMPTS_MAX: usize = 16;

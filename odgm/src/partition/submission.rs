@@ -16,10 +16,9 @@ use super::commit_work::{index_bytes, work_bytes};
 use super::handle::Partition;
 use super::pending_entry::{Answer, CHECK_INTERVAL};
 use super::problems::{no_quorum, stopped_while_pending, unconfirmed};
-use crate::commit::{Commit, CommitReply, ENTRY_COMMITS_MAX};
 use crate::error::OdgmError;
 use crate::index::rows::ObjectWrite;
-use crate::locks::LockChange;
+use crate::records::{Commit, CommitReply, ENTRY_COMMITS_MAX, LockChange};
 use crate::storage::class_throttles::WaitingCommit;
 use crate::storage::failure_latch::Poison;
 

@@ -6,10 +6,9 @@
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
-use super::records::{ClassRevisionRecord, PurgeClass, PurgeState};
 use crate::error::OdgmError;
 use crate::locks::{LockWrite, ObjectLocks as _, put_lock};
-use crate::state_machine::ClassUsage;
+use crate::records::{ClassRevisionRecord, ClassUsage, PurgeClass, PurgeState};
 use crate::storage::GroupState;
 
 /// Adds the changes of a purge to the batch of its entry, except for timers.

@@ -9,15 +9,16 @@ use oprc_types::catalog::CLUSTER_VERSION;
 use oprc_types::wire::Tag;
 
 use super::*;
-use crate::commit::{Change, Commit, CommitReply, Rejection};
-use crate::locks::{BeginLock, LockChange};
-use crate::messaging::keys::{self as message_keys, KeyParts as _};
+use crate::messaging::keys::KeyParts as _;
 use crate::messaging::{
-    Message, MessageStore as _, MessageTransaction, Messages, OutgoingMessage, QueueDepths,
-    ReadyKey, purge_timers, send,
+    MessageStore as _, MessageTransaction, Messages, QueueDepths, keys as message_keys,
+    purge_timers, send,
 };
 use crate::purge::reads::{locked_objects, timers_of_classes, unpurged_classes};
-use crate::storage::records::{AppliedRecord, LogIdRecord};
+use crate::records::{
+    AppliedRecord, BeginLock, Change, Commit, CommitReply, LockChange, LogIdRecord, Message,
+    OutgoingMessage, ReadyKey, Rejection,
+};
 use crate::testing::{TestDataDir, applied, apply_at, commit, message_entry};
 
 /// Applies a step of a purge as the entry at `index`.

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::records::{ClassRevisionRecord, PurgeState};
 use crate::error::OdgmError;
-use crate::messaging::{DeadLetterKey, DeadLetterRecord, Messages, ReadyKey, TimerTotals, keys};
+use crate::messaging::{Messages, keys};
+use crate::records::{
+    ClassRevisionRecord, DeadLetterKey, DeadLetterRecord, PurgeState, ReadyKey, TimerTotals,
+};
 use crate::storage::GroupState;
 use crate::storage::key_encoding::{last_number, take_text};
 use crate::storage::scan::decode;
@@ -12,24 +14,24 @@ use crate::storage::scan::decode;
 /// A part of a partition's timers.
 pub(super) struct TimerScan {
     /// The timers of the searched classes, by class.
-    pub(super) found: BTreeMap<u64, Vec<ReadyKey>>,
+    pub(crate) found: BTreeMap<u64, Vec<ReadyKey>>,
     /// Where to continue; `None` at the end.
-    pub(super) next: Option<ReadyKey>,
+    pub(crate) next: Option<ReadyKey>,
 }
 
 /// A dead letter without its content.
 pub(super) struct DeadLetterOwner {
     /// Its key in the state.
-    pub(super) key: Vec<u8>,
+    pub(crate) key: Vec<u8>,
     /// The name of its class.
-    pub(super) name: String,
+    pub(crate) name: String,
     /// The number of its class, if it is bound to one.
-    pub(super) class: Option<u64>,
-    pub(super) letter: DeadLetterKey,
+    pub(crate) class: Option<u64>,
+    pub(crate) letter: DeadLetterKey,
 }
 
 /// The classes with commits or schedules here, whose data no purge has deleted completely.
-pub(super) fn unpurged_classes(state: &GroupState) -> Result<Vec<u64>, OdgmError> {
+pub(crate) fn unpurged_classes(state: &GroupState) -> Result<Vec<u64>, OdgmError> {
     // A class may have no commit in the partition of its schedule.
     let mut classes = classes_with(state, keys::SCHEDULE)?;
     let prefix = state.space().class_revisions_prefix();
@@ -43,14 +45,14 @@ pub(super) fn unpurged_classes(state: &GroupState) -> Result<Vec<u64>, OdgmError
 }
 
 /// The classes with message records of a kind whose keys continue with the number of the class.
-pub(super) fn classes_with(state: &GroupState, kind: keys::Kind) -> Result<Vec<u64>, OdgmError> {
+pub(crate) fn classes_with(state: &GroupState, kind: keys::Kind) -> Result<Vec<u64>, OdgmError> {
     let prefix = state.space().message_record(kind.0);
     state.db.newest().numbers_after(&prefix)
 }
 
 /// The ids of up to `limit` objects of a class that are held by turns. The turns and the timers of these objects have up to
 /// `bytes_max` together, unless there is only one.
-pub(super) fn locked_objects(
+pub(crate) fn locked_objects(
     state: &GroupState,
     class: u64,
     limit: usize,
@@ -75,7 +77,7 @@ pub(super) fn locked_objects(
 }
 
 /// Searches a page of timers, from `from` on, for those that objects of `classes` have set.
-pub(super) fn timers_of_classes(
+pub(crate) fn timers_of_classes(
     state: &GroupState,
     classes: &BTreeSet<u64>,
     from: ReadyKey,
@@ -92,7 +94,7 @@ pub(super) fn timers_of_classes(
 }
 
 /// A page of the dead letters of all classes after a key, and whether more follow.
-pub(super) fn dead_letter_owners(
+pub(crate) fn dead_letter_owners(
     state: &GroupState,
     after: &[u8],
     items: usize,

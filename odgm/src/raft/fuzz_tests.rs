@@ -7,17 +7,14 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 use prost::Message as _;
 
-use super::entry_parts::PartBuffer;
-use super::log_codec::{self, decode_entry, encode_entry};
-use super::log_codec_tests::entries;
-use super::rpc_conversion::{
-    append_request, append_result, transfer_request, vote_request, vote_response,
+use super::log::log_codec_tests::entries;
+use super::log::{decode_entry, encode_entry, log_codec};
+use super::rpc::{
+    Append, AppendParts, Appended, Ballot, Body, Chunk, EntryPart, GroupMessage, PartBuffer,
+    Transfer, Voted, append_request, append_result, transfer_request, vote_request, vote_response,
 };
-use super::rpc_messages::{
-    Append, AppendParts, Appended, Ballot, Body, Chunk, EntryPart, GroupMessage, Transfer, Voted,
-};
-use crate::cluster::clock::HostClock;
-use crate::storage::records::{AppliedRecord, LogIdRecord, VoteRecord};
+use crate::clock::HostClock;
+use crate::records::{AppliedRecord, LogIdRecord, VoteRecord};
 
 fn stored_entry() -> impl Strategy<Value = Bytes> {
     let stored: Vec<Bytes> = entries()

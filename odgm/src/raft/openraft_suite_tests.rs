@@ -7,9 +7,8 @@ use std::sync::Arc;
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 
-use super::entry_applier::{EntryApplier, GroupKind};
-use super::group_log::GroupLog;
-use super::log_store::LogStore;
+use super::apply::{EntryApplier, GroupKind};
+use super::log::{GroupLog, LogStore};
 use super::types::TypeConfig;
 use crate::testing::TestDataDir;
 

@@ -18,10 +18,8 @@ use prost::Message as _;
 
 use crate::catalog::CatalogReply;
 use crate::catalog::records::CatalogChange;
-use crate::commit::CommitReply;
 use crate::error::OdgmError;
-use crate::messaging::MessageReply;
-use crate::storage::records::{SharedEntry, SharedOperation, VerifyReplicas};
+use crate::records::{CommitReply, MessageReply, SharedEntry, SharedOperation, VerifyReplicas};
 
 /// The content of a log entry. Clones share it, because the entry cache, openraft and the state machine hold
 /// an entry at the same time.

@@ -8,9 +8,8 @@ use oprc_types::id::NodeId;
 use oprc_types::wire::{PeerOperation, SendState};
 use tokio::time::{Instant, timeout};
 
-use super::verification_state::end_quarantine;
-use crate::cluster::peers::peer_client::PeerClient;
-use crate::raft::Group;
+use crate::peers::PeerClient;
+use crate::raft::{Group, end_quarantine};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The replica looks for the state, or for another leader, again after this time.

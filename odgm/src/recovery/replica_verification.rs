@@ -28,13 +28,11 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::replica_repair::{end_quarantine_of_last_replica, repair};
-use super::replica_verifier::BegunVerification;
 use super::verification_schedule::{ScheduledGroup, is_due, next_groups};
-use super::verification_state::last_verification;
-use crate::cluster::peers::peer_client::PeerClient;
 use crate::partition::group_command::run_command;
-use crate::raft::{Command, Group};
-use crate::storage::records::VerifyReplicas;
+use crate::peers::PeerClient;
+use crate::raft::{BegunVerification, Command, Group, last_verification};
+use crate::records::VerifyReplicas;
 
 /// Interval at which the groups are examined.
 const ROUND: Duration = Duration::from_secs(1);
@@ -301,7 +299,7 @@ async fn read(group: &Group, peers: &PeerClient, node: u64, index: u64) -> Optio
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::recovery::replica_verifier::pending;
+    use crate::raft::pending;
 
     const MOMENT: Duration = Duration::from_millis(1);
 

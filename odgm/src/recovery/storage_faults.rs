@@ -17,7 +17,7 @@
 //! The host may forget its log and votes, as in the recovery of Viewstamped Replication (Liskov and Cowling 2012, section 4.3).
 //! A majority without it has the new entry, and so all entries that were committed with its help. A candidate that it has voted
 //! for in a later term lacks the new entry, so this majority rejects it. The permit becomes the vote and the tombstone of the
-//! new replica (`raft/destroy_replica.rs`).
+//! new replica (`raft/offline/destroy_replica.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use oprc_types::wire::VerificationResult;
 
-use crate::storage::records::VerificationRecord;
+use crate::records::VerificationRecord;
 
 /// After a verification that found a difference, the next one is due after this time.
 const RECHECK: Duration = Duration::from_hours(1);

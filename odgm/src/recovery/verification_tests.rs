@@ -17,13 +17,12 @@ use rocksdb::WriteBatch;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::verification_state::begin_quarantine;
-use crate::commit::{Change, Commit, CommitReply};
 use crate::config::{JoinConfig, OdgmConfig};
 use crate::node::Odgm;
-use crate::objects::record::ObjectRecord;
+use crate::objects::CommittedState as _;
 use crate::partition::handle::Partition;
-use crate::state_machine::CommittedState as _;
+use crate::raft::begin_quarantine;
+use crate::records::{Change, Commit, CommitReply, ObjectRecord};
 use crate::testing::{fields, pairs};
 
 /// A generous limit for any wait, because a loaded machine is slow.

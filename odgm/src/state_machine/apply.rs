@@ -7,7 +7,7 @@
 //! 2. **Term.** The commit was computed in the term in which its entry was appended. Otherwise its leader may
 //!    have missed commits of a later leader.
 //! 3. **Hold.** No other turn holds the object or the message, and the class has room for another lock (see
-//!    [`super::locks`]).
+//!    [`crate::locks`]).
 //! 4. **Message.** The message that the turn has processed is still ready. Otherwise another turn has settled
 //!    it.
 //! 5. **Revision.** No newer revision of the class has committed. Otherwise old code would follow new code. A
@@ -21,18 +21,18 @@
 
 use oprc_types::wire::Tag;
 
-use super::class_usage::object_bytes_after;
-use super::committed_state::CommittedState;
 use super::entry_state::EntryState;
+use super::object_size::object_bytes_after;
 use super::state_write::StateWrite;
-use crate::commit::{Change, Commit, CommitReply, Head, Rejection};
 use crate::error::OdgmError;
 use crate::events::{AppliedCommit, commit_event};
 use crate::index::rows::write_index_rows;
-use crate::locks::{LockChange, ObjectLocks, apply_lock, check_lock};
+use crate::locks::{ObjectLocks, apply_lock, check_lock};
 use crate::messaging;
-use crate::messaging::{MessageTransaction, ReadyKey};
+use crate::messaging::MessageTransaction;
+use crate::objects::CommittedState;
 use crate::objects::apply::next_head;
+use crate::records::{Change, Commit, CommitReply, Head, LockChange, ReadyKey, Rejection};
 
 /// Applies a commit that has passed the fences. Returns the object's version after it. `old_values_bytes` is the size of the old
 /// values that it may still read. `new_number` was never used before in this partition; a new object takes it as its
@@ -75,7 +75,9 @@ pub(super) fn apply_to<'a>(
     *old_values_bytes = left_for_size.min(*old_values_bytes);
     writes.extend(event.map(StateWrite::AppendEvent));
     if change != Change::Keep {
-        write_index_rows(state, commit, before, after, writes)?;
+        write_index_rows(state, commit, before, after, |row| {
+            writes.push(StateWrite::IndexRow(row));
+        })?;
         // Last, because all steps before read the old fields.
         let object = state.open(class, &commit.object)?;
         object.change(after, &commit.writes);

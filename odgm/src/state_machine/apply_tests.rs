@@ -12,12 +12,13 @@ use super::apply_batch;
 use super::entry_state::EntryState;
 use super::state_write::StateWrite;
 use super::test_model::Model;
-use crate::commit::{Change, Commit, CommitOutcome, CommitReply, Head, Rejection, StoredResult};
 use crate::events::OLD_VALUES_BYTES_MAX;
-use crate::locks::{BeginLock, LockChange, NewInputs};
 use crate::messaging::MessageTransaction;
 use crate::objects::apply::EntryObject;
-use crate::storage::records::CommitBatch;
+use crate::records::{
+    BeginLock, Change, Commit, CommitBatch, CommitOutcome, CommitReply, Head, LockChange,
+    NewInputs, Rejection, StoredResult,
+};
 use crate::testing::{NoMessages, commit};
 
 fn committed(incarnation: u64, version: u64) -> CommitReply {

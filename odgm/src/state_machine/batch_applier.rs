@@ -3,16 +3,15 @@
 use std::ops::Range;
 
 use super::apply::{apply_to, check_commit};
-use super::committed_state::CommittedState;
 use super::entry_state::EntryState;
 use super::state_write::StateWrite;
-use crate::commit::{Commit, CommitReply, INCARNATION_POSITION_BITS};
 use crate::error::OdgmError;
 use crate::events::OLD_VALUES_BYTES_MAX;
 use crate::idempotency::{RetainedOutcomes, expire_outcomes, store_outcome};
 use crate::locks::ObjectLocks;
 use crate::messaging::MessageTransaction;
-use crate::storage::records::CommitBatch;
+use crate::objects::CommittedState;
+use crate::records::{Commit, CommitBatch, CommitReply, INCARNATION_POSITION_BITS};
 
 /// What the commits of a batch have decided.
 pub(crate) struct AppliedBatch<'s, 'a> {
@@ -46,12 +45,16 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s
         index: u64,
     ) -> Result<Self, OdgmError> {
         let mut writes = Vec::with_capacity(batch.commits.len() * 3 + 1);
+        let now_ms = expire_outcomes(committed, batch, |write| {
+            writes.push(StateWrite::Outcome(write));
+        })?;
+
         Ok(Self {
             commits: &batch.commits,
             term,
             index,
             state: EntryState::new(committed),
-            now_ms: expire_outcomes(committed, batch, &mut writes)?,
+            now_ms,
             applied: AppliedBatch {
                 writes,
                 messages,
@@ -109,7 +112,9 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s
             let (state, earlier_writes) = (&mut self.state, writes.len());
             let number = (self.index << INCARNATION_POSITION_BITS) + replies.len() as u64;
             let tag = apply_to(state, messages, commit, old_values_bytes, number, writes)?;
-            store_outcome(commit, tag, self.now_ms, writes);
+            store_outcome(commit, tag, self.now_ms, |write| {
+                writes.push(StateWrite::Outcome(write));
+            });
             replies.push(CommitReply::Committed(tag));
             // Only later commits read the state, and most batches have none.
             if replies.len() < self.commits.len() {

@@ -5,13 +5,12 @@
 //! only at these points. So the result is that of applying all commits of the entry in the order of their submission.
 
 use super::batch_applier::BatchApplier;
-use super::committed_state::CommittedState;
-use crate::commit::CommitReply;
 use crate::error::OdgmError;
 use crate::events::OLD_VALUES_BYTES_MAX;
 use crate::idempotency::RetainedOutcomes;
 use crate::locks::ObjectLocks;
-use crate::storage::records::{CommitPart, CrossPartitionCommit};
+use crate::objects::CommittedState;
+use crate::records::{CommitPart, CommitReply, CrossPartitionCommit};
 
 /// Applies a cross-partition commit, after the commits before its parts. Returns whether it takes effect. Otherwise all its commits
 /// get the reply of the first one that a fence has stopped.

@@ -8,9 +8,7 @@ use oprc_types::wire::Tag;
 use proptest::prelude::*;
 
 use super::test_model::Model;
-use crate::commit::{Change, Commit, CommitReply, Rejection};
-use crate::locks::{BeginLock, LockChange};
-use crate::storage::records::CommitBatch;
+use crate::records::{BeginLock, Change, Commit, CommitBatch, CommitReply, LockChange, Rejection};
 use crate::testing::commit;
 
 const ABSENT: Tag = Tag {

@@ -6,15 +6,16 @@ use std::sync::Arc;
 
 use oprc_types::wire::Tag;
 
-use super::committed_state::CommittedState;
 use super::state_write::StateWrite;
-use crate::commit::{CommitOutcome, StoredOutcome};
 use crate::error::OdgmError;
-use crate::index::records::ClassIndexes;
-use crate::locks::{LockHeader, LockTotals, LockWrite, ObjectLock, ObjectLocks};
-use crate::messaging::ReadyKey;
+use crate::idempotency::OutcomeWrite;
+use crate::locks::{LockWrite, ObjectLocks};
+use crate::objects::CommittedState;
 use crate::objects::apply::EntryObject;
-use crate::objects::record::ObjectRecord;
+use crate::records::{
+    ClassIndexes, CommitOutcome, LockHeader, LockTotals, ObjectLock, ObjectRecord, ReadyKey,
+    StoredOutcome,
+};
 
 /// The state after the previous entry, with writes of the current one.
 pub(super) struct EntryState<'s, 'a, S> {
@@ -76,14 +77,14 @@ impl<'s, 'a, S: CommittedState + ObjectLocks> EntryState<'s, 'a, S> {
                 StateWrite::SetClassRevision { class, revision } => {
                     self.class_revisions.insert(*class, *revision);
                 }
-                StateWrite::StoreOutcome {
+                StateWrite::Outcome(OutcomeWrite::Store {
                     class,
                     object,
                     invocation,
                     outcome,
                     tag,
                     ..
-                } => {
+                }) => {
                     let stored = (*outcome, *tag);
                     self.outcomes.insert((*class, *object, *invocation), stored);
                 }

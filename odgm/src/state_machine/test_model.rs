@@ -8,20 +8,20 @@ use std::sync::Arc;
 use oprc_types::wire::Tag;
 
 use super::batch_applier::BatchApplier;
-use super::class_usage::ClassUsage;
-use super::committed_state::CommittedState;
 use super::cross_partition::apply_cross_partition;
 use super::state_write::StateWrite;
-use crate::commit::{Commit, CommitReply, StoredOutcome};
 use crate::error::OdgmError;
 use crate::events::StoredEvent;
-use crate::idempotency::{Bucket, OutcomeWrite, RetainedOutcomes, StoredOutcomeRecord};
-use crate::index::records::ClassIndexes;
-use crate::locks::{LockHeader, LockTotals, LockWrite, ObjectLock, ObjectLocks};
-use crate::messaging::{MessageTransaction, ReadyKey};
+use crate::idempotency::{Bucket, OutcomeWrite, RetainedOutcomes};
+use crate::index::rows::RowWrite;
+use crate::locks::{LockWrite, ObjectLocks};
+use crate::messaging::MessageTransaction;
+use crate::objects::CommittedState;
 use crate::objects::apply::EntryObject;
-use crate::objects::record::ObjectRecord;
-use crate::storage::records::{CommitBatch, CommitPart, CrossPartitionCommit};
+use crate::records::{
+    ClassIndexes, ClassUsage, Commit, CommitBatch, CommitPart, CommitReply, CrossPartitionCommit,
+    LockHeader, LockTotals, ObjectLock, ObjectRecord, ReadyKey, StoredOutcome, StoredOutcomeRecord,
+};
 use crate::testing::NoMessages;
 
 /// Applies all commits of a batch. Returns all writes, and one reply for each commit. Changes of messages are added to `messages`.
@@ -43,7 +43,7 @@ pub(crate) fn apply_batch<'s, 'a>(
 pub(crate) struct Model {
     pub(crate) heads: BTreeMap<(u64, String), ObjectRecord>,
     fields: BTreeMap<(u64, String, u64, String), Vec<u8>>,
-    pub(super) revisions: BTreeMap<u64, u64>,
+    pub(crate) revisions: BTreeMap<u64, u64>,
     pub(super) orphans: Vec<u64>,
     pub(crate) calls: StoredCalls,
     pub(crate) usage: BTreeMap<u64, ClassUsage>,
@@ -145,9 +145,9 @@ impl StoredCalls {
     }
 
     /// Stores a write that concerns outcomes, and ignores others.
-    fn store(&mut self, write: &StateWrite<'_>) {
+    fn store(&mut self, write: &OutcomeWrite<'_>) {
         match *write {
-            StateWrite::StoreOutcome {
+            OutcomeWrite::Store {
                 class,
                 object,
                 invocation,
@@ -163,19 +163,18 @@ impl StoredCalls {
                 };
                 assert!(self.outcomes.insert(key, record).is_none());
             }
-            StateWrite::Outcomes(OutcomeWrite::SetClock(now_ms)) => {
+            OutcomeWrite::SetClock(now_ms) => {
                 self.clock_ms = now_ms;
                 self.outcomes
                     .retain(|_, record| record.expires_ms >= now_ms);
             }
-            StateWrite::Outcomes(OutcomeWrite::AddToBucket(bucket, usage)) => {
+            OutcomeWrite::AddToBucket(bucket, usage) => {
                 let sum = self.buckets.entry(bucket).or_default();
                 *sum = sum.plus(usage);
             }
-            StateWrite::Outcomes(OutcomeWrite::DeleteBucket(bucket)) => {
+            OutcomeWrite::DeleteBucket(bucket, _) => {
                 self.buckets.remove(&bucket).unwrap();
             }
-            _ => {}
         }
     }
 }
@@ -205,14 +204,14 @@ impl Model {
                 StateWrite::Object(object) => self.store_object(object),
                 StateWrite::Lock(write) => self.store_lock(*write),
                 StateWrite::AppendEvent(event) => self.events.push(event),
-                StateWrite::IndexRow {
+                StateWrite::IndexRow(RowWrite {
                     index,
                     object,
                     old,
                     new,
                     tag,
                     ..
-                } => {
+                }) => {
                     self.row_tags.insert((index, object.to_owned()), tag);
                     let row = |values| (index, values, object.to_owned());
                     assert!(old.is_none_or(|old| self.index_rows.remove(&row(old))));
@@ -221,8 +220,12 @@ impl Model {
                 StateWrite::SetClassRevision { class, revision } => {
                     self.revisions.insert(class, revision);
                 }
-                StateWrite::AddUsage { class, change } => self.add_usage(class, change),
-                outcome => self.calls.store(&outcome),
+                StateWrite::Outcome(write) => {
+                    if let Some((class, change)) = write.usage() {
+                        self.add_usage(class, change);
+                    }
+                    self.calls.store(&write);
+                }
             }
         }
     }

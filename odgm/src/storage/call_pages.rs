@@ -26,8 +26,8 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
-    use crate::messaging::Messages;
-    use crate::messaging::{Message, OutgoingMessage, send};
+    use crate::messaging::{Messages, send};
+    use crate::records::{Message, OutgoingMessage};
     use crate::testing::{TestDataDir, message_entry};
 
     #[test]

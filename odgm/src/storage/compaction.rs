@@ -205,9 +205,9 @@ mod tests {
     use oprc_types::wire::Tag;
 
     use super::*;
-    use crate::commit::Change;
     use crate::objects::field_range::FieldRange;
     use crate::objects::reader::Reader;
+    use crate::records::Change;
     use crate::storage::read_meter::skipped_keys;
     use crate::testing::{TestDataDir, applied, commit, id};
 

@@ -2,7 +2,7 @@
 
 use oprc_telemetry::metrics::Counter;
 
-use crate::commit::CommitReply;
+use crate::records::CommitReply;
 
 /// What all groups of this host together have done since the start.
 #[derive(Debug, Default)]

@@ -16,13 +16,13 @@ use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
 
-use super::group_state::FIRST_GENERATION;
+use super::group::FIRST_GENERATION;
 use super::horizon::{Horizon, Horizons};
 use super::key_layout::KeySpace;
-use super::records::{GenerationRecord, NumberRecord};
 use super::scan::ScanSource;
 use super::state_db::{EXPIRING_FAMILY, StateDb};
 use crate::error::OdgmError;
+use crate::records::{GenerationRecord, NumberRecord};
 
 /// Interval at which all expiring records are compacted. `RocksDB` compacts only after writes, and a quiet host has none.
 const SWEEP_INTERVAL: Duration = Duration::from_hours(1);
@@ -52,7 +52,7 @@ pub(super) struct Sweep {
 }
 
 impl Sweep {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             at: Instant::now(),
             took: Duration::ZERO,

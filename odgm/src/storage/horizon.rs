@@ -8,7 +8,7 @@ use rocksdb::CompactionDecision;
 
 use super::key_encoding::take_number;
 use super::key_layout::{EVENT, STATE_PREFIX_BYTES, STORED_OUTCOME, is_expiring};
-use super::records::NumberRecord;
+use crate::records::NumberRecord;
 
 /// How far the records of a partition have expired. It never goes back within a replica generation.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -6,7 +6,7 @@
 //! | `group, generation, 0, 01` | last applied entry and membership |
 //! | `group, generation, 0, 02, class` | highest applied revision of the class |
 //! | `group, generation, 0, 03, class, object, field generation` | orphan: these fields wait for garbage collection |
-//! | `group, generation, 0, 04`, and `07` to `0b` | clock and messages, see `state_machine/messaging/message_keys.rs` |
+//! | `group, generation, 0, 04`, and `07` to `0b` | clock and messages, see `messaging/keys.rs` |
 //! | `group, generation, 0, 06, time, class` | what the outcomes count that expire shortly before this time |
 //! | `group, generation, 0, 0d` | bounds of the event log |
 //! | `group, generation, 0, 0e` | the clock by which stored outcomes expire |
@@ -21,7 +21,7 @@
 //! | `group, generation, 0, 18, number` | a record of the audit log |
 //! | `group, generation, 0, 19` | the partitions that use this log |
 //! | `group, generation, 0, 1a, class` | the indexes of a class |
-//! | `group, generation, 0, 1b, class, index, values` | an object in an index, see `index_keys.rs` |
+//! | `group, generation, 0, 1b, class, index, values` | an object in an index, see `index/keys.rs` |
 //! | `group, generation, class, object, 01` | the head of an object, with its fields if it is small |
 //! | `group, generation, class, object, 02, field generation, field` | a field of a large object |
 //! | `group, generation, expiring, 05, class, object, invocation` | the stored outcome of a call |
@@ -244,7 +244,7 @@ impl KeySpace {
     }
 
     /// A record of the clock or of messages. `suffix` is a key, or a prefix, from
-    /// `state_machine/messaging/message_keys.rs`.
+    /// `messaging/keys.rs`.
     pub(crate) fn message_record(self, suffix: &[u8]) -> Vec<u8> {
         let mut key = self.class_prefix(GROUP_RECORDS);
         key.extend_from_slice(suffix);
@@ -291,7 +291,7 @@ impl KeySpace {
         self.group_record_of_class(INDEX_ROW, class)
     }
 
-    /// The rows of an index. See `index_keys.rs` for what follows.
+    /// The rows of an index. See `index/keys.rs` for what follows.
     pub(crate) fn index_rows_prefix(self, class: u64, index: u64) -> Vec<u8> {
         [
             self.class_index_rows_prefix(class).as_slice(),

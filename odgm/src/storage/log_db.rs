@@ -10,10 +10,11 @@ use prost::Message;
 use rocksdb::{DB, ErrorKind, IteratorMode, Options, Range, ReadOptions, WriteBatch, WriteOptions};
 
 use super::data_dir::DirLock;
-use super::log_keys::{self, LOG_INDEX_END, LogKey};
-use super::records::{LogIdRecord, TombstoneRecord, VoteRecord};
-use super::rocksdb_options::{self, CacheReads, SharedOptions};
+use super::log_keys::{LOG_INDEX_END, LogKey};
+use super::rocksdb_options::{CacheReads, SharedOptions};
+use super::{log_keys, rocksdb_options};
 use crate::error::OdgmError;
+use crate::records::{LogIdRecord, TombstoneRecord, VoteRecord};
 
 /// The open log database.
 pub(crate) struct LogDb {

@@ -24,8 +24,8 @@ use super::failure_latch::Poison;
 use super::log_db::{LogDb, StoredEntry};
 use super::log_keys::{log_entry, log_purged, log_tombstone, log_vote};
 use super::pending_io::{IoGuard, PendingIo};
-use super::records::{LogIdRecord, TombstoneRecord, VoteRecord};
 use crate::error::OdgmError;
+use crate::records::{LogIdRecord, TombstoneRecord, VoteRecord};
 
 /// One change of a group's log.
 pub(crate) enum LogOp {

@@ -6,10 +6,8 @@
 pub(crate) mod call_pages;
 pub(crate) mod class_throttles;
 pub(crate) mod cluster_identity;
-pub(crate) mod commit_growth;
 pub(crate) mod compaction;
 pub(crate) mod counters;
-pub(crate) mod damaged_value;
 mod data_dir;
 mod data_dir_report;
 pub(crate) mod database_snapshot;
@@ -17,20 +15,19 @@ pub(crate) mod dense_deletions;
 mod disk_space;
 mod expiry;
 pub(crate) mod failure_latch;
-pub(crate) mod group_state;
+mod group;
 mod horizon;
 pub(crate) mod key_encoding;
 pub(crate) mod key_layout;
 mod log_db;
 pub(crate) mod log_keys;
 pub(crate) mod log_writer;
-mod partition_states;
+mod object_cache;
 pub(crate) mod pending_io;
 mod range_deletion;
 #[cfg(test)]
 mod range_deletion_tests;
 pub(crate) mod read_meter;
-pub(crate) mod records;
 mod rocksdb_options;
 pub(crate) mod scan;
 #[cfg(test)]
@@ -39,7 +36,6 @@ pub(crate) mod state_db;
 #[cfg(test)]
 mod state_db_tests;
 pub(crate) mod state_key;
-pub(crate) mod state_machine_io;
 mod store;
 mod usage_index;
 
@@ -48,9 +44,11 @@ pub(crate) use self::data_dir::{DataDir, random_id};
 pub use self::data_dir_report::{DataDirReport, HostIdentity};
 pub(crate) use self::database_snapshot::DatabaseSnapshot;
 pub use self::disk_space::FreeSpace;
-pub(crate) use self::group_state::{FIRST_GENERATION, GroupState, StateView};
+pub use self::group::EventWaiter;
+pub(crate) use self::group::{
+    FIRST_GENERATION, GroupState, PartitionStates, StateView, Wakeups, lock_id, put_generation,
+};
 pub(crate) use self::log_db::{LogDb, StoredEntry, WriteCount};
-pub(crate) use self::partition_states::{PartitionStates, put_generation};
 pub use self::read_meter::bytes_read;
 pub(crate) use self::state_db::StateDb;
 pub(crate) use self::store::Store;

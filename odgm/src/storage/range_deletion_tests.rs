@@ -8,11 +8,9 @@ use oprc_types::limits::KIB;
 use rocksdb::properties::{AGGREGATED_TABLE_PROPERTIES, NUM_ENTRIES_ACTIVE_MEM_TABLE};
 use rocksdb::{DB, WriteBatch};
 
-use super::GroupState;
-use super::records::AppliedRecord;
-use crate::index::records::{DefineIndexes, IndexChange, IndexOperation};
-use crate::purge::records::PurgeClass;
-use crate::state_machine::CommittedState as _;
+use super::group::GroupState;
+use crate::objects::CommittedState as _;
+use crate::records::{AppliedRecord, DefineIndexes, IndexChange, IndexOperation, PurgeClass};
 use crate::testing::TestDataDir;
 
 fn write(group: &GroupState, fill: impl FnOnce(&mut WriteBatch)) {

@@ -7,15 +7,15 @@ use std::sync::Arc;
 use oprc_types::wire::Tag;
 use rocksdb::WriteBatch;
 
+use super::bytes_read;
 use super::dense_deletions::SKIPPED_KEYS_MAX;
+use super::group::GroupState;
 use super::read_meter::{SKIPPED_KEY_BYTES, read_within, skipped_keys};
-use super::{GroupState, bytes_read};
-use crate::commit::Change;
-use crate::messaging::MessageStore as _;
-use crate::messaging::keys as message_keys;
+use crate::messaging::{MessageStore as _, keys as message_keys};
+use crate::objects::CommittedState as _;
 use crate::objects::field_range::FieldRange;
 use crate::objects::reader::Reader;
-use crate::state_machine::CommittedState as _;
+use crate::records::Change;
 use crate::testing::{TestDataDir, applied, commit, id};
 
 const DELETED: u64 = 15 * SKIPPED_KEYS_MAX;

@@ -27,11 +27,12 @@ use super::failure_latch::Poison;
 use super::horizon::ExpiryFilter;
 use super::key_encoding::prefix_end;
 use super::key_layout::{KeySpace, is_expiring};
+use super::object_cache::ObjectCache;
 use super::pending_io::PendingIo;
-use super::rocksdb_options::{self, CacheReads, SharedOptions};
+use super::rocksdb_options;
+use super::rocksdb_options::{CacheReads, SharedOptions};
 use super::usage_index::UsageTable;
 use crate::error::OdgmError;
-use crate::objects::cache::ObjectCache;
 
 /// Above this size, a copy of a batch costs more than handing the tasks of the thread to another one.
 const COPIED_BATCH_BYTES_MAX: usize = 256 * 1024;

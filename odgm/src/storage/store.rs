@@ -9,14 +9,14 @@ use rocksdb::WriteBatch;
 use super::data_dir::{DATABASES, DataDir};
 use super::disk_space::DiskSpace;
 use super::failure_latch::Poison;
+use super::group::PartitionStates;
 use super::log_db::LogDb;
 use super::log_writer::LogOp;
-use super::partition_states::PartitionStates;
-use super::records::{LogIdRecord, TombstoneRecord, VoteRecord};
 use super::rocksdb_options::SharedOptions;
 use super::state_db::StateDb;
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
+use crate::records::{LogIdRecord, TombstoneRecord, VoteRecord};
 
 /// An open data directory.
 pub(crate) struct Store {

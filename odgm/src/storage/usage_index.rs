@@ -12,7 +12,7 @@ use prost::Message as _;
 use rocksdb::WriteBatch;
 
 use super::key_layout::KeySpace;
-use crate::state_machine::ClassUsage;
+use crate::records::ClassUsage;
 
 /// Usage by class number. Classes that store nothing are absent.
 #[derive(Default)]
@@ -131,7 +131,7 @@ impl Drop for UsageIndex {
 mod tests {
     use oprc_types::wire::Tag;
 
-    use crate::commit::Change;
+    use crate::records::Change;
     use crate::testing::{TestDataDir, applied, commit};
 
     #[test]

@@ -5,5 +5,12 @@ mod commands;
 mod state;
 
 pub(crate) use self::audit::*;
+#[cfg(test)]
+pub(crate) use self::commands::DeployRecord;
 pub(crate) use self::commands::*;
+pub(crate) use self::commands::{
+    CatalogChange, CatalogCommand, NodeStateChange, PromoteRecord, RemoveRecord, RollbackRecord,
+    SplitLogCommand,
+};
+pub(crate) use self::state::CatalogRecord;
 pub(crate) use self::state::*;

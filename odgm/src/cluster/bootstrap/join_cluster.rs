@@ -14,11 +14,11 @@ use oprc_types::wire::{BootstrapVote, Greeting, PeerOperation, PeerResult};
 use tokio::time::Instant;
 
 use super::decision::{BootstrapDecision, Pledge, decide};
-use crate::catalog::client::Catalog;
 use crate::catalog::{is_rolled_back, old_copy};
-use crate::cluster::peers::peer_client::{PeerClient, unexpected_reply};
+use crate::catalog_client::Catalog;
 use crate::config::{JoinConfig, OdgmConfig};
 use crate::error::OdgmError;
+use crate::peers::{PeerClient, unexpected_reply};
 use crate::raft::{Group, RaftRpc};
 use crate::storage::cluster_identity::ClusterIdentity;
 use crate::storage::random_id;

@@ -20,8 +20,8 @@ use super::membership_steps::{
 use super::node_liveness::NodeLiveness;
 use super::placement_plan::{PlanConfig, plan};
 use crate::catalog::CATALOG_GROUP;
-use crate::catalog::client::Catalog;
 use crate::catalog::records::{CatalogCommand, MembersReport};
+use crate::catalog_client::Catalog;
 use crate::cluster::leadership_drain::wait_until_not_leading;
 use crate::cluster::placement::catalog_members;
 use crate::raft::{Group, RaftRpc};

@@ -2,11 +2,11 @@
 //!
 //! 1. [`HealthMonitor::current`] collects the conditions from the components that know them. Those that need measurements over
 //!    time come from the [`detector`].
-//! 2. Heartbeats carry the highest [`Severity`] to the other hosts (`raft/health_reports.rs`).
+//! 2. Heartbeats carry the highest [`Severity`] to the other hosts (`raft/rpc/health_reports.rs`).
 //! 3. A leader transfers its group to a replica with a lower severity, if there is one. Otherwise it goes on leading.
 //! 4. An unhealthy replica begins elections later than the others, and gets no leadership from a healthier one.
 //!
-//! A leader may be unable to transfer. If it hangs or receives nothing, its group's heartbeats end (`raft/network.rs`). Its report
+//! A leader may be unable to transfer. If it hangs or receives nothing, its group's heartbeats end (`raft/network/connections.rs`). Its report
 //! wakes the followers that hibernate, and they elect another leader.
 
 mod detector;

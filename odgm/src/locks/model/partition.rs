@@ -8,12 +8,14 @@ use oprc_types::wire::{Invoked, Tag};
 
 use super::guest::{ACCOUNTS, Outcome};
 use super::run::Call;
-use crate::commit::{Change, Commit, CommitOutcome, CommitReply, StoredOutcome, StoredResult};
-use crate::locks::{LockChange, ObjectLock};
 use crate::messaging::MessageTransaction;
+use crate::objects::CommittedState as _;
+use crate::records::{
+    Change, Commit, CommitBatch, CommitOutcome, CommitReply, LockChange, ObjectLock, StoredOutcome,
+    StoredResult,
+};
+use crate::state_machine::apply_batch;
 use crate::state_machine::test_model::Model;
-use crate::state_machine::{CommittedState as _, apply_batch};
-use crate::storage::records::CommitBatch;
 use crate::testing::{NoMessages, commit};
 
 /// The id of the account in its partition.

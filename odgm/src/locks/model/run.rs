@@ -7,7 +7,7 @@ use bytes::Bytes;
 use oprc_types::wire::Tag;
 
 use super::guest::Answer;
-use crate::locks::ObjectLock;
+use crate::records::ObjectLock;
 
 /// A call of a method.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

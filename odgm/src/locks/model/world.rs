@@ -9,11 +9,13 @@ use std::rc::Rc;
 use bytes::Bytes;
 
 use super::events::{ClientCall, Event, Faults, Rule, RunKey};
-use super::guest::{self, ACCOUNTS, Answer, Next, Outcome};
+use super::guest;
+use super::guest::{ACCOUNTS, Answer, Next, Outcome};
 use super::partition::{Partition, continues, read};
 use super::run::{AwaitedCall, Call, Run};
-use crate::commit::{Commit, CommitReply, Rejection, StoredOutcome};
-use crate::locks::{BeginLock, LockChange, NewInputs};
+use crate::records::{
+    BeginLock, Commit, CommitReply, LockChange, NewInputs, Rejection, StoredOutcome,
+};
 
 /// No run and no message lives longer than this.
 const TICK_MS: u64 = 200;

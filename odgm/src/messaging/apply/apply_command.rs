@@ -4,7 +4,7 @@ use super::transaction::MessageTransaction;
 use super::{dead_letters, delivery_queues, invocation_index, outbox, replies, schedules, timers};
 use crate::error::OdgmError;
 use crate::messaging::keys;
-use crate::messaging::records::{
+use crate::records::{
     EnqueueInvocation, EnqueueResult, MessageCommand, MessageOperation, MessageReply,
     PendingInvocation, Totals,
 };

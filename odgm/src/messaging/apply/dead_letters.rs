@@ -4,7 +4,7 @@ use super::transaction::MessageTransaction;
 use super::{delivery_queues, invocation_index, replies};
 use crate::error::OdgmError;
 use crate::messaging::keys;
-use crate::messaging::records::{
+use crate::records::{
     ChangeDeadLetters, DeadLetterAction, DeadLetterKey, DeadLetterRecord, PendingInvocation,
     ReadyKey, ReleasedCall, shortened_problem,
 };

@@ -6,8 +6,9 @@
 use super::transaction::MessageTransaction;
 use super::{invocation_index, job_index};
 use crate::error::OdgmError;
-use crate::messaging::keys::{self, KeyParts as _};
-use crate::messaging::records::{
+use crate::messaging::keys;
+use crate::messaging::keys::KeyParts as _;
+use crate::records::{
     JobRecord, Message, MessageKind, PendingInvocation, PurgeQueues, QueueRecord, ReadyKey,
     ReadyRecord,
 };

@@ -4,8 +4,9 @@
 
 use super::transaction::MessageTransaction;
 use crate::error::OdgmError;
-use crate::messaging::keys::{self, KeyParts as _};
-use crate::messaging::records::{AsyncInvocation, Message, PendingInvocation};
+use crate::messaging::keys;
+use crate::messaging::keys::KeyParts as _;
+use crate::records::{AsyncInvocation, Message, PendingInvocation};
 
 /// The key of the record of a message's call.
 pub(super) fn key_of(message: &Message) -> Option<Vec<u8>> {

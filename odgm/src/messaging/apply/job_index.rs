@@ -4,8 +4,9 @@ use oprc_types::wire::JobKind;
 
 use super::transaction::MessageTransaction;
 use crate::error::OdgmError;
-use crate::messaging::keys::{self, KeyParts as _};
-use crate::messaging::records::{JobRecord, Message};
+use crate::messaging::keys;
+use crate::messaging::keys::KeyParts as _;
+use crate::records::{JobRecord, Message};
 
 /// Adds the job of a message, unless it is known.
 pub(super) fn add(

@@ -10,8 +10,9 @@
 use super::transaction::MessageTransaction;
 use super::{delivery_queues, workflows};
 use crate::error::OdgmError;
-use crate::messaging::keys::{self, KeyParts as _};
-use crate::messaging::records::{AcceptMessages, JournalEvent, Message, OutboxRecord, TrimOutbox};
+use crate::messaging::keys;
+use crate::messaging::keys::KeyParts as _;
+use crate::records::{AcceptMessages, JournalEvent, Message, OutboxRecord, TrimOutbox};
 
 /// Sends a message that is due: to the outbox, or directly to a delivery queue if the receiver is in this
 /// partition.

@@ -9,8 +9,9 @@ use oprc_types::wire::{JobKind, Outcome, OutcomeKind};
 use super::transaction::MessageTransaction;
 use super::{delivery_queues, job_index, outbox};
 use crate::error::OdgmError;
-use crate::messaging::keys::{self, KeyParts as _};
-use crate::messaging::records::{JobRecord, Message, MessageKind, step_task_key};
+use crate::messaging::keys;
+use crate::messaging::keys::KeyParts as _;
+use crate::records::{JobRecord, Message, MessageKind, step_task_key};
 
 /// Ends a message that has left its queue or the dead letters for good. `outcome` is `None` if it is deleted without a run.
 pub(super) fn finish(

@@ -3,8 +3,9 @@
 use super::delivery_queues;
 use super::transaction::MessageTransaction;
 use crate::error::OdgmError;
-use crate::messaging::keys::{self, KeyParts as _};
-use crate::messaging::records::{QueueRecord, RunSchedule};
+use crate::messaging::keys;
+use crate::messaging::keys::KeyParts as _;
+use crate::records::{QueueRecord, RunSchedule};
 
 /// Decides about the times of a schedule up to `run.through_ms`, and sends the message of the run if there is
 /// one. Returns 0 if these times were decided before, or if too many runs wait.
@@ -42,8 +43,8 @@ pub(crate) fn purge(messages: &mut MessageTransaction<'_>, class: u64) -> Result
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::super::test_partition::{TestPartition, outgoing, settlement};
-    use super::super::{MessageOperation, MessageReply, SettleAction};
     use super::*;
+    use crate::records::{MessageOperation, MessageReply, SettleAction};
 
     /// Decides about the times up to `through_ms`. The run has this number as its payload.
     fn decide(partition: &mut TestPartition, name: &str, through_ms: u64, runs: bool) -> bool {

@@ -3,10 +3,9 @@
 use super::transaction::MessageTransaction;
 use super::{job_index, outbox, replies, timers, workflows};
 use crate::error::OdgmError;
-use crate::messaging::keys::{self, KeyParts as _};
-use crate::messaging::records::{
-    JournalEvent, Message, MessageKind, OutgoingMessage, ReadyKey, Totals,
-};
+use crate::messaging::keys;
+use crate::messaging::keys::KeyParts as _;
+use crate::records::{JournalEvent, Message, MessageKind, OutgoingMessage, ReadyKey, Totals};
 
 /// Sends a message of a commit, or stores it as a timer. `class` is the number of the sender's class.
 ///

@@ -8,8 +8,9 @@ use super::{
     dead_letters, delivery_queues, invocation_index, job_index, outbox, replies, workflows,
 };
 use crate::error::OdgmError;
-use crate::messaging::keys::{self, KeyParts as _};
-use crate::messaging::records::{
+use crate::messaging::keys;
+use crate::messaging::keys::KeyParts as _;
+use crate::records::{
     DeadLetterRecord, InvocationFailure, JobRecord, Message, MessageKind, PendingInvocation,
     ReadyKey, ReadyRecord, SettleAction, SettleMessage,
 };

@@ -10,8 +10,9 @@ use prost::Message as _;
 
 use super::*;
 use crate::error::OdgmError;
-use crate::messaging::keys::{self, KeyParts as _};
-use crate::state_machine::ClassUsage;
+use crate::messaging::keys;
+use crate::messaging::keys::KeyParts as _;
+use crate::records::ClassUsage;
 
 /// The messages of a partition, and its log position.
 #[derive(Default, Clone)]

@@ -4,8 +4,9 @@
 use super::transaction::MessageTransaction;
 use super::{job_index, outbox};
 use crate::error::OdgmError;
-use crate::messaging::keys::{self, KeyParts as _};
-use crate::messaging::records::{FireTimers, OutgoingMessage, ReadyKey, TimerRecord};
+use crate::messaging::keys;
+use crate::messaging::keys::KeyParts as _;
+use crate::records::{FireTimers, OutgoingMessage, ReadyKey, TimerRecord};
 use crate::storage::scan::decode;
 
 /// Size of the timers that one entry fires. A single timer may be larger.

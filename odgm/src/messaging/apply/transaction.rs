@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use crate::error::OdgmError;
 use crate::messaging::keys;
-use crate::messaging::records::{Message, MessageKind, ReadyKey, Totals};
-use crate::state_machine::class_usage::ClassUsage;
+use crate::records::{ClassUsage, Message, MessageKind, ReadyKey, Totals};
+use crate::storage::Wakeups;
 use crate::storage::scan::decode;
 
 /// A key and its value.
@@ -25,17 +25,6 @@ pub(crate) trait MessageStore {
     fn first(&self, keys: Range<&[u8]>) -> Result<Option<Record>, OdgmError>;
     /// Whether a turn holds the object, so that its timers must not fire.
     fn is_object_locked(&self, class: u64, object: &str) -> Result<bool, OdgmError>;
-}
-
-/// The background tasks that have new work after an entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Wakeups {
-    /// The outbox has a new message.
-    pub(crate) outbox: bool,
-    /// There is a new timer.
-    pub(crate) timers: bool,
-    /// A message became ready to run.
-    pub(crate) ready: bool,
 }
 
 /// The changes that one log entry makes to a partition's messages.

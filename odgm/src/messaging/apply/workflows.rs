@@ -14,8 +14,9 @@ use oprc_types::wire::JobKind;
 use super::transaction::MessageTransaction;
 use super::{delivery_queues, job_index};
 use crate::error::OdgmError;
-use crate::messaging::keys::{self, KeyParts as _};
-use crate::messaging::records::{
+use crate::messaging::keys;
+use crate::messaging::keys::KeyParts as _;
+use crate::records::{
     JobRecord, JournalEntry, JournalEvent, Message, MessageKind, ReadyRecord, Suspension,
 };
 

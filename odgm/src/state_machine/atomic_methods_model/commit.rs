@@ -5,7 +5,7 @@ use super::records::{decision, is_success, with_outcome};
 use super::transaction::{Branch, BranchKey, LockedAccount, Loss, Phase, Run, TransactionId};
 use super::transfers::partition_of;
 use super::world::World;
-use crate::commit::CommitReply;
+use crate::records::CommitReply;
 
 impl World {
     /// The branches that can be prepared, and the commits that can be proposed or decided.

@@ -8,9 +8,8 @@ use oprc_types::wire::Tag;
 use super::records::{BALANCE, CLASS, NO_CLASS, read_change, read_lock};
 use super::transaction::TransactionId;
 use super::transfers::{ACCOUNTS, accounts_of};
-use crate::commit::{Change, Commit, CommitReply};
+use crate::records::{Change, Commit, CommitBatch, CommitReply};
 use crate::state_machine::test_model::Model;
-use crate::storage::records::CommitBatch;
 use crate::testing::commit;
 
 #[derive(Clone)]

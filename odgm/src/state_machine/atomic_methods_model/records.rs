@@ -6,8 +6,7 @@ use oprc_types::wire::{Invoked, Tag};
 use prost::Message as _;
 
 use super::transaction::{LockedAccount, TransactionId};
-use crate::commit::{Change, Commit, CommitOutcome, StoredResult};
-use crate::locks::{BeginLock, LockChange};
+use crate::records::{BeginLock, Change, Commit, CommitOutcome, LockChange, StoredResult};
 use crate::testing::commit;
 
 /// The class of the accounts.

@@ -5,7 +5,7 @@ use super::records::{delete_decision, end_lock};
 use super::transaction::{Branch, BranchKey, Host, Loss, TransactionId};
 use super::transfers::partition_of;
 use super::world::World;
-use crate::commit::{Commit, CommitReply};
+use crate::records::{Commit, CommitReply};
 
 impl World {
     /// The branches that can follow a decision, the records that can be deleted, and the accounts that can be unlocked.

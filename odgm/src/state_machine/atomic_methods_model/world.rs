@@ -8,7 +8,7 @@ use super::events::{Event, Faults, Rule};
 use super::partition::Partition;
 use super::transaction::{Branch, BranchKey, Host, Loss, Run, TransactionId};
 use super::transfers::{ACCOUNTS, PARTITIONS, Transfer};
-use crate::commit::{Commit, CommitReply};
+use crate::records::{Commit, CommitReply};
 use crate::state_machine::model_checker::EventModel;
 
 /// The state of everything.

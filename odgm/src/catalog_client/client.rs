@@ -1,0 +1,407 @@
+//! The catalog for the rest of the host: reads come from the local copy, changes go through the log.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use oprc_types::access::ChangeKey;
+use oprc_types::catalog::{CatalogView, Class, ConfigEntry, Founding, Node, NodeState};
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::{ClassName, Digest, NodeId};
+use oprc_types::wire::{
+    AuditPage, AuditedOperation, ChangeConfig, ChangeSuspension, Deployed, DeploymentStart, Empty,
+    Promotion, ReadAuditLog, SplitLog,
+};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use crate::catalog::audit_log::AuditLog;
+use crate::catalog::new_revision::NewRevision;
+use crate::catalog::{
+    CatalogChange, CatalogCommand, CatalogReply, CatalogState, NodeStateChange, PromoteRecord,
+    RemoveRecord, RollbackRecord, SharedCatalog, SplitLogCommand, stale_deployments,
+    version_summary,
+};
+use crate::partition::problems::proposal_failed;
+use crate::peers::PeerClient;
+use crate::raft::Group;
+use crate::storage::failure_latch::Poison;
+
+/// The cluster's hosts, grids, classes and API keys.
+///
+/// Changes return when they are durable and visible in the local copy. Those of administrators and deployers are
+/// recorded in the audit log, as the given operation, by the same log entry. Without an effect they are not recorded.
+pub struct Catalog {
+    pub(crate) group: Arc<Group>,
+    pub(crate) shared: Arc<SharedCatalog>,
+    pub(super) peers: PeerClient,
+    pub(super) poison: Poison,
+    pub(super) stop: CancellationToken,
+    /// The components that future voters have confirmed so far.
+    pub(super) replicated: Mutex<HashMap<NodeId, Vec<Bytes>>>,
+}
+
+impl Catalog {
+    pub(crate) fn new(
+        group: Arc<Group>,
+        shared: Arc<SharedCatalog>,
+        poison: Poison,
+        peers: PeerClient,
+        stop: CancellationToken,
+    ) -> Self {
+        Self {
+            group,
+            shared,
+            peers,
+            poison,
+            stop,
+            replicated: Mutex::default(),
+        }
+    }
+
+    /// The current content.
+    pub fn view(&self) -> Arc<CatalogView> {
+        self.shared.view()
+    }
+
+    /// Follows the content.
+    pub fn watch(&self) -> watch::Receiver<Arc<CatalogView>> {
+        self.shared.watch()
+    }
+
+    /// The versions of a class, oldest first, without settings and methods. A copy of these could take 100 MB.
+    ///
+    /// # Errors
+    /// `not-found` if the class is not deployed.
+    pub fn versions(&self, class: &ClassName) -> Result<Vec<Class>, Problem> {
+        self.shared.with(|state| {
+            let versions = state.deployed(class.as_str())?.0.versions.iter();
+            Ok(versions.map(|class| version_summary(class)).collect())
+        })
+    }
+
+    /// The versions of a class, oldest first, also if the class was removed. Empty if it was purged or never deployed.
+    /// It copies only pointers.
+    pub fn stored_versions(&self, class: &ClassName) -> Vec<Arc<Class>> {
+        self.shared
+            .with(|state| state.stored_versions(class.as_str()))
+    }
+
+    /// The values and secrets of a class that were set without a deployment, ordered by name.
+    pub fn class_config(&self, class: &ClassName) -> Vec<ConfigEntry> {
+        self.shared.with(|state| state.class_config(class.as_str()))
+    }
+
+    /// Like [`Self::class_config`], for the code that will read them. `None` if this code was replaced or removed: it must not
+    /// get later secrets. The check and the read see the same content.
+    pub fn config_for(&self, code: &Class) -> Option<Vec<ConfigEntry>> {
+        self.shared.with(|state| state.config_for(code))
+    }
+
+    /// Whether the class with this number was purged. `false` if the local copy does not know the number yet.
+    pub fn is_purged(&self, class: u64) -> bool {
+        self.shared.with(|state| state.is_purged(class))
+    }
+
+    /// Whether a partition was deleted with its class. Its group's number is not used again.
+    pub fn is_group_deleted(&self, group: u64) -> bool {
+        self.shared.with(|state| state.is_group_deleted(group))
+    }
+
+    /// Whether a version or canary of any class uses this component.
+    pub fn refers_to(&self, digest: &Digest) -> bool {
+        self.shared.with(|state| state.refers_to(digest.as_bytes()))
+    }
+
+    /// The digests of the components that all versions and canaries use.
+    pub fn components(&self) -> BTreeSet<Bytes> {
+        self.shared.with(CatalogState::components)
+    }
+
+    /// Milliseconds since the local copy was certainly up to date. `None` if it has not been since the start.
+    pub fn stale_ms(&self) -> Option<u64> {
+        self.group.staleness_ms()
+    }
+
+    /// The start of a deployment of `class` that begins at `at_ms`, for [`NewRevision::start`].
+    pub fn deployment_start(&self, class: &ClassName, at_ms: u64) -> DeploymentStart {
+        self.shared
+            .with(|state| stale_deployments::start(state, class.as_str(), at_ms))
+    }
+
+    /// Deploys a class or a canary. If component, settings and methods are the same as before, nothing changes.
+    ///
+    /// # Errors
+    /// - `conflict` if the class would change its grid, would break its callers, or has a canary, or if there is no
+    ///   space for it in the catalog, or if the class has a later change;
+    /// - `unauthenticated` if the API key of the operation is no longer valid;
+    /// - `invalid` for a grid or percentage that is not possible;
+    /// - `not-found` for a canary without a class;
+    /// - `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have taken effect.
+    pub async fn deploy(
+        &self,
+        revision: NewRevision,
+        operation: &AuditedOperation,
+    ) -> Result<Deployed, Problem> {
+        let class = revision.class.clone();
+        let reply = self.request(revision.into_command(), operation).await;
+        deployed(reply.map_err(|problem| problem.on("deploy", &class))?)
+    }
+
+    /// What [`Self::deploy`] would return if the local copy of the catalog is up to date. Changes nothing.
+    ///
+    /// # Errors
+    /// Those of [`Self::deploy`] that depend on the revision.
+    pub fn preview(&self, revision: NewRevision) -> Result<Deployed, Problem> {
+        let class = revision.class.clone();
+        let change = CatalogChange::from(revision.into_command());
+        let reply = self.shared.decide(&change, self.view().revision + 1)?.reply;
+        deployed(reply.map_err(|problem| problem.on("deploy", &class))?)
+    }
+
+    /// Makes a class's canary its current version.
+    ///
+    /// # Errors
+    /// `not-found`; `conflict` if the class has no canary; `denied` if the canary can reach more than the caller;
+    /// `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have taken effect.
+    pub async fn promote(
+        &self,
+        Promotion { class, scopes }: Promotion,
+        at_ms: u64,
+        operation: &AuditedOperation,
+    ) -> Result<Deployed, Problem> {
+        let command = CatalogCommand::Promote(PromoteRecord {
+            class: class.clone(),
+            at_ms,
+            scopes,
+        });
+        let reply = self.request(command, operation).await;
+        deployed(reply.map_err(|problem| problem.on("promote", class))?)
+    }
+
+    /// The version that a rollback would restore, by the local copy: `to`, or by default the one before the
+    /// current one. For a class with a canary, the default is the current one.
+    ///
+    /// # Errors
+    /// `not-found` if there is no such class or version; `conflict` if there is no previous version.
+    pub fn rollback_target(&self, class: &ClassName, to: Option<u64>) -> Result<Class, Problem> {
+        let to = to.unwrap_or(0);
+        self.shared
+            .with(|state| crate::catalog::target(state, class.as_str(), to).cloned())
+    }
+
+    /// Deploys an earlier version of a class again, as a new version. The leader of the catalog chooses the
+    /// default, like [`Self::rollback_target`].
+    ///
+    /// # Errors
+    /// Those of [`Self::rollback_target`]; `conflict` if there is no space for the version in the catalog; `not-leader`,
+    /// `no-quorum` or `unavailable`, each with whether the change may have taken effect.
+    pub async fn rollback(
+        &self,
+        class: &ClassName,
+        to: Option<u64>,
+        at_ms: u64,
+        operation: &AuditedOperation,
+    ) -> Result<Deployed, Problem> {
+        let command = CatalogCommand::Rollback(RollbackRecord {
+            class: class.as_str().to_owned(),
+            to: to.unwrap_or(0),
+            at_ms,
+        });
+        let reply = self.request(command, operation).await;
+        deployed(reply.map_err(|problem| problem.on("roll back", class))?)
+    }
+
+    /// Removes a class. Its objects remain, and a new deployment restores the class.
+    /// Returns the new revision of the catalog.
+    ///
+    /// # Errors
+    /// `not-found`; `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have taken
+    /// effect.
+    pub async fn remove(
+        &self,
+        class: &ClassName,
+        operation: &AuditedOperation,
+    ) -> Result<u64, Problem> {
+        let command = CatalogCommand::Remove(RemoveRecord {
+            class: class.as_str().to_owned(),
+            ..RemoveRecord::default()
+        });
+        let reply = self.request(command, operation).await;
+        let reply = reply.map_err(|problem| problem.on("remove", class))?;
+        Ok(reply.revision)
+    }
+
+    /// Deletes a class and its objects. Returns the new revision of the catalog.
+    ///
+    /// # Errors
+    /// `denied` with `keeps_suspended`, if the class is read-only or has a quarantined method; `conflict` if it has its own grid
+    /// and was deployed since the revision `drained_at`; otherwise as [`Self::remove`].
+    pub async fn purge(
+        &self,
+        class: &ClassName,
+        keeps_suspended: bool,
+        drained_at: Option<u64>,
+        operation: &AuditedOperation,
+    ) -> Result<u64, Problem> {
+        let command = CatalogCommand::Remove(RemoveRecord {
+            class: class.as_str().to_owned(),
+            purge: true,
+            keeps_suspended,
+            drained_at,
+        });
+        let reply = self.request(command, operation).await;
+        let reply = reply.map_err(|problem| problem.on("purge", class))?;
+        Ok(reply.revision)
+    }
+
+    /// Changes the state of a host, for an operator. Returns the new revision of the catalog.
+    ///
+    /// # Errors
+    /// `not-found`; `conflict` if the change would lose data, with what to do; `not-leader`, `no-quorum` or
+    /// `unavailable`.
+    pub async fn set_node_state(
+        &self,
+        node: NodeId,
+        state: NodeState,
+        operation: &AuditedOperation,
+    ) -> Result<u64, Problem> {
+        let change = NodeStateChange {
+            node: node.0,
+            state: state as i32,
+            from: None,
+        };
+        let name = match state {
+            NodeState::Draining => "drain",
+            NodeState::Removed => "remove",
+            NodeState::Live | NodeState::Down => "change",
+        };
+        let reply = async {
+            if state == NodeState::Removed {
+                self.wait_until_replaced(node).await?;
+            }
+            self.request(CatalogCommand::SetNodeState(change), operation)
+                .await
+        };
+        let reply = reply.await.map_err(|problem| problem.on(name, node))?;
+        Ok(reply.revision)
+    }
+
+    /// Creates, rotates, confirms or revokes an API key. Returns the new revision of the catalog.
+    ///
+    /// # Errors
+    /// `invalid` for an invalid key; `conflict` if the name is in use or there are too many keys;
+    /// `not-found`; `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have taken
+    /// effect.
+    pub async fn change_key(
+        &self,
+        change: ChangeKey,
+        operation: &AuditedOperation,
+    ) -> Result<u64, Problem> {
+        let command = CatalogCommand::ChangeKey(change);
+        Ok(self.request(command, operation).await?.revision)
+    }
+
+    /// Changes the configuration of a class, whose secrets must be encrypted. Returns the new revision of the catalog.
+    ///
+    /// # Errors
+    /// `not-found` for the class or a name to remove; `conflict` for a name of the other kind; `payload-too-large`; `denied`;
+    /// `not-leader`, `no-quorum` or `unavailable`, each with whether the change may have taken effect.
+    pub async fn change_config(
+        &self,
+        change: ChangeConfig,
+        operation: &AuditedOperation,
+    ) -> Result<u64, Problem> {
+        let command = CatalogCommand::ChangeConfig(change);
+        Ok(self.request(command, operation).await?.revision)
+    }
+
+    /// Makes a class read-only or quarantines one of its methods, or ends that. Returns the new revision of the catalog.
+    ///
+    /// # Errors
+    /// `not-found` for the class or method; `conflict` for too many methods; `not-leader`, `no-quorum` or `unavailable`.
+    pub async fn change_suspension(
+        &self,
+        change: ChangeSuspension,
+        operation: &AuditedOperation,
+    ) -> Result<u64, Problem> {
+        let command = CatalogCommand::ChangeSuspension(change);
+        Ok(self.request(command, operation).await?.revision)
+    }
+
+    /// Lets half of the partitions that share a log move to a new one on the same hosts. Returns the new revision of the
+    /// catalog; the partitions move after it.
+    ///
+    /// # Errors
+    /// `not-found`; `conflict` if the log cannot be split now, with the reason; `not-leader`, `no-quorum` or
+    /// `unavailable`.
+    pub async fn split_log(
+        &self,
+        split: SplitLog,
+        operation: &AuditedOperation,
+    ) -> Result<u64, Problem> {
+        let SplitLog { log, partitions } = split;
+        let command = CatalogCommand::SplitLog(SplitLogCommand {
+            log,
+            partitions,
+            ..SplitLogCommand::default()
+        });
+        Ok(self.request(command, operation).await?.revision)
+    }
+
+    /// Records an operation in the audit log that does not change the catalog. It must begin only afterwards: then
+    /// none takes place without a record.
+    ///
+    /// # Errors
+    /// `not-leader`, `no-quorum` or `unavailable`.
+    pub async fn record_operation(&self, operation: &AuditedOperation) -> Result<(), Problem> {
+        self.request(CatalogCommand::RecordOperation(Empty {}), operation)
+            .await
+            .map(drop)
+    }
+
+    /// Reads one page of the audit log, with all records that were acknowledged before the call.
+    ///
+    /// # Errors
+    /// `not-leader`, because the leader alone has all of them; `no-quorum`; `unavailable` if storage has failed.
+    pub async fn read_audit_log(&self, read: &ReadAuditLog) -> Result<AuditPage, Problem> {
+        let confirmed = self.group.confirm_leadership().await;
+        confirmed.map_err(|error| proposal_failed(error, self.group.poison()))?;
+        self.group.check_quarantine()?;
+        Ok(AuditLog(self.group.state()).read(read)?)
+    }
+
+    /// Runs a command that an administrator or deployer has requested.
+    async fn request(
+        &self,
+        command: CatalogCommand,
+        operation: &AuditedOperation,
+    ) -> Result<CatalogReply, Problem> {
+        let change = CatalogChange::requested(command, operation);
+        self.submit(change).await
+    }
+
+    /// Adds this host, or updates its zone and start. Returns the new revision of the catalog.
+    pub(crate) async fn set_node(&self, node: Node) -> Result<u64, Problem> {
+        let command = CatalogCommand::SetNode(node);
+        Ok(self.submit(command.into()).await?.revision)
+    }
+
+    /// Founds the cluster.
+    pub(crate) async fn found(&self, founding: Founding) -> Result<u64, Problem> {
+        let command = CatalogCommand::Found(founding);
+        Ok(self.submit(command.into()).await?.revision)
+    }
+
+    /// Runs a command of the controller.
+    pub(crate) async fn run(&self, command: CatalogCommand) -> Result<(), Problem> {
+        self.submit(command.into()).await.map(drop)
+    }
+}
+
+/// The result of a command that deploys a class.
+fn deployed(reply: CatalogReply) -> Result<Deployed, Problem> {
+    let missing = || Problem::new(Code::Internal, "the catalog has replied to another command");
+    Ok(*reply.deployed.ok_or_else(missing)?)
+}

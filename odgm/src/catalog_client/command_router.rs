@@ -1,0 +1,304 @@
+//! Sends commands to the leader of the catalog, and repeats them where that is safe.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::NodeId;
+use oprc_types::wire::{PeerOperation, PeerResult, Propose, Proposed};
+use prost::Message as _;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+use super::client::Catalog;
+use super::leader_search::LeaderSearch;
+use crate::catalog::{CatalogChange, CatalogCommand, CatalogReply};
+use crate::partition::problems::{no_quorum, proposal_failed, stopped_while_pending};
+use crate::peers::unexpected_reply;
+use crate::raft::{Command, Reply};
+
+/// Time for a command, including retries.
+const COMMAND_MS: u64 = 10_000;
+/// How long a command searches for a leader. An election is faster.
+const SEARCH_MS: u64 = 5_000;
+/// How often a command that waits for its commit checks whether the leader still has contact to a majority.
+const QUORUM_CHECK_MS: u64 = 250;
+/// Pause before the next attempt if no leader is known.
+const RETRY_MS: u64 = 50;
+
+impl Catalog {
+    /// Runs a command on the leader. Returns when the change is visible in the local copy.
+    pub(super) async fn submit(&self, change: CatalogChange) -> Result<CatalogReply, Problem> {
+        let start = Instant::now();
+        let deadline = start + Duration::from_millis(COMMAND_MS);
+        let is_repeatable = change.command.as_ref().is_some_and(is_repeatable);
+
+        // `None` is this host's own replica.
+        let mut target: Option<NodeId> = None;
+        let mut search = LeaderSearch::new(self.peers.me());
+        let mut last_unknown = None;
+        for attempt in 0.. {
+            let result = match target {
+                None => self.propose(change.clone(), deadline).await,
+                Some(host) => self.forward(host, &change, deadline).await,
+            };
+            let problem = match result {
+                Ok(reply) => return Ok(reply),
+                Err(problem) => problem,
+            };
+            let reported = reported_problem(&problem, &mut last_unknown);
+            if self.check_running().is_err()
+                || !may_repeat(&problem, is_repeatable, target.is_some())
+            {
+                return Err(reported);
+            }
+            if is_without_leader(&problem) && start.elapsed() >= Duration::from_millis(SEARCH_MS) {
+                return Err(no_leader(reported.execution));
+            }
+            target = search.next(target, problem.leader, &self.peers.others());
+            // During an election, hosts may name each other as the leader for a while.
+            if target.is_none() || problem.leader == 0 || attempt > 2 {
+                let next = Instant::now() + Duration::from_millis(RETRY_MS);
+                if next >= deadline {
+                    return Err(reported);
+                }
+                tokio::time::sleep_until(next).await;
+            }
+        }
+        Err(stopped_while_pending(&self.poison))
+    }
+
+    async fn forward(
+        &self,
+        host: NodeId,
+        change: &CatalogChange,
+        deadline: Instant,
+    ) -> Result<CatalogReply, Problem> {
+        let propose = Propose {
+            change: change.encode_to_vec().into(),
+        };
+        let result = self
+            .peers
+            .request(host, PeerOperation::Propose(propose), deadline)
+            .await?;
+        let PeerResult::Proposed(proposed) = result else {
+            return Err(unexpected_reply(host));
+        };
+        // The caller may read the local copy next. If that copy is late, the command has succeeded nevertheless.
+        self.wait_for_revision(proposed.revision, deadline).await;
+        Ok(proposed)
+    }
+
+    /// Runs a command that another host has forwarded. Fails if this host does not lead the catalog.
+    pub(crate) async fn run_for_peer(
+        &self,
+        propose: &Propose,
+        deadline: Instant,
+    ) -> Result<Proposed, Problem> {
+        // from a slice, so that the catalog does not keep the request
+        let change = CatalogChange::decode(&propose.change[..]).ok();
+        let unknown = || Problem::not_run(Code::Invalid, "this is no known catalog command");
+        let change = change.filter(CatalogChange::is_known).ok_or_else(unknown)?;
+        self.propose(change, deadline).await
+    }
+
+    /// Proposes a command to this host's own replica, and waits until it is applied.
+    async fn propose(
+        &self,
+        mut change: CatalogChange,
+        deadline: Instant,
+    ) -> Result<CatalogReply, Problem> {
+        self.poison
+            .check()
+            .map_err(|error| Problem::from(error).with_execution(Execution::NotRun))?;
+        if self.group.has_lost_quorum() {
+            return Err(no_quorum());
+        }
+        if let Some(entry) = &mut change.audit {
+            entry.at_ms = self.group.now_ms();
+        }
+        let change = Arc::new(change);
+        let (sender, applied) = oneshot::channel();
+        let proposed = self
+            .group
+            .propose(Command::Catalog(change), move |result| {
+                drop(sender.send(result));
+            })
+            .await;
+        proposed.map_err(|error| proposal_failed(error, &self.poison))?;
+        let result = tokio::select! {
+            biased;
+            result = applied => result,
+            () = self.wait_for_lost_quorum(deadline) => {
+                let late = Problem::new(Code::NoQuorum, "no majority has confirmed the command in time");
+                return Err(late.with_execution(Execution::Unknown));
+            }
+        };
+        match result {
+            Ok(Ok(Reply::Catalog(reply))) => reply,
+            Ok(Ok(Reply::None | Reply::Commits(_) | Reply::Messages(_))) => Err(Problem::new(
+                Code::Internal,
+                "the catalog has replied like a partition",
+            )),
+            Ok(Err(error)) => Err(proposal_failed(error, &self.poison)),
+            Err(_) => Err(stopped_while_pending(&self.poison)),
+        }
+    }
+
+    /// Waits until `deadline`, but no longer than [`SEARCH_MS`] if this leader has no contact to a majority then: so the
+    /// caller learns the reason before its own deadline.
+    async fn wait_for_lost_quorum(&self, deadline: Instant) {
+        let mut check = Instant::now() + Duration::from_millis(SEARCH_MS);
+        while check < deadline {
+            tokio::time::sleep_until(check).await;
+            if self.group.has_lost_quorum() {
+                return;
+            }
+            check += Duration::from_millis(QUORUM_CHECK_MS);
+        }
+        tokio::time::sleep_until(deadline).await;
+    }
+
+    /// Waits until the local copy has a revision. Returns `false` if it does not have it at the deadline.
+    pub(crate) async fn wait_for_revision(&self, revision: u64, deadline: Instant) -> bool {
+        let mut views = self.shared.watch();
+        let reached = views.wait_for(|view| view.revision >= revision);
+        matches!(timeout_at(deadline, reached).await, Ok(Ok(_)))
+    }
+
+    /// Fails if this host is stopping or its storage has failed.
+    pub(crate) fn check_running(&self) -> Result<(), Problem> {
+        self.poison.check()?;
+        if self.stop.is_cancelled() {
+            return Err(stopped_while_pending(&self.poison).with_execution(Execution::NotRun));
+        }
+        Ok(())
+    }
+}
+
+/// Whether a command may be applied twice.
+///
+/// Commands of hosts and partitions describe the desired state, and name the state that they are based on. A
+/// repeated deployment or rollback could undo one that came in between, and a repeated removal could remove
+/// the class's successor.
+fn is_repeatable(command: &CatalogCommand) -> bool {
+    match command {
+        CatalogCommand::Found(_)
+        | CatalogCommand::SetNode(_)
+        | CatalogCommand::SetNodeState(_)
+        | CatalogCommand::AssignPartition(_)
+        | CatalogCommand::ReportMembers(_)
+        | CatalogCommand::SplitLog(_)
+        | CatalogCommand::KeepHost(_)
+        | CatalogCommand::ChangeSuspension(_)
+        // Rather two records than none.
+        | CatalogCommand::RecordOperation(_) => true,
+        // The second attempt to revoke a key would fail with `not-found`.
+        CatalogCommand::Deploy(_)
+        | CatalogCommand::Rollback(_)
+        | CatalogCommand::Canary(_)
+        | CatalogCommand::Promote(_)
+        | CatalogCommand::Remove(_)
+        | CatalogCommand::ChangeKey(_)
+        | CatalogCommand::ChangeConfig(_) => false,
+    }
+}
+
+/// The error of a command if this attempt is its last. An attempt that has not run says nothing about earlier ones, so the last
+/// problem with an unknown outcome replaces it. `last_unknown` keeps that problem between attempts.
+fn reported_problem(problem: &Problem, last_unknown: &mut Option<Problem>) -> Problem {
+    match (problem.execution(), &*last_unknown) {
+        (Execution::Unknown, _) => last_unknown.insert(problem.clone()).clone(),
+        (Execution::NotRun, Some(earlier)) => earlier.clone(),
+        _ => problem.clone(),
+    }
+}
+
+/// Whether a host has failed to run a command because the catalog may have no leader.
+fn is_without_leader(problem: &Problem) -> bool {
+    matches!(
+        problem.kind(),
+        Code::NotLeader | Code::NoQuorum | Code::Unavailable
+    )
+}
+
+/// The error of a command that has found no leader for [`SEARCH_MS`].
+fn no_leader(execution: i32) -> Problem {
+    let detail = "the catalog has no leader; most of the hosts that vote on it may be unreachable";
+    Problem::new(Code::NoQuorum, detail)
+        .with_execution(Execution::try_from(execution).unwrap_or(Execution::Unknown))
+        .hint(
+            "start these hosts again; if their disks are lost for good, see `oprc cluster recover`",
+        )
+        .retry_after_ms(SEARCH_MS) // The caller need not search as long again.
+}
+
+/// Whether to try again after this problem.
+fn may_repeat(problem: &Problem, is_repeatable: bool, was_forwarded: bool) -> bool {
+    let execution = Execution::try_from(problem.execution).unwrap_or(Execution::Unknown);
+    match problem.kind() {
+        Code::NotLeader => true,
+        // The host belongs to another cluster. The next one may belong to this one. A denial by the catalog itself has no execution.
+        Code::Denied => was_forwarded && execution == Execution::NotRun,
+        Code::NoQuorum | Code::Unavailable | Code::Overloaded | Code::Deadline | Code::Internal => {
+            execution == Execution::NotRun || (execution == Execution::Unknown && is_repeatable)
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use oprc_types::catalog::Node;
+
+    use super::*;
+    use crate::catalog::DeployRecord;
+
+    #[test]
+    fn outcome_stays_unknown_after_attempts_that_have_not_run() {
+        let refused = Problem::not_run(Code::NotLeader, "");
+        let lost = Problem::new(Code::NoQuorum, "").with_execution(Execution::Unknown);
+        let rejected = Problem::new(Code::Conflict, "");
+        let mut last_unknown = None;
+        let reported = [&refused, &lost, &refused, &rejected]
+            .map(|problem| reported_problem(problem, &mut last_unknown));
+        assert_eq!(reported, [refused, lost.clone(), lost, rejected]);
+    }
+
+    #[test]
+    fn commands_with_an_unknown_result_are_repeated_only_if_that_is_safe() {
+        let failed = |code, execution| Problem::new(code, "").with_execution(execution);
+        let lost = failed(Code::NoQuorum, Execution::Unknown);
+        assert!(may_repeat(&lost, true, true) && !may_repeat(&lost, false, true));
+        assert!(may_repeat(
+            &failed(Code::Unavailable, Execution::NotRun),
+            false,
+            true
+        ));
+        assert!(may_repeat(
+            &failed(Code::NotLeader, Execution::NotRun),
+            false,
+            false
+        ));
+        let foreign = failed(Code::Denied, Execution::NotRun);
+        assert!(may_repeat(&foreign, false, true));
+        // The catalog itself has rejected these.
+        for code in [
+            Code::Denied,
+            Code::Conflict,
+            Code::NotFound,
+            Code::Invalid,
+            Code::Unavailable,
+        ] {
+            assert!(
+                !may_repeat(&failed(code, Execution::Unspecified), true, true),
+                "{code:?}"
+            );
+        }
+        let node = CatalogCommand::SetNode(Node::default());
+        assert!(
+            is_repeatable(&node)
+                && !is_repeatable(&CatalogCommand::Deploy(DeployRecord::default()))
+        );
+    }
+}

@@ -1,0 +1,234 @@
+//! Continues a cluster with one host after a majority of the hosts was lost for good.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use oprc_types::catalog::{CatalogView, Node, NodeState, PartitionInfo};
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::NodeId;
+
+use crate::catalog::records::{CatalogCommand, KeepHost};
+use crate::catalog::{CATALOG_GROUP, SharedCatalog};
+use crate::config::OdgmConfig;
+use crate::error::OdgmError;
+use crate::node::Odgm;
+use crate::raft::{
+    GroupContext, become_sole_voter, finish_destroying_replicas, groups_with_entries, last_entry,
+    stored_partitions, take_over_logs, unapplied_changes,
+};
+use crate::storage::{GroupState, Store, random_id};
+
+/// Numbers of classes, partitions and logs that a recovery skips. The lost hosts may have used some that this host does not know.
+const SKIPPED_NUMBERS: u64 = 1 << 20;
+
+/// A host that does not run, and that could continue its cluster alone.
+pub struct SurvivingHost {
+    context: GroupContext,
+    catalog: Arc<CatalogView>,
+    /// The partitions whose data it has.
+    stored: BTreeSet<u64>,
+}
+
+impl SurvivingHost {
+    /// Opens and locks the data directory of the host. Changes nothing of the cluster.
+    ///
+    /// # Errors
+    /// Those of [`Odgm::prepare`]; the host belongs to no cluster.
+    pub async fn open(config: OdgmConfig) -> Result<Self, OdgmError> {
+        let context = Odgm::prepare(config).await?.offline()?;
+        finish_destroying_replicas(&context).await?;
+        let catalog = read_catalog(&context.store)?;
+        let node = context.node.0;
+        if catalog.nodes.iter().all(|other| other.id != node) {
+            let problem = Problem::new(Code::Conflict, "this host belongs to no cluster");
+            return Err(OdgmError::Catalog(problem));
+        }
+        Ok(Self {
+            stored: stored_partitions(&context.store)?,
+            context,
+            catalog,
+        })
+    }
+
+    /// This host's id.
+    pub fn node_id(&self) -> NodeId {
+        self.context.node
+    }
+
+    /// The other hosts of the cluster.
+    pub fn other_hosts(&self) -> Vec<NodeId> {
+        let hosts = self
+            .catalog
+            .nodes
+            .iter()
+            .filter(|node| node.state() != NodeState::Removed);
+        hosts
+            .map(|node| NodeId(node.id))
+            .filter(|host| *host != self.context.node)
+            .collect()
+    }
+
+    /// The number of partitions with objects.
+    pub fn partitions(&self) -> usize {
+        self.founded_partitions().count()
+    }
+
+    /// How many of them have no replica on this host, so that their objects are lost.
+    pub fn lost_partitions(&self) -> usize {
+        self.founded_partitions()
+            .filter(|info| !self.stored.contains(&info.group))
+            .count()
+    }
+
+    /// The term and the index of the last entry of each log on this host, by the number of the log. Of two replicas, the one with the
+    /// greater pair is newer.
+    ///
+    /// # Errors
+    /// Storage fails.
+    pub fn log_ends(&self) -> Result<BTreeMap<u64, (u64, u64)>, OdgmError> {
+        let store = &self.context.store;
+        let mut ends = BTreeMap::new();
+        for log in groups_with_entries(store)? {
+            ends.extend(last_entry(store, log)?.map(|last| (log, (last.term, last.index))));
+        }
+        Ok(ends)
+    }
+
+    fn founded_partitions(&self) -> impl Iterator<Item = &PartitionInfo> {
+        self.catalog.partitions().filter(|info| info.founded)
+    }
+
+    /// Makes this host the only one of its cluster, which gets a new id. The others can return only without their data. If this
+    /// fails half-way, it must be repeated before the host starts.
+    ///
+    /// # Errors
+    /// Storage fails; log and state of a group do not match; this build cannot apply an entry before a split.
+    pub async fn discard_other_hosts(self) -> Result<(), OdgmError> {
+        continue_alone(&self.context, None).await
+    }
+}
+
+/// Makes this host the only one of its cluster.
+/// `restored` describes the host if the catalog does not know it, because its states come from a backup.
+pub(super) async fn continue_alone(
+    context: &GroupContext,
+    restored: Option<Node>,
+) -> Result<(), OdgmError> {
+    let cluster = random_id();
+    // First, so that hosts with the old data are refused whatever happens next.
+    context.store.dir().store_cluster(cluster)?;
+    take_over_logs(context).await?;
+    let keep = CatalogCommand::KeepHost(KeepHost {
+        node: context.node.0,
+        cluster,
+        partitions: context.store.partitions.claims(),
+        restored,
+        skipped_numbers: SKIPPED_NUMBERS,
+    });
+    become_sole_voter(context, CATALOG_GROUP, Some(keep.into())).await
+}
+
+/// The catalog with all entries of its log.
+fn read_catalog(store: &Store) -> Result<Arc<CatalogView>, OdgmError> {
+    let state = GroupState::open(&store.state, CATALOG_GROUP)?;
+    let catalog = SharedCatalog::new();
+    catalog.load(state.view().catalog_records()?)?;
+    for (position, change) in unapplied_changes(store, &state)? {
+        catalog.apply(catalog.decide(&change, position)?.writes);
+    }
+    Ok(catalog.view())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::testing::copy_dir;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn host_can_be_made_the_only_one_again_and_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = OdgmConfig::new(dir.path());
+        assert!(
+            SurvivingHost::open(config.clone()).await.is_err(),
+            "it belongs to no cluster"
+        );
+        let odgm = Odgm::open(config).await.unwrap();
+        let founding = odgm.catalog().view().founding.unwrap();
+        let crashed = copy_dir(dir.path());
+        odgm.shutdown().await;
+        drop(odgm);
+
+        for dir in [dir.path(), crashed.path()] {
+            let mut cluster = founding.cluster;
+            for recovery in 1..=2 {
+                let host = SurvivingHost::open(OdgmConfig::new(dir)).await.unwrap();
+                assert_eq!(
+                    (host.other_hosts(), host.lost_partitions()),
+                    (Vec::new(), 0)
+                );
+                let partitions = host.partitions();
+                assert!(partitions > 0);
+                let store = host.context.store.clone();
+                let logs = groups_with_entries(&store).unwrap();
+                let recoveries = || -> Vec<u64> {
+                    logs.iter()
+                        .map(|log| store.log.extent(*log).unwrap().vote.unwrap().term >> 32)
+                        .collect()
+                };
+                let before = recoveries();
+                host.discard_other_hosts().await.unwrap();
+                let expected: Vec<u64> = before
+                    .into_iter()
+                    .map(|recoveries| recoveries + 1)
+                    .collect();
+                assert_eq!(
+                    recoveries(),
+                    expected,
+                    "each log skips the numbers of lost entries"
+                );
+                drop(store);
+                let odgm = Odgm::open(OdgmConfig::new(dir)).await.unwrap();
+                let view = odgm.catalog().view();
+                assert_eq!(
+                    view.partitions().filter(|info| info.founded).count(),
+                    partitions
+                );
+                assert_eq!(
+                    view.revision >> 32,
+                    recovery,
+                    "partitions may know revisions that were lost"
+                );
+                let next = view.founding.unwrap().cluster;
+                assert_ne!(next, cluster);
+                cluster = next;
+                odgm.shutdown().await;
+            }
+        }
+    }
+
+    /// A gateway that got the old catalog would take this host for one of another cluster, until its next start.
+    #[tokio::test]
+    async fn catalog_of_the_old_cluster_is_not_served() {
+        let dir = tempfile::tempdir().unwrap();
+        let odgm = Odgm::open(OdgmConfig::new(dir.path())).await.unwrap();
+        let old = odgm.catalog().view().founding;
+        odgm.shutdown().await;
+        let copy = copy_dir(dir.path());
+        let config = OdgmConfig::new(copy.path());
+        let host = SurvivingHost::open(config.clone()).await.unwrap();
+        host.discard_other_hosts().await.unwrap();
+
+        let opened = Odgm::prepare(config).await.unwrap();
+        let odgm = opened
+            .start(Arc::new(crate::peers::NoPeers::default()))
+            .await
+            .unwrap();
+        // The runtime has one thread, so the log is not applied yet.
+        assert_eq!(odgm.catalog().view().founding, old);
+        assert!(!odgm.has_found_cluster());
+        odgm.ready().await.unwrap();
+        assert!(odgm.has_found_cluster());
+        odgm.shutdown().await;
+    }
+}

@@ -1,0 +1,192 @@
+//! Defines and builds the indexes of classes in a partition, through the log.
+//!
+//! The leader of each partition compares the indexes that the catalog demands with those that the partition has.
+//! See `index/definitions.rs` for what the entries do.
+//!
+//! The classes take turns, so one with many objects delays each step of another class by at most one entry.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use oprc_types::catalog::{Class, ClassList, Index};
+use oprc_types::error::Problem;
+use oprc_types::wire::ObjectEntry;
+
+use crate::catalog::SharedCatalog;
+use crate::error::OdgmError;
+use crate::index::IndexValues;
+use crate::objects::CommittedState as _;
+use crate::partition::handle::Partition;
+use crate::records::{BuildIndex, DefineIndexes, IndexChange, IndexOperation, StoredIndex};
+use crate::storage::GroupState;
+
+/// Objects that one entry adds to an index. Commits wait for a few milliseconds while it is applied.
+const OBJECTS_PER_ENTRY: usize = 256;
+/// Size of the values that one entry reads. A single object may have more.
+const BYTES_PER_ENTRY: usize = 1024 * 1024;
+/// Pause after a failure.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// What a class needs next.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    /// Define its indexes if the partition has other ones.
+    Compare,
+    /// Define its indexes in any case, because an earlier definition may still take effect.
+    Define,
+    /// Add objects to an index that is not built.
+    Build,
+    /// Nothing: its indexes are complete.
+    Done,
+}
+
+/// Maintains the indexes until the future is dropped. Run it only while this host leads the partition.
+pub(crate) async fn maintain_indexes(partition: &Partition, catalog: &SharedCatalog) {
+    let mut views = catalog.watch();
+    let mut known = ClassList::default();
+    let mut pending: BTreeMap<u64, (Arc<Class>, Step)> = BTreeMap::new();
+    loop {
+        let view = views.borrow_and_update().clone();
+        if let Some(grid) = view.grid_of(partition.group()) {
+            let changed = view.classes.changes_since(&known).new;
+            for class in changed.into_iter().filter(|class| class.grid == grid.name) {
+                let step = match pending.get(&class.id) {
+                    Some((_, Step::Define)) => Step::Define,
+                    _ => Step::Compare,
+                };
+                pending.insert(class.id, (class.clone(), step));
+            }
+            known.clone_from(&view.classes);
+        }
+        // A class that fails, for example at its storage quota, must not delay the others.
+        let mut has_advanced = false;
+        for (class, step) in pending.values_mut() {
+            match take_step(partition, class, step).await {
+                Ok(()) => has_advanced = true,
+                Err(problem) => {
+                    tracing::debug!(group = partition.group(), class = class.id, %problem, "indexes are built later");
+                }
+            }
+            tokio::task::yield_now().await; // A step without an entry does not wait for anything.
+        }
+        pending.retain(|_, (_, step)| *step != Step::Done);
+        if pending.is_empty() {
+            let Ok(()) = views.changed().await else {
+                return;
+            };
+        } else if !has_advanced {
+            let _ = tokio::time::timeout(RETRY, views.changed()).await; // Either way it continues.
+        }
+    }
+}
+
+/// Proposes at most one entry for the indexes of a class.
+async fn take_step(partition: &Partition, class: &Class, step: &mut Step) -> Result<(), Problem> {
+    let stored = partition.state().indexes(class.id)?;
+    let definitions = stored.items.iter().map(|index| &index.definition);
+    if *step == Step::Compare && definitions.ne(&class.settings.indexes) {
+        *step = Step::Define;
+    }
+    let operation = if *step == Step::Define {
+        IndexOperation::Define(DefineIndexes {
+            revision: class.revision,
+            indexes: class.settings.indexes.clone(),
+        })
+    } else if let Some(index) = stored.items.iter().find(|index| !index.is_built) {
+        partition.check_class_space(class.id)?;
+        IndexOperation::Build(next_objects(partition, class.id, index.clone()).await?)
+    } else {
+        *step = Step::Done;
+        return Ok(());
+    };
+    let change = IndexChange {
+        class: class.id,
+        operation: Some(operation),
+    };
+    partition.change_indexes(change).await?;
+    *step = Step::Build;
+    Ok(())
+}
+
+/// Lists the objects that the next entry adds to an index.
+async fn next_objects(
+    partition: &Partition,
+    class: u64,
+    index: StoredIndex,
+) -> Result<BuildIndex, OdgmError> {
+    let reader = partition.reader();
+    let search = move |state: &GroupState| -> Result<BuildIndex, OdgmError> {
+        let (found, more) = reader.objects(class, "", &index.built_through, OBJECTS_PER_ENTRY)?;
+        let found_all = found.len();
+        let objects = first_objects(found, |object| {
+            value_bytes(state, class, object, &index.definition)
+        })?;
+        let is_last = !more && objects.len() == found_all;
+        Ok(BuildIndex {
+            index: index.number,
+            objects,
+            is_last,
+        })
+    };
+    partition.state().run_search(search).await
+}
+
+/// The ids of the first objects whose values have up to [`BYTES_PER_ENTRY`] together, but of at least one.
+fn first_objects(
+    found: Vec<ObjectEntry>,
+    value_bytes: impl Fn(&str) -> Result<usize, OdgmError>,
+) -> Result<Vec<String>, OdgmError> {
+    let mut first = Vec::with_capacity(found.len());
+    let mut bytes = 0;
+    for ObjectEntry { id, .. } in found {
+        bytes += value_bytes(&id)?;
+        if bytes > BYTES_PER_ENTRY && !first.is_empty() {
+            break;
+        }
+        first.push(id);
+    }
+    Ok(first)
+}
+
+/// Size of the values that an index reads of an object.
+fn value_bytes(
+    state: &GroupState,
+    class: u64,
+    object: &str,
+    index: &Index,
+) -> Result<usize, OdgmError> {
+    let Some(head) = state.head(class, object)? else {
+        return Ok(0);
+    };
+    IndexValues::new([index]).stored_bytes(state, class, object, head)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entry_reads_a_limited_size_of_values() {
+        let found = |count: usize| {
+            let object = |n: usize| ObjectEntry {
+                id: n.to_string(),
+                ..ObjectEntry::default()
+            };
+            (0..count).map(object).collect::<Vec<_>>()
+        };
+        let taken = |bytes: usize| first_objects(found(8), |_| Ok(bytes)).unwrap().len();
+        assert_eq!(taken(BYTES_PER_ENTRY / 8), 8);
+        assert_eq!(taken(BYTES_PER_ENTRY / 8 + 1), 7);
+        assert_eq!(
+            taken(BYTES_PER_ENTRY + 1),
+            1,
+            "a single object may have more"
+        );
+        assert_eq!(
+            first_objects(found(0), |_| Ok(1)).unwrap(),
+            Vec::<String>::new()
+        );
+    }
+}

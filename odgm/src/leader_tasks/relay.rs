@@ -1,0 +1,276 @@
+//! Empties the outboxes of a partition. For each receiving partition, one relay has one batch in flight.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use oprc_telemetry::failpoint::failpoint;
+use oprc_types::catalog::PartitionInfo;
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::NodeId;
+use oprc_types::wire::{Deliver, Delivered, PeerOperation, PeerResult};
+use tokio::time::{Instant, sleep};
+
+use crate::catalog::SharedCatalog;
+use crate::partition::accept_delivery;
+use crate::partition::handle::Partition;
+use crate::partition::local_partitions::LocalPartitions;
+use crate::peers::{PeerClient, unexpected_reply};
+use crate::records::{MessageOperation, TrimOutbox};
+
+/// Messages in one batch.
+const BATCH_ITEMS: usize = 512;
+/// Size of a batch. A single message may be larger.
+const BATCH_BYTES: usize = 512 * 1024;
+/// Time for the delivery of a batch.
+const DELIVER_MS: u64 = 5_000;
+/// Messages that one entry deletes from the outbox.
+const TRIM_MAX: usize = 1_024;
+
+/// Pause after the first failed delivery. It doubles with each further failure.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// What the relays of a host have in common.
+pub(crate) struct RelayContext {
+    pub(crate) peers: PeerClient,
+    pub(crate) partitions: Arc<LocalPartitions>,
+    pub(crate) catalog: Arc<SharedCatalog>,
+}
+
+/// Delivers the messages of a partition until the future is dropped. Run it only while this host leads the
+/// partition.
+pub(crate) async fn relay_messages(context: &RelayContext, partition: &Partition) {
+    let mut relays = FuturesUnordered::new();
+    let mut active = BTreeSet::new();
+    // The hosts that have answered the last delivery to each group. The next relay begins there, and needs no probe.
+    let mut leaders = BTreeMap::new();
+    loop {
+        let groups = match partition.messages().outbox_receivers() {
+            Ok(groups) => groups,
+            Err(error) => {
+                tracing::warn!(group = partition.group(), %error, "cannot read the outbox");
+                sleep(PAUSE_MAX).await;
+                Vec::new()
+            }
+        };
+        for to_group in groups.into_iter().filter(|group| active.insert(*group)) {
+            // A request to a dead host could take all of `DELIVER_MS`.
+            let is_alive = |host: &NodeId| context.peers.others().contains(host);
+            let leader = leaders.remove(&to_group).filter(is_alive);
+            let relay = OutboxRelay {
+                context,
+                partition,
+                to_group,
+                leader,
+                has_reply: leader.is_some(),
+                guesses: 0,
+            };
+            relays.push(relay.run());
+        }
+        tokio::select! {
+            Some((to_group, leader)) = relays.next(), if !relays.is_empty() => {
+                active.remove(&to_group);
+                leaders.extend(leader.map(|leader| (to_group, leader)));
+            }
+            () = partition.state().message_notify().outbox.notified() => {}
+        }
+    }
+}
+
+/// Delivers the messages for one group.
+struct OutboxRelay<'p> {
+    context: &'p RelayContext,
+    partition: &'p Partition,
+    to_group: u64,
+    /// The leader of the group, if it is known.
+    leader: Option<NodeId>,
+    /// Whether the last request to `leader` has succeeded.
+    has_reply: bool,
+    /// How often a holder was asked because no leader was known.
+    guesses: usize,
+}
+
+impl OutboxRelay<'_> {
+    /// Returns the group when its outbox is empty, with its leader if that has answered the last request.
+    async fn run(mut self) -> (u64, Option<NodeId>) {
+        let mut pause = PAUSE_MIN;
+        loop {
+            match self.deliver_all(&mut pause).await {
+                Ok(()) => return (self.to_group, self.leader.filter(|_| self.has_reply)),
+                Err(problem) => {
+                    let from = self.partition.group();
+                    tracing::debug!(from, to = self.to_group, %problem, "messages are delayed");
+                    sleep(pause).await;
+                    pause = (pause * 2).min(PAUSE_MAX);
+                }
+            }
+        }
+    }
+
+    /// Delivers all messages, batch by batch. While a batch is delivered, the previous one is deleted.
+    async fn deliver_all(&mut self, pause: &mut Duration) -> Result<(), Problem> {
+        let (partition, to_group) = (self.partition, self.to_group);
+        let stored = partition.messages();
+        let mut accepted = stored.outbox(to_group)?.trimmed;
+        let mut trimmed = accepted;
+        loop {
+            let Some(numbers) = stored.outbox(to_group)?.next_range(accepted) else {
+                return trim(partition, to_group, &mut trimmed, accepted).await;
+            };
+            if *numbers.start() > accepted + 1 {
+                // A recovery has skipped the numbers in between. The receiver passes over them as if their messages were deleted.
+                trim(partition, to_group, &mut trimmed, accepted).await?;
+                accepted = numbers.start() - 1;
+                trimmed = accepted;
+            }
+            let messages =
+                stored.outbox_messages(to_group, numbers.take(BATCH_ITEMS), BATCH_BYTES)?;
+            failpoint("before-deliver");
+            let before = accepted;
+            let deliver = Deliver {
+                from_group: self.partition.group(),
+                to_group: self.to_group,
+                first_number: before + 1,
+                messages,
+                trimmed,
+            };
+
+            let (high_water_mark, trim_result) = tokio::join!(
+                self.deliver(deliver),
+                trim(partition, to_group, &mut trimmed, before)
+            );
+            trim_result?;
+            // Below `trimmed`, the receiver has lost messages that it had accepted.
+            accepted = high_water_mark?.max(trimmed);
+            if accepted > before {
+                *pause = PAUSE_MIN;
+            }
+            failpoint("before-trim");
+        }
+    }
+
+    /// Delivers a batch to the leader of the receiving group. Returns the group's high-water mark.
+    async fn deliver(&mut self, deliver: Deliver) -> Result<u64, Problem> {
+        let receiver = self.context.partitions.get(self.to_group);
+        if receiver.is_some_and(|partition| partition.leader_term().is_ok()) {
+            return accept_delivery(&self.context.partitions, deliver)
+                .await
+                .map(|delivered| delivered.high_water_mark);
+        }
+        let view = self.context.catalog.view();
+        let Some(info) = view.partition(self.to_group) else {
+            return self.take_back(&deliver).await;
+        };
+        let Some(host) = self.leader.or_else(|| self.next_holder(info)) else {
+            return Err(Problem::new(
+                Code::Unavailable,
+                "no other host holds the partition",
+            ));
+        };
+        // The host may not lead, or may have the batch from an attempt that has timed out.
+        if !self.has_reply && !deliver.is_small() {
+            let mark = self.request(host, deliver.probe()).await?;
+            if mark >= deliver.first_number {
+                return Ok(mark);
+            }
+        }
+        self.request(host, deliver).await
+    }
+
+    /// Sends a delivery to another host, and notes what the reply says about the leader. Returns the high-water mark.
+    async fn request(&mut self, host: NodeId, deliver: Deliver) -> Result<u64, Problem> {
+        self.has_reply = false;
+        let deadline = Instant::now() + Duration::from_millis(DELIVER_MS);
+        let request = PeerOperation::Deliver(deliver);
+        match self.context.peers.request(host, request, deadline).await {
+            Ok(PeerResult::Delivered(Delivered { high_water_mark })) => {
+                self.leader = Some(host);
+                self.has_reply = true;
+                Ok(high_water_mark)
+            }
+            Ok(_) => Err(unexpected_reply(host)),
+            Err(problem) => {
+                self.leader =
+                    Some(NodeId(problem.leader)).filter(|leader| leader.0 != 0 && *leader != host);
+                Err(problem)
+            }
+        }
+    }
+
+    /// Another host that holds the group, and so should know its leader. Another one each time.
+    fn next_holder(&mut self, info: &PartitionInfo) -> Option<NodeId> {
+        let peers = &self.context.peers;
+        let holders = info.replica_hosts().filter(|host| *host != peers.me());
+        self.guesses += 1;
+        in_turn(holders.collect(), &peers.others(), self.guesses - 1)
+    }
+
+    /// Moves the messages to this partition's own delivery queues, because the receiving group was deleted
+    /// with its class. They become dead letters there. If the catalog merely does not know the group yet, the
+    /// messages wait.
+    async fn take_back(&self, deliver: &Deliver) -> Result<u64, Problem> {
+        if !self
+            .context
+            .catalog
+            .with(|state| state.is_group_deleted(self.to_group))
+        {
+            return Err(Problem::new(
+                Code::Unavailable,
+                "this host does not know the partition yet",
+            ));
+        }
+        let through = deliver.first_number + deliver.messages.len() as u64 - 1;
+        let take_back = MessageOperation::ReturnOutbox(TrimOutbox {
+            to_group: self.to_group,
+            through,
+        });
+        self.partition.change_messages(take_back).await?;
+        Ok(through)
+    }
+}
+
+/// The host to ask in a turn, counted from 0. Those with a direct link come first, but the mesh may have a detour to the others.
+fn in_turn(mut hosts: Vec<NodeId>, linked: &[NodeId], turn: usize) -> Option<NodeId> {
+    hosts.sort_by_key(|host| !linked.contains(host));
+    hosts.get(turn % hosts.len().max(1)).copied()
+}
+
+/// Deletes the messages up to number `through` from an outbox. `trimmed` is the number of the last deleted one.
+async fn trim(
+    partition: &Partition,
+    to_group: u64,
+    trimmed: &mut u64,
+    through: u64,
+) -> Result<(), Problem> {
+    while *trimmed < through {
+        let outbox = partition.messages().outbox(to_group)?;
+        let Some(step) = outbox.numbers(through).take(TRIM_MAX).last() else {
+            // The receiver has accepted messages that a recovery has lost here.
+            *trimmed = through;
+            return Ok(());
+        };
+        let trim = MessageOperation::TrimOutbox(TrimOutbox {
+            to_group,
+            through: step,
+        });
+        partition.change_messages(trim).await?;
+        failpoint("after-trim");
+        *trimmed = step;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_holder_is_asked_also_without_a_direct_link() {
+        let asked = |turn| in_turn(vec![NodeId(1), NodeId(2)], &[NodeId(2)], turn);
+        assert_eq!([0, 1, 2].map(asked), [2, 1, 2].map(|id| Some(NodeId(id))));
+    }
+}

@@ -1,0 +1,479 @@
+//! The messages of a partition, for the tasks that deliver and run them. All changes go through the log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::limits::MIB;
+use oprc_types::wire::{Emitted, JobKind, TaskRun};
+use tokio::time::timeout;
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
+use super::group_command::{COMMAND_MAX, run_holding};
+use super::handle::Partition;
+use super::problems::{not_leader, stopped_while_pending, unconfirmed};
+use crate::error::OdgmError;
+use crate::messaging::keys::KeyParts as _;
+use crate::messaging::{Messages, ReadyEntry, keys};
+use crate::objects::CommittedState as _;
+use crate::raft::{Command, Reply};
+use crate::records::{
+    AcceptMessages, Change, ChangeDeadLetters, Commit, CommitOutcome, CommitReply,
+    EnqueueInvocation, EnqueueResult, JobAddress, Message, MessageCommand, MessageKind,
+    MessageOperation, MessageReply, OutgoingMessage, PartitionMessages, PurgeQueues, ReadyKey,
+    Rejection, SettleAction, SettleMessage, SharedOperation, StoredOutcome,
+};
+
+/// Attempts to cancel a call that fails and runs again meanwhile.
+const ATTEMPTS_MAX: usize = 16;
+
+/// Size of the dead letters that one entry changes. Every replica decodes them. A single one may be larger.
+const DEAD_LETTER_BYTES_PER_ENTRY: usize = MIB;
+/// Delivery queues that a purge examines for one entry.
+const QUEUES_PER_ENTRY: usize = 1_024;
+/// How far [`Partition::ready_entries`] looks ahead.
+pub const READY_HORIZON: Duration = Duration::from_secs(10);
+
+impl Partition {
+    /// Whether the outbox has messages for partitions of other grids.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn has_messages_for_other_grids(&self) -> Result<bool, Problem> {
+        let view = self.log.catalog.view();
+        let grid_of = |group| view.grid_of(group).map(|grid| &grid.name);
+        let own = grid_of(self.group());
+        let receivers = self.messages().outbox_receivers()?;
+        Ok(receivers.into_iter().any(|group| grid_of(group) != own))
+    }
+
+    /// Binds a new message to the class that has the receiver's name now, if any. `sender` is the number of the sender's class.
+    pub fn bind_to_receiver(&self, message: &mut Message, sender: u64) {
+        // The sender's class may have been purged during its turn, so its name no longer identifies it.
+        let class = if message.class == message.from_class {
+            Some(sender)
+        } else {
+            let catalog = &self.log.catalog;
+            catalog.with(|state| state.class_number(&message.class))
+        };
+        message.class_number = class.or(message.class_number);
+    }
+
+    /// Waits until there may be new messages to run.
+    pub async fn wait_for_messages(&self) {
+        self.state().message_notify().ready.notified().await;
+    }
+
+    /// The partition's time on its leader, in milliseconds since the Unix epoch. Times of messages must be
+    /// computed from this one and compared with it, because the clocks of hosts differ.
+    pub fn now_ms(&self) -> u64 {
+        self.raft().now_ms()
+    }
+
+    /// Reads the partition's messages, timers and jobs.
+    pub fn messages(&self) -> Messages<'_> {
+        Messages(self.state())
+    }
+
+    /// Up to `limit` ready messages without their content, ordered by the time from which they may run. Begins at `from`.
+    ///
+    /// Those that are due in more than [`READY_HORIZON`] are left out. Each workflow that is woken before its timeout leaves a
+    /// tombstone there, which every search would pass.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn ready_entries(
+        &self,
+        from: ReadyKey,
+        limit: usize,
+    ) -> Result<Vec<ReadyEntry>, OdgmError> {
+        let end = ReadyKey::first_at(self.now_ms() + READY_HORIZON.as_millis() as u64);
+        self.messages().ready_entries(from..end, limit)
+    }
+
+    /// Settles a message without changing an object. Has no effect if the message was settled before.
+    ///
+    /// # Errors
+    /// Those of [`Partition::commit`]; `not-leader` if `term` has ended, or the partition has moved to another log.
+    pub async fn settle(&self, term: u64, settle: SettleMessage) -> Result<CommitReply, Problem> {
+        let record = Commit {
+            term,
+            settle: Some(settle.shortened()),
+            ..Commit::default()
+        };
+        self.commit_messages(record).await
+    }
+
+    /// Cancels a timer of an object. Returns whether there was one of this name.
+    ///
+    /// # Errors
+    /// Those of [`Partition::commit`]; `unavailable` while a turn holds the object.
+    pub async fn cancel_timer(
+        &self,
+        class: u64,
+        object: &ObjectId,
+        name: &str,
+    ) -> Result<bool, Problem> {
+        let commit = self.commit_beside(self.leader_term()?, class, object.as_str(), |record| {
+            record.cancels = vec![name.to_owned()];
+        });
+        match commit.await? {
+            CommitReply::Committed(_) => Ok(true),
+            // The timer does not exist.
+            CommitReply::Rejected(Rejection::Base { .. }) => Ok(false),
+            _ => Err(busy("a turn that called others holds the object")),
+        }
+    }
+
+    /// Retries or deletes dead letters, with several entries if they are large. Returns how many there were.
+    ///
+    /// # Errors
+    /// `not-leader`, `no-quorum` or `unavailable`, each with whether the last entry may have taken effect. Earlier entries have.
+    pub async fn change_dead_letters(&self, mut change: ChangeDeadLetters) -> Result<u64, Problem> {
+        let mut total = 0;
+        while !change.letters.is_empty() {
+            let (mut count, mut bytes) = (0, 0);
+            for letter in &change.letters {
+                let key = keys::dead_letter(&change.class, *letter);
+                let size = self.messages().size(&key)?;
+                if count > 0 && bytes + size > DEAD_LETTER_BYTES_PER_ENTRY {
+                    break;
+                }
+                count += 1;
+                bytes += size;
+            }
+            let operation = MessageOperation::ChangeDeadLetters(ChangeDeadLetters {
+                class: change.class.clone(),
+                letters: change.letters.drain(..count).collect(),
+                action: change.action,
+            });
+            let permit = self
+                .wait_for_bytes(self.class_number(&change.class), bytes)
+                .await?;
+            total += self.run_operation(operation, permit).await?.number()?;
+        }
+        Ok(total)
+    }
+
+    /// Deletes the messages and asynchronous calls that wait for a class, except for those of locked objects. Returns their number.
+    /// This ends only when it finds no more, so the caller needs a deadline.
+    ///
+    /// # Errors
+    /// Those of [`Self::change_dead_letters`].
+    pub async fn purge_inbox(&self, name: &ClassName) -> Result<u64, Problem> {
+        let class = self.class_number(name.as_str());
+        let mut total = 0;
+        // An entry can leave a part of a long queue, under another key. So passes repeat until one deletes nothing.
+        loop {
+            let before = total;
+            let mut from = ReadyKey::default();
+            loop {
+                let search = self.state().run_search(move |state| {
+                    Messages(state).ready_entries(from..ReadyKey::END, QUEUES_PER_ENTRY)
+                });
+                let page = search.await?;
+                let Some(last) = page.last() else { break };
+                from = last.key.successor();
+                let of_class = page.iter().filter(|entry| entry.class == *name);
+                let queues: Vec<_> = of_class.map(|entry| entry.key).collect();
+                if queues.is_empty() {
+                    tokio::task::yield_now().await;
+                } else {
+                    let purge = MessageOperation::PurgeQueues(PurgeQueues { class, queues });
+                    total += self.change_messages(purge).await?;
+                }
+            }
+            if total == before {
+                return Ok(total);
+            }
+        }
+    }
+
+    /// The number of the class with this name; 0 if there is none.
+    fn class_number(&self, name: &str) -> u64 {
+        self.log
+            .catalog
+            .with(|state| state.class_number(name))
+            .unwrap_or(0)
+    }
+
+    /// Accepts messages from another group's outbox, if they follow the last accepted one. Returns the new
+    /// high-water mark. An empty batch only asks for the mark, after the outcome of the sender's previous batch.
+    ///
+    /// A batch keeps its slot if its caller leaves, so the sender need not transfer it again.
+    pub(crate) async fn accept_messages(
+        self: &Arc<Self>,
+        batch: AcceptMessages,
+    ) -> Result<u64, Problem> {
+        self.check_space()?;
+        self.serving_term()?;
+        let accept = async {
+            let sender_lock = self.senders.lock(batch.from_group).await;
+            // The mark is applied, and therefore committed, even if this host no longer leads.
+            let mark = self
+                .messages()
+                .number(&keys::HIGH_WATER_MARK.number(batch.from_group))?;
+            if batch.is_covered_by(mark) {
+                return self.leader_term().map(|_| mark);
+            }
+            let partition = self.clone();
+            let task = self.log.spawn(async move {
+                let bytes = batch.messages.iter().map(Message::bytes).sum();
+                let permits = (sender_lock, partition.log.budgets.admit_batch(bytes).await);
+                partition.check_space()?;
+                let operation = MessageOperation::Accept(batch);
+                partition.run_operation(operation, permits).await?.number()
+            });
+            let result = task.await.ok().flatten();
+            result.unwrap_or_else(|| Err(stopped_while_pending(&self.log.poison)))
+        };
+        timeout(COMMAND_MAX, accept)
+            .await
+            .unwrap_or_else(|_| Err(unconfirmed()))
+    }
+
+    /// Runs an operation that replies with the number of changed records.
+    pub(crate) async fn change_messages(
+        &self,
+        operation: MessageOperation,
+    ) -> Result<u64, Problem> {
+        self.run_operation(operation, ()).await?.number()
+    }
+
+    /// Proposes an operation as an entry of its own, and waits until it is applied. The entry keeps `permits` until then.
+    async fn run_operation(
+        &self,
+        operation: MessageOperation,
+        permits: impl Send + 'static,
+    ) -> Result<MessageReply, Problem> {
+        let command = MessageCommand {
+            term: self.leader_term()?,
+            now_ms: self.now_ms(),
+            operation: Some(operation),
+        };
+        let command = Command::from(SharedOperation::Messages(PartitionMessages {
+            partition: self.group(),
+            command,
+        }));
+        match run_holding(self.raft(), command, permits).await? {
+            Reply::Messages(reply) => Ok(reply),
+            _ => Err(unconfirmed()),
+        }
+    }
+
+    /// Accepts an asynchronous call. Returns when it is durable. The limits are those of the calls that wait
+    /// for the object.
+    ///
+    /// # Errors
+    /// `disk-full`; `overloaded`; `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
+    pub async fn enqueue_invocation(
+        &self,
+        message: Message,
+        calls_max: u64,
+        bytes_max: u64,
+    ) -> Result<EnqueueResult, Problem> {
+        let permit = self
+            .wait_for_bytes(message.owner(), message.bytes())
+            .await?;
+        self.admit_call(message.owner())?;
+        let call = EnqueueInvocation {
+            message,
+            calls_max,
+            bytes_max,
+        };
+        let operation = MessageOperation::Enqueue(call);
+        match self.run_operation(operation, permit).await? {
+            MessageReply::Enqueued(result) => Ok(result),
+            _ => Err(not_leader(None)),
+        }
+    }
+
+    /// The stored outcome of a call. `object` is empty for a function.
+    ///
+    /// # Errors
+    /// The database cannot be read.
+    pub fn stored_outcome(
+        &self,
+        class: u64,
+        object: &str,
+        invocation: &str,
+    ) -> Result<Option<StoredOutcome>, OdgmError> {
+        self.state().stored_outcome(class, object, invocation)
+    }
+
+    /// Settles an asynchronous call that changed nothing, and stores its outcome. If the call has an outcome
+    /// already, that one remains.
+    ///
+    /// # Errors
+    /// Those of [`Partition::commit`].
+    pub async fn settle_invocation(
+        &self,
+        term: u64,
+        settle: SettleMessage,
+        class: u64,
+        object: &str,
+        invocation: &str,
+        outcome: CommitOutcome,
+    ) -> Result<(), Problem> {
+        let commit = self.commit_beside(term, class, object, |record| {
+            record.invocation = invocation.into();
+            record.outcome = Some(outcome.clone());
+            record.settle = Some(settle.clone());
+        });
+        let reply = commit.await?;
+        self.finish_outcome(term, Some(settle), reply).await?;
+        Ok(())
+    }
+
+    /// Stores the outcome of an asynchronous call that is queued or waits for another attempt, so that it never takes effect.
+    /// The next call of its queue can run. If the call has an outcome already, that one remains.
+    ///
+    /// # Errors
+    /// Those of [`Partition::commit`].
+    pub async fn cancel_invocation(
+        &self,
+        class: u64,
+        object: &str,
+        invocation: &str,
+        outcome: CommitOutcome,
+    ) -> Result<(), Problem> {
+        for _ in 0..ATTEMPTS_MAX {
+            // Without a failed attempt, the call is settled when it is its turn. Its outcome can expire before, so it is marked.
+            let failure = self
+                .messages()
+                .pending_invocation(class, object, invocation)?
+                .and_then(|call| call.failure);
+            let settle = failure.map(|failure| SettleMessage {
+                key: failure.ready,
+                ..SettleMessage::default()
+            });
+            let term = self.leader_term()?;
+            let commit = self.commit_beside(term, class, object, |record| {
+                record.invocation = invocation.into();
+                record.outcome = Some(outcome.clone());
+                record.settle.clone_from(&settle);
+                record.cancels_invocation = true;
+            });
+            let reply = commit.await?;
+            if self.finish_outcome(term, settle, reply).await? {
+                return Ok(());
+            }
+        }
+        Err(busy(
+            "the call has begun too many attempts while it was being cancelled",
+        ))
+    }
+
+    /// Cancels those of the jobs that are unfinished. With `terminates`, workflows end without another run of their code.
+    ///
+    /// # Errors
+    /// Those of [`Partition::commit`].
+    pub async fn cancel_jobs(
+        &self,
+        jobs: &[JobAddress<'_>],
+        terminates: bool,
+    ) -> Result<(), Problem> {
+        let cancellation = |job: &JobAddress<'_>| {
+            let kind = match job.kind {
+                JobKind::Task => MessageKind::CancelTask,
+                JobKind::Workflow if terminates => MessageKind::TerminateWorkflow,
+                JobKind::Workflow => MessageKind::CancelWorkflow,
+            };
+            let message = Message {
+                kind: kind as i32,
+                class_number: Some(job.class),
+                object: job.object.to_owned(),
+                key: job.name.to_owned(),
+                workflow: Some(job.name.to_owned()),
+                ..Message::default()
+            };
+            OutgoingMessage {
+                message,
+                ..OutgoingMessage::default()
+            }
+        };
+        let record = Commit {
+            term: self.leader_term()?,
+            sends: jobs.iter().map(cancellation).collect(),
+            ..Commit::default()
+        };
+        self.commit_messages(record).await.map(drop)
+    }
+
+    /// Waits until a task may start, which it may not while this host hands the partition over. A later handover waits for the token
+    /// to be dropped, for a limited time.
+    pub async fn admit_task(&self) -> TaskTrackerToken {
+        self.log.group.running_tasks.admit().await
+    }
+
+    /// Appends the output of a task to the events of its object. `ready` is the key of its message, and `term` is that in which the
+    /// run has begun. So the output of a run that was cancelled or replaced is dropped.
+    ///
+    /// # Errors
+    /// Those of [`Partition::commit`].
+    pub async fn publish(
+        &self,
+        term: u64,
+        ready: ReadyKey,
+        (class, object): (u64, &ObjectId),
+        task: &TaskRun,
+        output: &[Emitted],
+    ) -> Result<(), Problem> {
+        let commit = self.commit_beside(term, class, object.as_str(), |record| {
+            record.emitted = output.to_vec();
+            record.settle = Some(SettleMessage {
+                key: ready,
+                action: SettleAction::Publish as i32,
+                task: Some(task.clone()),
+                ..SettleMessage::default()
+            });
+        });
+        match commit.await? {
+            CommitReply::Committed(_) | CommitReply::Rejected(Rejection::Settled) => Ok(()),
+            _ => Err(not_leader(None)),
+        }
+    }
+
+    /// Commits a change of messages that concerns no object, so that only `record.term` and the settled message are checked.
+    async fn commit_messages(&self, mut record: Commit) -> Result<CommitReply, Problem> {
+        record.change = Change::Keep as i32;
+        match self.commit(record).await? {
+            CommitReply::Rejected(Rejection::Term { .. }) => Err(not_leader(None)),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Ends a commit of the outcome of a call. A commit that finds another outcome has no effect, so its message is settled here.
+    /// Returns `false` if the message was settled before.
+    async fn finish_outcome(
+        &self,
+        term: u64,
+        settle: Option<SettleMessage>,
+        reply: CommitReply,
+    ) -> Result<bool, Problem> {
+        match (reply, settle) {
+            (CommitReply::Duplicate(_), Some(settle)) => {
+                self.settle(term, settle).await.map(|_| true)
+            }
+            (CommitReply::Rejected(Rejection::Settled), _) => Ok(false),
+            (CommitReply::Rejected(_), _) => Err(busy("the turn of this call is not finished yet")),
+            _ => Ok(true),
+        }
+    }
+}
+
+impl MessageReply {
+    /// The number that an operation has returned.
+    fn number(self) -> Result<u64, Problem> {
+        match self {
+            Self::Done(number) => Ok(number),
+            _ => Err(not_leader(None)),
+        }
+    }
+}
+
+/// The request had no effect, and can succeed later.
+fn busy(detail: &str) -> Problem {
+    Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun)
+}

@@ -1,0 +1,321 @@
+//! The partitions that use one log, and the entries of that log.
+//!
+//! An entry has commits to any number of partitions, whose states are separate. So the cost of an entry is shared by all
+//! of them, and a partition can move to another log on the same hosts: see `docs/internals/partition-splitting.md`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use prost::Message as _;
+use rocksdb::WriteBatch;
+use tokio::sync::Notify;
+
+use super::partition_applier::{PartitionApplier, begin_commits};
+use super::snapshot::SnapshotTarget;
+use crate::error::OdgmError;
+use crate::raft::log::log_codec;
+use crate::raft::types::{LogId, Reply, StoredMembership};
+use crate::records::{
+    AppliedRecord, CommitReply, LogPartitions, MessageReply, NO_LOG, NumberRecord, Rejection,
+    SharedCommits, SharedEntry, SharedOperation, SplitLog,
+};
+use crate::state_machine::apply_cross_partition;
+use crate::storage::key_layout::KeySpace;
+use crate::storage::{FIRST_GENERATION, GroupState, PartitionStates, put_generation};
+
+/// The states of the partitions that use a log, by number.
+pub(crate) type LogStates = Arc<BTreeMap<u64, Arc<GroupState>>>;
+
+/// Applies the entries of a log to its partitions.
+pub(crate) struct SharedLog {
+    /// The log's own state: the last applied entry, and the numbers of the partitions.
+    log: Arc<GroupState>,
+    states: Arc<PartitionStates>,
+    partitions: BTreeMap<u64, PartitionApplier>,
+    /// What the current entry changes once it is stored.
+    pending: Option<PartitionsChange>,
+    garbage: Arc<Notify>,
+}
+
+/// A change of the partitions that use the log.
+enum PartitionsChange {
+    Add(Vec<KeySpace>),
+    Split(SplitLog),
+}
+
+impl SharedLog {
+    pub(crate) fn open(
+        log: &Arc<GroupState>,
+        states: &Arc<PartitionStates>,
+        garbage: &Arc<Notify>,
+    ) -> Result<Self, OdgmError> {
+        let mut shared = Self {
+            log: log.clone(),
+            states: states.clone(),
+            partitions: BTreeMap::new(),
+            pending: None,
+            garbage: garbage.clone(),
+        };
+        shared.reload(&log.log_partitions(log.space())?.numbers)?;
+        Ok(shared)
+    }
+
+    /// The partitions that use the log. There are none until the first ones are added.
+    pub(crate) fn states(&self) -> LogStates {
+        let states = self
+            .partitions
+            .iter()
+            .map(|(number, applier)| (*number, applier.state().clone()));
+        Arc::new(states.collect())
+    }
+
+    /// Opens the states of the partitions that use the log now.
+    fn reload(&mut self, numbers: &[u64]) -> Result<(), OdgmError> {
+        self.partitions.clear();
+        for number in numbers {
+            let applier = PartitionApplier::open(&self.states.state(*number)?, &self.garbage)?;
+            self.partitions.insert(*number, applier);
+        }
+        Ok(())
+    }
+
+    /// Adds the writes of an entry to its batch. Returns the reply.
+    pub(crate) fn apply(
+        &mut self,
+        batch: &mut WriteBatch,
+        entry: &SharedEntry,
+        at: &LogId,
+        membership: &StoredMembership,
+    ) -> Result<Reply, OdgmError> {
+        let unknown = || OdgmError::corrupt(format!("entry {at}"), "unknown operation");
+        match entry.operation.as_ref().ok_or_else(unknown)? {
+            SharedOperation::Commits(commits) => return self.apply_commits(batch, commits, at),
+            SharedOperation::Messages(messages) => {
+                let reply = match self.partitions.get_mut(&messages.partition) {
+                    Some(partition) => partition.apply_messages(batch, &messages.command, at)?,
+                    None => MessageReply::StaleTerm,
+                };
+                return Ok(Reply::Messages(reply));
+            }
+            SharedOperation::Purge(purge) => {
+                if let Some(partition) = self.partitions.get_mut(&purge.partition) {
+                    partition.apply_purge(batch, &purge.purge, at)?;
+                }
+            }
+            SharedOperation::Indexes(indexes) => {
+                if let Some(partition) = self.partitions.get_mut(&indexes.partition) {
+                    partition.apply_index_change(batch, &indexes.change, at)?;
+                }
+            }
+            SharedOperation::AddPartitions(added) => self.add_partitions(batch, added)?,
+            SharedOperation::Split(split) => self.split(batch, split, at, membership),
+        }
+        Ok(Reply::None)
+    }
+
+    fn apply_commits(
+        &mut self,
+        batch: &mut WriteBatch,
+        commits: &SharedCommits,
+        at: &LogId,
+    ) -> Result<Reply, OdgmError> {
+        let states: Vec<Option<Arc<GroupState>>> = commits
+            .partitions
+            .iter()
+            .map(|commits| Some(self.partitions.get(&commits.partition)?.state().clone()))
+            .collect();
+        let mut batches = Vec::with_capacity(states.len());
+        for (state, commits) in states.iter().zip(&commits.partitions) {
+            let begun = state
+                .as_deref()
+                .map(|state| begin_commits(state, &commits.batch, at));
+            batches.push(begun.transpose()?);
+        }
+        for commit in &commits.cross_partition {
+            let is_applied = apply_cross_partition(&mut batches, commit, &moved_reply(at))?;
+            if is_applied && commit.parts.len() > 1 {
+                self.log.db().counters.cross_partition.increment();
+            }
+        }
+        let mut replies = Vec::with_capacity(2 * batches.len());
+        for (begun, commits) in batches.into_iter().zip(&commits.partitions) {
+            match (self.partitions.get_mut(&commits.partition), begun) {
+                (Some(partition), Some(begun)) => {
+                    replies.extend(partition.put_commits(batch, begun.finish()?, at)?);
+                }
+                _ => replies.extend(commits.batch.commits.iter().map(|_| moved_reply(at))),
+            }
+        }
+        Ok(Reply::Commits(replies))
+    }
+
+    /// Adds the first partitions. A repeated entry has no effect.
+    fn add_partitions(
+        &mut self,
+        batch: &mut WriteBatch,
+        added: &LogPartitions,
+    ) -> Result<(), OdgmError> {
+        if !self.partitions.is_empty() || !is_ascending(&added.numbers) {
+            return Ok(());
+        }
+        let log = self.log.space();
+        if !self.states.claim(log.group, &added.numbers) {
+            return Err(OdgmError::corrupt(
+                "the first partitions of a log",
+                "another log has one of them",
+            ));
+        }
+        batch.put(log.log_partitions(), added.encode_to_vec());
+        let mut spaces = Vec::with_capacity(added.numbers.len());
+        for number in &added.numbers {
+            let space = self.states.state(*number)?.new_generation()?;
+            put_generation(batch, space, log.group);
+            spaces.push(space);
+        }
+        self.pending = Some(PartitionsChange::Add(spaces));
+        Ok(())
+    }
+
+    /// Moves partitions to a new log, which begins after this entry with the same members. Nothing is copied: the
+    /// partitions' data belongs to the new log from now on.
+    fn split(
+        &mut self,
+        batch: &mut WriteBatch,
+        split: &SplitLog,
+        at: &LogId,
+        membership: &StoredMembership,
+    ) {
+        let moved = &split.partitions;
+        let is_possible = is_ascending(moved)
+            && moved.len() < self.partitions.len()
+            && moved
+                .iter()
+                .all(|number| self.partitions.contains_key(number))
+            && membership.membership().get_joint_config().len() == 1;
+        if !is_possible {
+            return;
+        }
+        let kept = self
+            .partitions
+            .keys()
+            .copied()
+            .filter(|number| !moved.contains(number));
+        let kept = LogPartitions {
+            numbers: kept.collect(),
+            last_split: Some(log_codec::log_id_record(at)),
+        };
+        batch.put(self.log.space().log_partitions(), kept.encode_to_vec());
+        let new = KeySpace {
+            group: split.new_log,
+            generation: FIRST_GENERATION,
+        };
+        // Like an installed snapshot: the new log has no entries up to this one.
+        let applied = AppliedRecord {
+            from_snapshot: true,
+            ..log_codec::applied_record(Some(at), membership)
+        };
+        batch.put(new.applied_state(), applied.encode_to_vec());
+        batch.put(
+            new.log_partitions(),
+            LogPartitions {
+                numbers: moved.clone(),
+                last_split: None,
+            }
+            .encode_to_vec(),
+        );
+        if let Some(value) = self.log.quarantined_at() {
+            // The difference may be in these partitions.
+            batch.put(new.quarantine(), NumberRecord { value }.encode_to_vec());
+        }
+        for number in moved {
+            put_generation(
+                batch,
+                self.partitions[number].state().space(),
+                split.new_log,
+            );
+        }
+        self.pending = Some(PartitionsChange::Split(split.clone()));
+    }
+
+    /// Lets others see the changes of an entry, once they are stored. Returns whether the log has other partitions now.
+    pub(super) fn publish(&mut self) -> Result<bool, OdgmError> {
+        self.partitions
+            .values_mut()
+            .for_each(PartitionApplier::publish);
+        match self.pending.take() {
+            None => Ok(false),
+            Some(PartitionsChange::Add(spaces)) => {
+                self.use_generations(&spaces)?;
+                self.reload(&spaces.iter().map(|space| space.group).collect::<Vec<_>>())?;
+                Ok(true)
+            }
+            Some(PartitionsChange::Split(split)) => {
+                self.states.pass_on(&split.partitions, split.new_log);
+                self.partitions
+                    .retain(|number, _| !split.partitions.contains(number));
+                Ok(true)
+            }
+        }
+    }
+
+    fn use_generations(&self, spaces: &[KeySpace]) -> Result<(), OdgmError> {
+        spaces.iter().try_for_each(|space| {
+            self.states
+                .state(space.group)?
+                .use_generation(space.generation)
+        })
+    }
+
+    /// Replaces the state of the log and of its partitions by a received snapshot, in one write. Blocks.
+    pub(crate) fn install(
+        &mut self,
+        to: &SnapshotTarget,
+        applied: &AppliedRecord,
+    ) -> Result<(), OdgmError> {
+        let log = self.log.space().group;
+        let numbers = self.log.log_partitions(to.log)?.numbers;
+        if !self.states.claim(log, &numbers) {
+            return Err(OdgmError::raft(
+                "install a snapshot",
+                log,
+                "another log has one of its partitions",
+            ));
+        }
+        let mut batch = WriteBatch::default();
+        let mut spaces = Vec::with_capacity(numbers.len());
+        for number in &numbers {
+            let space = match to.partitions.get(number) {
+                Some(target) => target.space,
+                None => self.states.state(*number)?.new_generation()?, // It has no records.
+            };
+            put_generation(&mut batch, space, log);
+            spaces.push(space);
+        }
+        // These have moved to other logs since this replica's last entry.
+        for (number, partition) in &self.partitions {
+            if !numbers.contains(number) {
+                put_generation(&mut batch, partition.state().space(), NO_LOG);
+            }
+        }
+        self.log.activate_with(to.log, applied, batch)?;
+        self.use_generations(&spaces)?;
+        self.states.release_others(log, &numbers);
+        self.reload(&numbers)?;
+        self.partitions
+            .values_mut()
+            .for_each(PartitionApplier::publish);
+        Ok(())
+    }
+}
+
+/// The reply to a commit whose partition has left the log. The terms of its next log are later.
+fn moved_reply(at: &LogId) -> CommitReply {
+    CommitReply::Rejected(Rejection::Term {
+        current: at.leader_id.term + 1,
+    })
+}
+
+/// Whether there are numbers, in order and each of them once.
+fn is_ascending(numbers: &[u64]) -> bool {
+    !numbers.is_empty() && numbers.is_sorted_by(|left, right| left < right)
+}

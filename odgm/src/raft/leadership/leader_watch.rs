@@ -1,0 +1,84 @@
+//! Who leads a group, as this replica knows it.
+
+use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::metrics::RaftServerMetrics;
+use openraft::type_config::alias::WatchReceiverOf;
+use tokio::sync::watch;
+
+use crate::raft::apply::LogStates;
+use crate::raft::types::TypeConfig;
+
+/// The leader of a group at one time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct LeaderStatus {
+    /// The term in which this replica leads and may serve requests: it has applied an entry of that term, and
+    /// so all earlier ones, and it is not quarantined. `None` otherwise.
+    pub(crate) leading_term: Option<u64>,
+    /// The node id of the leader, if it is known.
+    pub(crate) leader: Option<u64>,
+}
+
+/// Follows the leader of a group.
+pub(crate) struct LeaderWatch {
+    pub(crate) server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    /// See `GroupLog::newest_term`.
+    pub(crate) newest_term: watch::Receiver<u64>,
+    /// The term of the last applied entry.
+    pub(crate) applied_term: watch::Receiver<u64>,
+    /// See [`crate::storage::GroupState::watch_quarantine`].
+    pub(crate) quarantine: watch::Receiver<Option<u64>>,
+    pub(crate) partitions: watch::Receiver<LogStates>,
+    /// See [`Self::of_partition`].
+    pub(crate) partition: Option<u64>,
+}
+
+impl LeaderWatch {
+    /// Follows the leader of one of the log's partitions, which has none here after it has left the log.
+    ///
+    /// Gateways remember the highest term of a partition. After a later term of the old log, they would ignore the leader
+    /// of the new one.
+    pub(crate) fn of_partition(self, partition: u64) -> Self {
+        Self {
+            partition: Some(partition),
+            ..self
+        }
+    }
+
+    /// The current leader.
+    pub(crate) fn status(&mut self) -> LeaderStatus {
+        let server = self.server.borrow_watched();
+        let term = server.vote.leader_id.term;
+        let has_applied_own_entry = *self.applied_term.borrow_and_update() == term;
+        // After the term: the partitions of an entry are published before the term of the next one.
+        let partitions = self.partitions.borrow_and_update().clone();
+        if self
+            .partition
+            .is_some_and(|partition| !partitions.contains_key(&partition))
+        {
+            return LeaderStatus::default();
+        }
+        let is_quarantined = self.quarantine.borrow_and_update().is_some();
+        let leads = server.state.is_leader();
+        if *self.newest_term.borrow_and_update() > term && leads {
+            return LeaderStatus::default();
+        }
+        let may_serve = leads && server.vote.committed && has_applied_own_entry && !is_quarantined;
+        // A quarantined leader hands over, so callers must look for another one.
+        let leader = server.current_leader.filter(|_| !(leads && is_quarantined));
+        LeaderStatus {
+            leading_term: may_serve.then_some(term),
+            leader,
+        }
+    }
+
+    /// Waits until the status may have changed. Returns `false` when the group has stopped.
+    pub(crate) async fn changed(&mut self) -> bool {
+        tokio::select! {
+            server = self.server.changed() => server.is_ok(),
+            term = self.newest_term.changed() => term.is_ok(),
+            applied = self.applied_term.changed() => applied.is_ok(),
+            quarantine = self.quarantine.changed() => quarantine.is_ok(),
+            partitions = self.partitions.changed() => partitions.is_ok(),
+        }
+    }
+}

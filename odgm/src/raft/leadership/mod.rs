@@ -1,0 +1,18 @@
+//! Who leads a group, and for how long: elections, the lease, the contact to a majority, and the
+//! hibernation of idle groups.
+
+mod bounded_staleness;
+mod elections;
+mod hibernation;
+pub(crate) mod leader_lease;
+mod leader_watch;
+mod quorum_contact;
+mod running_tasks;
+
+pub(crate) use self::bounded_staleness::Staleness;
+pub(crate) use self::elections::{Elections, is_sole_voter};
+pub use self::hibernation::AwakeGuard;
+pub(crate) use self::hibernation::Hibernation;
+pub(crate) use self::leader_watch::{LeaderStatus, LeaderWatch};
+pub(crate) use self::quorum_contact::{QuorumContact, VoterRole};
+pub(crate) use self::running_tasks::RunningTasks;

@@ -1,0 +1,223 @@
+//! Encoded entries decode to the same values. Unknown formats, kinds and commands are errors, and are never
+//! skipped.
+
+#![allow(clippy::unwrap_used)]
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use openraft::EntryPayload;
+use oprc_types::catalog::{CLUSTER_VERSION, ConfigEntry, ConfigValue, EncryptedSecret, Node};
+use oprc_types::wire::{AuditedOperation, ChangeConfig, ReplicaChecksum, Tag, Verification};
+
+use super::log_codec::{decode_entry, encode_entry, entry_log_id, log_id, vote, vote_record};
+use crate::catalog::records::{CatalogChange, CatalogCommand};
+use crate::raft::types::{Command, Membership, RaftEntry};
+use crate::records::{
+    BuildIndex, Change, CommitBatch, CommitPart, CrossPartitionCommit, IndexChange, IndexOperation,
+    LogIdRecord, PartitionCommits, PartitionIndexes, SharedCommits, SharedOperation, SplitLog,
+    VerifyReplicas, VoteRecord,
+};
+use crate::testing::{commit, commits_to};
+
+fn cross_partition_commit() -> Command {
+    let commits = |partition| PartitionCommits {
+        partition,
+        batch: CommitBatch {
+            commits: vec![commit("a", Tag::default(), Change::Merge, &[])],
+            now_ms: 7,
+        },
+    };
+    let parts = [1, 0]
+        .map(|batch| CommitPart {
+            batch,
+            first: 0,
+            count: 1,
+        })
+        .into();
+    let commits = SharedCommits {
+        partitions: [4, 6].map(commits).into(),
+        cross_partition: vec![CrossPartitionCommit { parts }],
+    };
+    Command::from(SharedOperation::Commits(commits))
+}
+
+/// One entry of each kind that this build writes.
+pub(crate) fn entries() -> Vec<RaftEntry> {
+    let voters = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([3, 4])];
+    let commits = vec![commit(
+        "a",
+        Tag {
+            incarnation: 5,
+            version: 6,
+        },
+        Change::Replace,
+        &[("x", Some("1")), ("y", None)],
+    )];
+    let node = CatalogCommand::SetNode(Node {
+        id: 9,
+        zone: "north".into(),
+        ..Node::default()
+    });
+    let replicas = vec![ReplicaChecksum {
+        node: 1,
+        checksum: Some(u64::MAX),
+        is_independent: true,
+    }];
+    let result = Some(Verification {
+        group: 5,
+        index: 6,
+        at_ms: 7,
+        replicas,
+        trusted: Some(1),
+    });
+    let audited = CatalogChange::requested(
+        node.clone(),
+        &AuditedOperation {
+            name: "deploy".into(),
+            ..AuditedOperation::default()
+        },
+    );
+    let split = SharedOperation::Split(SplitLog {
+        new_log: 8,
+        partitions: vec![4, 6],
+    });
+    let build = BuildIndex {
+        index: 8,
+        objects: vec!["a".into()],
+        is_last: true,
+    };
+    let indexes = IndexChange {
+        class: 7,
+        operation: Some(IndexOperation::Build(build)),
+    };
+    let payloads = [
+        EntryPayload::Blank,
+        EntryPayload::Membership(Membership::new_with_defaults(voters, [5])),
+        EntryPayload::Normal(commits_to(4, CommitBatch { commits, now_ms: 7 }).into()),
+        EntryPayload::Normal(Command::Catalog(Arc::new(node.into()))),
+        EntryPayload::Normal(Command::Noop),
+        EntryPayload::Normal(Command::Verify(Arc::new(VerifyReplicas {
+            result,
+            trusted: None,
+        }))),
+        EntryPayload::Normal(Command::Verify(Arc::new(VerifyReplicas {
+            result: None,
+            trusted: Some(1),
+        }))),
+        EntryPayload::Normal(Command::Catalog(Arc::new(audited))),
+        EntryPayload::Normal(Command::from(split)),
+        EntryPayload::Normal(
+            SharedOperation::Indexes(PartitionIndexes {
+                partition: 4,
+                change: indexes,
+            })
+            .into(),
+        ),
+        EntryPayload::Normal(cross_partition_commit()),
+    ];
+    let at = |index| log_id(LogIdRecord { term: 7, index });
+    (3..)
+        .zip(payloads)
+        .map(|(index, payload)| RaftEntry {
+            log_id: at(index),
+            payload,
+        })
+        .collect()
+}
+
+#[test]
+fn entries_round_trip() {
+    for entry in entries() {
+        let stored = encode_entry(&entry);
+        assert_eq!(entry_log_id(&stored).unwrap(), entry.log_id);
+        assert_eq!(decode_entry(stored.index, &stored.bytes).unwrap(), entry);
+    }
+}
+
+#[test]
+fn votes_round_trip() {
+    let record = VoteRecord {
+        term: 4,
+        node: 9,
+        committed: true,
+    };
+    assert_eq!(vote_record(&vote(record)), record);
+}
+
+#[test]
+fn other_version_unknown_kind_and_damage_are_rejected() {
+    for entry in entries() {
+        let bytes = encode_entry(&entry).bytes;
+        let with = |at: usize, byte: u8| {
+            let mut changed = bytes.to_vec();
+            changed[at] = byte;
+            decode_entry(3, &changed.into()).unwrap_err().to_string()
+        };
+        for version in [1, CLUSTER_VERSION as u8 + 1] {
+            let error = with(0, version);
+            assert!(
+                error.contains(&format!("has cluster version {version},")),
+                "{error}"
+            );
+        }
+        assert!(with(1, 200).contains("kind 200"), "{}", with(1, 200));
+        assert!(decode_entry(3, &bytes[..9].to_vec().into()).is_err());
+    }
+}
+
+#[test]
+fn commits_are_encoded_once_and_decoded_only_on_demand() {
+    let proposed = &entries()[2];
+    let stored = encode_entry(proposed).bytes;
+    let received = decode_entry(5, &stored).unwrap();
+    for entry in [&proposed.clone(), &received] {
+        assert_eq!(encode_entry(entry).bytes.as_ptr(), stored.as_ptr());
+    }
+    // without an operation, and truncated
+    for end in [10, stored.len() - 1] {
+        let damaged = decode_entry(5, &stored.slice(..end)).unwrap();
+        let EntryPayload::Normal(Command::Shared(shared)) = damaged.payload else {
+            panic!("{damaged:?}");
+        };
+        assert!(shared.decoded().is_err());
+    }
+}
+
+#[test]
+fn unknown_catalog_command_is_rejected() {
+    let mut bytes = encode_entry(&entries()[3]).bytes.to_vec();
+    // an empty message in field 1000, which has a tag of two bytes
+    bytes.truncate(10);
+    bytes.extend([0xC2, 0x3E, 0]);
+    assert!(
+        decode_entry(3, &bytes.into())
+            .unwrap_err()
+            .to_string()
+            .contains("unknown")
+    );
+}
+
+#[test]
+fn decoded_secret_does_not_keep_the_buffer_of_its_entry() {
+    let secret = EncryptedSecret {
+        key_id: 1,
+        data: vec![7; 32].into(),
+    };
+    let config = ChangeConfig {
+        set: vec![ConfigEntry {
+            value: Some(ConfigValue::Secret(secret)),
+            ..ConfigEntry::default()
+        }],
+        ..ChangeConfig::default()
+    };
+    let change = CatalogChange {
+        command: Some(CatalogCommand::ChangeConfig(config)),
+        ..CatalogChange::default()
+    };
+    let mut entry = entries().remove(0);
+    entry.payload = EntryPayload::Normal(Command::Catalog(Arc::new(change)));
+    let buffer = encode_entry(&entry).bytes;
+    let _decoded = decode_entry(1, &buffer).unwrap();
+    assert!(buffer.is_unique());
+}

@@ -1,0 +1,142 @@
+//! Reads of one group's log: new entries from memory, older ones from the disk.
+
+use std::fmt::Debug;
+use std::io;
+use std::ops::{Bound, Range, RangeBounds};
+use std::sync::Arc;
+
+use futures::{Stream, TryStreamExt as _, stream};
+use openraft::OptionalSend;
+use openraft::storage::RaftLogReader;
+
+use super::group_log::GroupLog;
+use super::log_codec;
+use crate::error::OdgmError;
+use crate::raft::types::{RaftEntry, RaftVote, TypeConfig};
+
+/// The approximate size of the pieces in which entries are read. A single entry may be larger.
+const CHUNK_BYTES: usize = 1024 * 1024;
+
+/// One group's log, as openraft reads it.
+pub(super) struct LogReader(pub(super) Arc<GroupLog>);
+
+impl GroupLog {
+    /// Reads the first entries with `start <= index < end` that the log has, in order and without a gap. Stops
+    /// before the total exceeds `bytes_max` and where the cache begins, but returns at least one entry if there is one.
+    pub(crate) fn read(
+        &self,
+        start: u64,
+        end: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<RaftEntry>, OdgmError> {
+        let memory = self.memory.lock();
+        let start = start.max(memory.indexes().start);
+        let end = end.min(memory.indexes().end);
+        let disk_end = memory.cache.first().map_or(end, |first| first.min(end));
+        if start >= disk_end {
+            return Ok(memory.cache.read(start..end, bytes_max));
+        }
+        // Entries below the cache change only by purges, which openraft does not run during reads.
+        drop(memory);
+        let stored = self.db.read(self.group, start, disk_end, bytes_max)?;
+        let Some(first) = stored.first() else {
+            // A log that was never purged may begin after `start`.
+            return self.read(disk_end, end, bytes_max);
+        };
+        let decoded = (first.index..).zip(&stored).map(|(index, entry)| {
+            if entry.index != index {
+                return Err(self.missing(index));
+            }
+            let decoded = log_codec::decode_entry(index, &entry.bytes);
+            decoded.map_err(|error| self.poison.halt(index, &error))
+        });
+        decoded.collect()
+    }
+
+    fn missing(&self, index: u64) -> OdgmError {
+        OdgmError::corrupt(
+            format!("the log of group {}", self.group),
+            format!("entry {index} is missing"),
+        )
+    }
+
+    /// Same as [`Self::read`], but a failure poisons the node. An entry that cannot be decoded halts only the
+    /// group.
+    fn read_or_poison(&self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
+        self.poison.check()?;
+        self.read(start, end, CHUNK_BYTES)
+            .map_err(|error| match error {
+                OdgmError::Halted { .. } => error.into(),
+                _ => self.poison.latch(&error).into(),
+            })
+    }
+
+    /// Reads the next entries of a range, and removes them from it. They must begin with its start, unless that is purged: a reader
+    /// must never skip an entry.
+    fn next_chunk(&self, range: &mut Range<u64>) -> io::Result<Vec<RaftEntry>> {
+        let Range { start, end } = *range;
+        range.start = end; // An error ends the range.
+        let entries = self.read_or_poison(start, end)?;
+        let first = entries.first().map(|first| first.log_id.index);
+        if first != Some(start) && self.memory.lock().indexes().contains(&start) {
+            return Err(self.poison.latch(&self.missing(start)).into());
+        }
+        range.start = entries.last().map_or(end, |last| last.log_id.index + 1);
+        Ok(entries)
+    }
+}
+
+fn to_range(bounds: &impl RangeBounds<u64>) -> Range<u64> {
+    let start = match bounds.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(before) => before.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match bounds.end_bound() {
+        Bound::Included(last) => last.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end
+}
+
+impl RaftLogReader<TypeConfig> for LogReader {
+    async fn try_get_log_entries<RB>(&mut self, range: RB) -> Result<Vec<RaftEntry>, io::Error>
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        let Range { start, end } = to_range(&range);
+        let mut entries = self.0.read_or_poison(start, end)?;
+        let mut rest = entries.last().map_or(end, |last| last.log_id.index + 1)..end;
+        while !rest.is_empty() {
+            entries.extend(self.0.next_chunk(&mut rest)?);
+        }
+        Ok(entries)
+    }
+
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<RaftEntry>, io::Error> {
+        self.0.read_or_poison(start, end)
+    }
+
+    async fn read_vote(&mut self) -> Result<Option<RaftVote>, io::Error> {
+        Ok(self.0.memory.lock().vote)
+    }
+
+    async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<RaftEntry>>
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        // In chunks, so that the use of memory does not depend on the range.
+        let log = self.0.clone();
+        let mut rest = to_range(&range);
+        let chunks =
+            std::iter::from_fn(move || (!rest.is_empty()).then(|| log.next_chunk(&mut rest)));
+        stream::iter(chunks)
+            .map_ok(|chunk| stream::iter(chunk.into_iter().map(Ok)))
+            .try_flatten()
+    }
+}

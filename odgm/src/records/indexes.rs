@@ -1,0 +1,86 @@
+//! The indexes of a class in a partition.
+
+use oprc_types::catalog::Index;
+use oprc_types::wire::Tag;
+
+/// The indexes that a partition has for a class. Absent if it has none.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct ClassIndexes {
+    /// In the order of the manifest.
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) items: Vec<StoredIndex>,
+}
+
+/// An index of a class in a partition. Each commit updates its rows, also while it is being built.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct StoredIndex {
+    /// Names its rows; never used again in the partition.
+    #[prost(uint64, tag = "1")]
+    pub(crate) number: u64,
+    #[prost(message, required, tag = "2")]
+    pub(crate) definition: Index,
+    /// It has all objects.
+    #[prost(bool, tag = "3")]
+    pub(crate) is_built: bool,
+    /// It has all objects up to this id.
+    #[prost(string, tag = "4")]
+    pub(crate) built_through: String,
+}
+
+/// Changes the indexes of a class.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct IndexChange {
+    /// The class's number.
+    #[prost(uint64, tag = "1")]
+    pub(crate) class: u64,
+    /// `None` if this build does not know the operation.
+    #[prost(oneof = "IndexOperation", tags = "2, 3")]
+    pub(crate) operation: Option<IndexOperation>,
+}
+
+/// The content of an [`IndexChange`].
+#[derive(Clone, PartialEq, prost::Oneof)]
+pub(crate) enum IndexOperation {
+    #[prost(message, tag = "2")]
+    Define(DefineIndexes),
+    #[prost(message, tag = "3")]
+    Build(BuildIndex),
+}
+
+/// Sets the indexes of a class. Those that it had before keep their rows.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct DefineIndexes {
+    /// The revision of the class that has these indexes. The entry has no effect after one of a newer revision.
+    #[prost(uint64, tag = "1")]
+    pub(crate) revision: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) indexes: Vec<Index>,
+}
+
+/// Adds objects to an index. The leader lists them, and `apply` takes their values from the state.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct BuildIndex {
+    /// See [`StoredIndex::number`].
+    #[prost(uint64, tag = "1")]
+    pub(crate) index: u64,
+    /// The ids of the next objects, in order.
+    #[prost(string, repeated, tag = "2")]
+    pub(crate) objects: Vec<String>,
+    /// The class has no objects after these.
+    #[prost(bool, tag = "3")]
+    pub(crate) is_last: bool,
+}
+
+/// The value of a row: the id of its object, and then a zero and its version if the row has that. Ids contain no zero.
+pub(crate) fn row_value(object: &str, tag: Option<Tag>) -> Vec<u8> {
+    let tag = tag.map(|tag| [&[0], &*prost::Message::encode_to_vec(&tag)].concat());
+    [object.as_bytes(), &tag.unwrap_or_default()].concat()
+}
+
+/// Reads a [`row_value`]. `None` if it is damaged.
+pub(crate) fn parse_row_value(value: &[u8]) -> Option<(&str, Option<Tag>)> {
+    let mut parts = value.splitn(2, |byte| *byte == 0);
+    let object = std::str::from_utf8(parts.next()?).ok()?;
+    let tag = parts.next().map(prost::Message::decode).transpose().ok()?;
+    Some((object, tag))
+}

@@ -1,0 +1,61 @@
+//! The formats of log entries, and of the stored records that several features use. Most are protobuf
+//! messages. An entry is a [`SharedEntry`], and most entries carry [`Commit`]s.
+//!
+//! Fields may be added; the tags of existing fields never change. Hosts of different versions apply
+//! the same log, so a record that this build cannot read stops the node. Skipping a command would make
+//! its replica differ from the others.
+
+mod class_usage;
+mod commit;
+mod commit_batch;
+mod damaged_value;
+mod indexes;
+mod locks;
+mod messaging;
+mod object;
+mod outcomes;
+mod purge;
+mod raft;
+mod shared_logs;
+mod verification;
+
+pub(crate) use self::class_usage::ClassUsage;
+pub use self::commit::{
+    Change, Commit, CommitOutcome, CommitReply, Head, Rejection, StoredOutcome, StoredResult,
+};
+pub(crate) use self::commit::{ENTRY_COMMITS_MAX, INCARNATION_POSITION_BITS};
+pub(crate) use self::commit_batch::CommitBatch;
+pub(crate) use self::damaged_value::stored_value;
+pub(crate) use self::indexes::{
+    BuildIndex, ClassIndexes, DefineIndexes, IndexChange, IndexOperation, StoredIndex,
+    parse_row_value, row_value,
+};
+pub(crate) use self::locks::LockHeader;
+pub use self::locks::{
+    BeginLock, LockChange, LockTotals, NewInputs, ObjectLock, PlannedOutcome, ReplaceTurn,
+};
+pub(crate) use self::messaging::{
+    AcceptMessages, EnqueueInvocation, FireTimers, MessageCommand, MessageOperation, MessageReply,
+    OutboxRecord, PurgeQueues, QueueRecord, ReadyRecord, RunSchedule, TimerRecord, Totals,
+    TrimOutbox,
+};
+pub use self::messaging::{
+    AsyncInvocation, ChangeDeadLetters, DeadLetterAction, DeadLetterKey, DeadLetterRecord,
+    EXPIRY_TIMER, EnqueueResult, InvocationFailure, JobAddress, JobRecord, JournalEntry,
+    JournalEvent, Message, MessageEffects, MessageKind, OutgoingMessage, PendingInvocation,
+    ReadyKey, ReleasedCall, ReplyAddress, SettleAction, SettleMessage, StepEnd, StepStart,
+    Suspension, TimerTotals, field_timer, shortened_problem, step_task_key,
+};
+pub(crate) use self::object::{ObjectRecord, SMALL_BYTES_MAX, TIME_PREFIX};
+pub(crate) use self::outcomes::StoredOutcomeRecord;
+pub(crate) use self::purge::{ClassRevisionRecord, PurgeClass, PurgeState};
+pub(crate) use self::raft::{
+    AppliedRecord, LogIdRecord, MembershipRecord, NumberRecord, TombstoneRecord, VoteRecord,
+    VoterSet,
+};
+pub(crate) use self::shared_logs::{
+    CommitPart, CrossPartitionCommit, GenerationRecord, LogPartitions, NO_LOG, PartitionCommits,
+    PartitionIndexes, PartitionMessages, PartitionPurge, SharedCommits, SharedEntry,
+    SharedOperation, SplitLog,
+};
+pub(crate) use self::verification::{VerificationRecord, VerifyReplicas};

@@ -1,0 +1,149 @@
+//! The record of an object: its head and, while the object is small, all its fields.
+//!
+//! ```text
+//! large:  head
+//! small:  head, 0x22, length of the rest, (length of key, length of value, key, value) for each field in key order
+//! ```
+//!
+//! Each length has two bytes. To Protocol Buffers, everything after the head is one unknown field with the number 4. So both
+//! forms can be decoded as a [`Head`], and fields are found without decoding or allocating.
+
+use std::iter::from_fn;
+
+use bytes::Bytes;
+use oprc_types::wire::FieldWrite;
+use prost::Message as _;
+
+use super::commit::Head;
+use super::damaged_value::stored_value;
+use crate::error::OdgmError;
+
+/// An object becomes large when [`Head::bytes`] or its record exceeds this. Each commit writes a small object as a whole, so
+/// this bounds the cost of a small change. This number is part of the log's meaning.
+pub(crate) const SMALL_BYTES_MAX: usize = 4 * 1024;
+/// The hidden field with the time at which a field expires has this before the key of that field.
+pub(crate) const TIME_PREFIX: &str = "\u{1}";
+/// Field 4 of Protocol Buffers, with a length.
+const FIELDS_TAG: u8 = 0x22;
+/// The tag and the length before the fields.
+const HEADER_BYTES: usize = 3;
+/// A new record has this much spare memory, so that a value can grow a little without another allocation.
+const SPARE_BYTES: usize = 32;
+
+/// The stored record of an object. Clones share its memory.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct ObjectRecord {
+    pub(crate) head: Head,
+    encoded: Bytes,
+    /// Where the fields begin in `encoded`. Beyond its end if the object is large.
+    fields_at: usize,
+}
+
+impl ObjectRecord {
+    /// The record of an object whose fields have records of their own.
+    pub(crate) fn large(head: Head) -> Self {
+        Self::new(head, head.encode_to_vec().into())
+    }
+
+    /// The record of an object that has the fields of `kept`, changed by `writes`. `None` if the object is large then.
+    pub(crate) fn small(head: Head, kept: Option<&Self>, writes: &[FieldWrite]) -> Option<Self> {
+        if head.bytes > SMALL_BYTES_MAX as u64 {
+            return None;
+        }
+        let kept = kept.map_or(Some(&[][..]), Self::packed)?;
+        let start = head.encoded_len() + HEADER_BYTES;
+        let mut encoded = Vec::with_capacity(start + kept.len() + SPARE_BYTES);
+        head.encode(&mut encoded).ok()?;
+        encoded.resize(start, FIELDS_TAG);
+        encoded.extend_from_slice(kept);
+        for write in writes {
+            write_field(&mut encoded, start, write)?;
+        }
+        // A varint that always has two bytes, because its place was reserved before the length was known.
+        let length = encoded.len() - start;
+        encoded[start - 2..start].copy_from_slice(&[length as u8 | 0x80, (length >> 7) as u8]);
+        encoded.shrink_to(encoded.len() + 2 * SPARE_BYTES); // The cache counts the length.
+        Some(Self::new(head, encoded.into()))
+    }
+
+    /// Reads a stored record. Fails if it is damaged.
+    pub(crate) fn decode(stored: &[u8]) -> Result<Self, OdgmError> {
+        let head = Head::decode(stored).map_err(|error| OdgmError::corrupt("an object", error))?;
+        let record = Self::new(head, Bytes::copy_from_slice(stored));
+        let mut rest = record.packed().unwrap_or_default();
+        while !rest.is_empty() {
+            take_field(&mut rest).ok_or_else(|| OdgmError::corrupt("an object", "its fields"))?;
+        }
+        Ok(record)
+    }
+
+    fn new(head: Head, encoded: Bytes) -> Self {
+        Self {
+            head,
+            encoded,
+            fields_at: head.encoded_len() + HEADER_BYTES,
+        }
+    }
+
+    /// The record as it is stored. The values of its fields are slices of this.
+    pub(crate) fn encoded(&self) -> &Bytes {
+        &self.encoded
+    }
+
+    /// Whether the record contains the object's fields.
+    pub(crate) fn is_small(&self) -> bool {
+        self.packed().is_some()
+    }
+
+    /// Whether the record contains the fields of this generation.
+    pub(crate) fn has_fields_of(&self, field_generation: u64) -> bool {
+        self.is_small() && self.head.field_generation == field_generation
+    }
+
+    /// The keys and values in the record, in key order. There are none if the object is large.
+    pub(crate) fn fields(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        let mut rest = self.packed().unwrap_or_default();
+        from_fn(move || take_field(&mut rest))
+    }
+
+    /// The value of one of [`Self::fields`].
+    pub(crate) fn field(&self, key: &str) -> Option<&[u8]> {
+        let (found, value) = self.fields().find(|(other, _)| *other >= key)?;
+        (found == key).then_some(value)
+    }
+
+    fn packed(&self) -> Option<&[u8]> {
+        self.encoded.get(self.fields_at..)
+    }
+}
+
+/// Sets or deletes one of the fields, which begin at `start`. `None` if the record has no room for it.
+fn write_field(encoded: &mut Vec<u8>, mut start: usize, write: &FieldWrite) -> Option<()> {
+    let key = write.key.as_str();
+    let mut rest = &encoded[start..];
+    let mut end = start;
+    while let Some((other, _)) = take_field(&mut rest).filter(|(other, _)| *other <= key) {
+        end = encoded.len() - rest.len();
+        if other < key {
+            start = end;
+        }
+    }
+    encoded.drain(start..end);
+    let following = encoded.len() - start;
+    if let Some(value) = &write.value {
+        encoded.extend(u16::try_from(key.len()).ok()?.to_be_bytes());
+        encoded.extend(u16::try_from(value.len()).ok()?.to_be_bytes());
+        encoded.extend_from_slice(key.as_bytes());
+        encoded.extend_from_slice(&stored_value(value));
+        encoded[start..].rotate_left(following);
+    }
+    (encoded.len() <= SMALL_BYTES_MAX).then_some(())
+}
+
+/// Removes the first field. `None` at the end, or if it is damaged.
+fn take_field<'r>(rest: &mut &'r [u8]) -> Option<(&'r str, &'r [u8])> {
+    let lengths = rest.split_off(..4)?;
+    let length = |at: usize| usize::from(u16::from_be_bytes([lengths[at], lengths[at + 1]]));
+    let key = str::from_utf8(rest.split_off(..length(0))?).ok()?;
+    Some((key, rest.split_off(..length(2))?))
+}

@@ -1,0 +1,171 @@
+//! The entries of a log that several partitions share, and which partitions use it.
+//!
+//! Commits and the records around them are protobuf groups, which end with a marker. A nested message begins with its length, so
+//! the encoder would measure each commit again at each of four levels.
+
+use std::ops::Range;
+
+use super::commit_batch::CommitBatch;
+use super::indexes::IndexChange;
+use super::messaging::MessageCommand;
+use super::purge::PurgeClass;
+use super::raft::LogIdRecord;
+
+/// One entry of a shared log, except for Raft's own entries and verifications.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct SharedEntry {
+    /// `None` if this build does not know the operation.
+    #[prost(oneof = "SharedOperation", tags = "1, 2, 3, 4, 5, 6")]
+    pub(crate) operation: Option<SharedOperation>,
+}
+
+impl SharedEntry {
+    /// Whether this build knows the operation, and the step that it contains.
+    pub(crate) fn is_known(&self) -> bool {
+        match &self.operation {
+            Some(SharedOperation::Messages(messages)) => messages.command.operation.is_some(),
+            Some(SharedOperation::Indexes(indexes)) => indexes.change.operation.is_some(),
+            other => other.is_some(),
+        }
+    }
+}
+
+/// The content of a [`SharedEntry`].
+#[derive(Clone, PartialEq, prost::Oneof)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "one for each log entry, and behind an `Arc`"
+)]
+pub(crate) enum SharedOperation {
+    /// Commits to several partitions.
+    #[prost(group, tag = "1")]
+    Commits(SharedCommits),
+    /// A step in the delivery of a partition's messages.
+    #[prost(message, tag = "2")]
+    Messages(PartitionMessages),
+    /// A step of the purge of a class from a partition.
+    #[prost(message, tag = "3")]
+    Purge(PartitionPurge),
+    /// The first partitions of a new log. Has no effect if it has partitions.
+    #[prost(message, tag = "4")]
+    AddPartitions(LogPartitions),
+    /// Some partitions move to a new log.
+    #[prost(message, tag = "5")]
+    Split(SplitLog),
+    /// A change of the indexes of a class in a partition.
+    #[prost(message, tag = "6")]
+    Indexes(PartitionIndexes),
+}
+
+/// Commits to several partitions.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct SharedCommits {
+    /// Each partition occurs once.
+    #[prost(group, repeated, tag = "1")]
+    pub(crate) partitions: Vec<PartitionCommits>,
+    /// The commits of `partitions` that take effect together, in the order of their submission.
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) cross_partition: Vec<CrossPartitionCommit>,
+}
+
+/// Commits to different objects in one entry, in one or more partitions. All of them take effect, or none does.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct CrossPartitionCommit {
+    /// One for each partition. Their fences are checked in this order. Only the first commit has a caller and an outcome.
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) parts: Vec<CommitPart>,
+}
+
+/// Consecutive commits to one partition in [`SharedCommits`].
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct CommitPart {
+    /// An index of [`SharedCommits::partitions`].
+    #[prost(uint32, tag = "1")]
+    pub(crate) batch: u32,
+    /// The index of the first one in [`CommitBatch::commits`].
+    #[prost(uint32, tag = "2")]
+    pub(crate) first: u32,
+    /// At least 1.
+    #[prost(uint32, tag = "3")]
+    pub(crate) count: u32,
+}
+
+impl CommitPart {
+    /// The indexes of its commits in their batch.
+    pub(crate) fn commits(self) -> Range<usize> {
+        let first = self.first as usize;
+        first..first + self.count as usize
+    }
+}
+
+/// The commits to one partition.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct PartitionCommits {
+    #[prost(uint64, tag = "1")]
+    pub(crate) partition: u64,
+    #[prost(group, required, tag = "2")]
+    pub(crate) batch: CommitBatch,
+}
+
+/// A [`MessageCommand`] of one partition.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct PartitionMessages {
+    #[prost(uint64, tag = "1")]
+    pub(crate) partition: u64,
+    #[prost(message, required, tag = "2")]
+    pub(crate) command: MessageCommand,
+}
+
+/// A [`PurgeClass`] of one partition.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct PartitionPurge {
+    #[prost(uint64, tag = "1")]
+    pub(crate) partition: u64,
+    #[prost(message, required, tag = "2")]
+    pub(crate) purge: PurgeClass,
+}
+
+/// An [`IndexChange`] of one partition.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct PartitionIndexes {
+    #[prost(uint64, tag = "1")]
+    pub(crate) partition: u64,
+    #[prost(message, required, tag = "2")]
+    pub(crate) change: IndexChange,
+}
+
+/// The partitions that use a log. The state of a shared log has this record from the first partition on.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct LogPartitions {
+    /// Sorted.
+    #[prost(uint64, repeated, tag = "1")]
+    pub(crate) numbers: Vec<u64>,
+    /// The entry of this log's last split.
+    #[prost(message, optional, tag = "3")]
+    pub(crate) last_split: Option<LogIdRecord>,
+}
+
+/// Moves partitions to a new log. It has no effect unless all of them use the log, others remain, and no change of
+/// the members is in progress.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct SplitLog {
+    /// The Raft group of the new log. No host has a replica of it yet.
+    #[prost(uint64, tag = "1")]
+    pub(crate) new_log: u64,
+    /// The partitions to move, sorted.
+    #[prost(uint64, repeated, tag = "2")]
+    pub(crate) partitions: Vec<u64>,
+}
+
+/// The current generation of a group's or partition's data on this host.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct GenerationRecord {
+    #[prost(uint64, tag = "1")]
+    pub(crate) generation: u64,
+    /// The shared log that changes the data of this partition, or [`NO_LOG`]. Absent for the data of a group.
+    #[prost(uint64, optional, tag = "2")]
+    pub(crate) log: Option<u64>,
+}
+
+/// In place of a log: this host has no replica of the partition's log, and the data can be deleted.
+pub(crate) const NO_LOG: u64 = 0;

@@ -1,0 +1,213 @@
+//! What is known of a group's durable turns without the database.
+//!
+//! `apply` decides by this index, so it must equal the stored turns before each entry. Entries change these only by
+//! `put_lock`, which stages the change; the applier publishes it before the next entry. Snapshots and restores write a new replica
+//! generation, and the index is loaded whenever a generation comes into use. Splits of logs change no durable turn.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::ops::Bound;
+
+use parking_lot::{Mutex, RwLock};
+
+use crate::error::OdgmError;
+use crate::records::{LockHeader, LockTotals, ReadyKey};
+use crate::storage::key_layout::KeySpace;
+use crate::storage::scan::{ScanSource, decode};
+use crate::storage::state_key::StateKey;
+
+/// The class and the id of an object.
+type LockId = (u64, String);
+
+/// Number, size, age, objects and messages of a group's durable turns.
+#[derive(Default)]
+pub(crate) struct LockIndex {
+    held: RwLock<Locks>,
+    /// Changes of the entry that is being applied.
+    staged: Mutex<Vec<(LockId, Option<LockHeader>)>>,
+}
+
+#[derive(Default)]
+struct Locks {
+    /// The database reads a turn of up to 16 MiB even to find its key.
+    objects: BTreeMap<LockId, LockHeader>,
+    /// For each class that has durable turns, and under `None` for all.
+    totals: HashMap<Option<u64>, LockTotals>,
+    /// The messages that durable turns were run for.
+    messages: HashSet<ReadyKey>,
+    /// The same as `objects`, each after the invocation id of its turn. The objects of a transaction all have its id.
+    invocations: BTreeSet<(String, LockId)>,
+}
+
+/// The object that the key of a lock names.
+pub(crate) fn lock_id(key: &[u8]) -> Result<LockId, OdgmError> {
+    match StateKey::parse(key) {
+        Some((_, StateKey::ObjectLock { class, object })) => Ok((class, object)),
+        _ => Err(OdgmError::corrupt("a durable turn", "its key")),
+    }
+}
+
+impl LockIndex {
+    /// Reads the durable turns of a replica generation that comes into use.
+    pub(crate) fn load(&self, source: ScanSource<'_>, space: KeySpace) -> Result<(), OdgmError> {
+        let mut locks = Locks::default();
+        let mut stored = source.prefix(space.object_locks_prefix());
+        while let Some((key, value)) = stored.next_record()? {
+            locks.set(lock_id(key)?, Some(LockHeader::of(&decode(value)?)));
+        }
+        self.staged.lock().clear(); // An entry that has failed leaves its changes.
+        *self.held.write() = locks;
+        Ok(())
+    }
+
+    /// Sets or removes the lock of an object, but not before [`Self::publish`]. A reader that does not see a lock any longer must
+    /// see what its last commit has changed.
+    pub(crate) fn stage(&self, class: u64, object: &str, held: Option<LockHeader>) {
+        self.staged.lock().push(((class, object.to_owned()), held));
+    }
+
+    /// Shows the staged changes, once they are stored.
+    pub(crate) fn publish(&self) {
+        for (id, held) in self.staged.lock().drain(..) {
+            self.held.write().set(id, held);
+        }
+    }
+
+    pub(crate) fn has_message(&self, key: ReadyKey) -> bool {
+        self.held.read().messages.contains(&key)
+    }
+
+    pub(crate) fn has_object(&self, class: u64, object: &str) -> bool {
+        self.header(class, object).is_some()
+    }
+
+    pub(crate) fn header(&self, class: u64, object: &str) -> Option<LockHeader> {
+        let held = self.held.read();
+        // Most classes have no locks, and need no allocated key then.
+        held.totals.get(&Some(class))?;
+        held.objects.get(&(class, object.to_owned())).cloned()
+    }
+
+    /// The size of the turn that holds an object; 0 if there is none.
+    pub(crate) fn turn_bytes(&self, class: u64, object: &str) -> usize {
+        self.header(class, object).map_or(0, |held| held.turn_bytes)
+    }
+
+    pub(crate) fn objects(&self, after: Option<&LockId>, limit: usize) -> Vec<LockId> {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let held = self.held.read();
+        let following = held.objects.range((start, Bound::Unbounded));
+        following.take(limit).map(|(id, _)| id.clone()).collect()
+    }
+
+    pub(crate) fn objects_of(&self, invocation: &str) -> Vec<LockId> {
+        let held = self.held.read();
+        held.invocations
+            .range((invocation.to_owned(), LockId::default())..)
+            .take_while(|(other, _)| other == invocation)
+            .map(|(_, id)| id.clone())
+            .collect()
+    }
+
+    pub(crate) fn totals(&self, class: Option<u64>) -> LockTotals {
+        let held = self.held.read();
+        held.totals.get(&class).copied().unwrap_or_default()
+    }
+
+    /// When the oldest durable turn began. This visits all of them, and is meant for metrics.
+    pub(crate) fn oldest_ms(&self) -> Option<u64> {
+        let held = self.held.read();
+        held.objects.values().map(|held| held.begun_ms).min()
+    }
+}
+
+impl Locks {
+    fn set(&mut self, id: LockId, after: Option<LockHeader>) {
+        let before = self.objects.remove(&id);
+        let bytes = |held: &LockHeader| held.bytes;
+        for scope in [None, Some(id.0)] {
+            let totals = self.totals.entry(scope).or_default();
+            totals.replace(before.as_ref().map(bytes), after.as_ref().map(bytes));
+            if totals.turns == 0 {
+                self.totals.remove(&scope);
+            }
+        }
+        if let Some(held) = before {
+            self.invocations.remove(&(held.invocation, id.clone()));
+            if let Some(message) = held.message {
+                self.messages.remove(&message);
+            }
+        }
+        if let Some(held) = after {
+            self.invocations
+                .insert((held.invocation.clone(), id.clone()));
+            self.messages.extend(held.message);
+            self.objects.insert(id, held);
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::records::ObjectLock;
+    use crate::testing::TestDataDir;
+
+    /// A turn with this size and time.
+    fn held(number: u64) -> LockHeader {
+        LockHeader::of(&ObjectLock {
+            invocation: "t".into(),
+            bytes: number,
+            begun_ms: number,
+            ..ObjectLock::default()
+        })
+    }
+
+    #[test]
+    fn staged_changes_are_seen_when_they_are_published() {
+        let index = LockIndex::default();
+        for after in [Some(held(1)), None] {
+            index.stage(1, "o", after.clone());
+            assert_ne!(index.header(1, "o"), after);
+            index.publish();
+            assert_eq!(index.header(1, "o"), after);
+        }
+    }
+
+    #[test]
+    fn changes_of_a_failed_entry_do_not_outlast_a_snapshot() {
+        let dir = TestDataDir::new();
+        let index = LockIndex::default();
+        index.stage(1, "o", Some(held(1)));
+        index
+            .load(dir.store.state.newest(), dir.group(1).space())
+            .unwrap();
+        index.publish();
+        assert_eq!(index.header(1, "o"), None);
+    }
+
+    #[test]
+    fn object_is_listed_and_counted_until_its_lock_ends() {
+        let index = LockIndex::default();
+        for (class, object, number) in [(2, "a", 30), (1, "b", 20), (1, "a", 10), (1, "b", 25)] {
+            index.stage(class, object, Some(held(number)));
+        }
+        index.publish();
+        let first = index.objects(None, 2);
+        assert_eq!(first, [(1, "a".to_owned()), (1, "b".to_owned())]);
+        assert_eq!(index.objects(first.last(), 2), [(2, "a".to_owned())]);
+        let totals = [None, Some(1), Some(3)].map(|class| index.totals(class));
+        assert_eq!(
+            totals.map(|totals| (totals.turns, totals.bytes)),
+            [(3, 65), (2, 35), (0, 0)]
+        );
+        assert_eq!(index.oldest_ms(), Some(10));
+        index.stage(1, "a", None);
+        index.stage(1, "b", None);
+        index.publish();
+        assert_eq!(index.oldest_ms(), Some(30));
+        assert_eq!(index.objects_of("t"), [(2, "a".to_owned())]);
+        assert!(index.objects_of("s").is_empty() && index.objects_of("u").is_empty());
+        assert!(!index.held.read().totals.contains_key(&Some(1)));
+    }
+}

@@ -1,0 +1,17 @@
+//! The state of one Raft group or partition: its keys in the state database, and what follows them
+//! in memory.
+//!
+//! An entry stages its changes of indexes and caches. They are published, and listeners are notified,
+//! only when the entry is stored.
+
+mod event_notify;
+mod group_state;
+mod lock_index;
+mod message_notify;
+mod partition_states;
+
+pub use self::event_notify::EventWaiter;
+pub(crate) use self::group_state::{FIRST_GENERATION, GroupState, StateView};
+pub(crate) use self::lock_index::lock_id;
+pub(crate) use self::message_notify::Wakeups;
+pub(crate) use self::partition_states::{PartitionStates, put_generation};

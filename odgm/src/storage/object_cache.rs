@@ -1,0 +1,193 @@
+//! Copies of the records that turns, reads and `apply` use often: those of objects, and what a partition knows of its classes.
+//!
+//! A reader must see all changes of a log entry or none, whether it finds them here or in the database. So each state has a
+//! version, which is odd while an entry is being written, and each copy of an object names the version from which it is valid:
+//!
+//! 1. Before the write, the version becomes odd, and the changed objects are stored here for the next version. Readers ignore
+//!    them, and read these objects from the database.
+//! 2. After the write, the version becomes even, which makes all of them valid at once.
+//!
+//! A record that a reader has loaded is kept only if the version was even, and has not changed during the load.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+use parking_lot::{Mutex, MutexGuard};
+use quick_cache::sync::Cache;
+use quick_cache::{Equivalent, Weighter};
+
+use crate::error::OdgmError;
+use crate::records::{ClassIndexes, ObjectRecord};
+
+/// Memory for all cached objects of a host.
+const CACHE_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Approximate memory of a cached object, besides its id and its record.
+const OBJECT_OVERHEAD_BYTES: usize = 256;
+/// Capacity of each map in [`CachedRecords`]. A full map is cleared. Most partitions have fewer classes than this.
+const CACHED_RECORDS_MAX: usize = 512;
+
+/// The next [`CachedState::number`].
+static NEXT_STATE: AtomicU64 = AtomicU64::new(0);
+
+/// The number of the state, the class, and the object's id.
+type ObjectKey = (u64, u64, Box<str>);
+/// The version from which the copy is valid, and the record if the object exists.
+type ObjectCopy = (u64, Option<ObjectRecord>);
+
+/// An [`ObjectKey`] with a borrowed id. The hashes are equal.
+#[derive(Hash)]
+struct BorrowedKey<'a>(u64, u64, &'a str);
+
+impl Equivalent<ObjectKey> for BorrowedKey<'_> {
+    fn equivalent(&self, (state, class, object): &ObjectKey) -> bool {
+        (self.0, self.1, self.2) == (*state, *class, &**object)
+    }
+}
+
+#[derive(Clone)]
+struct ByMemory;
+
+impl Weighter<ObjectKey, ObjectCopy> for ByMemory {
+    fn weight(&self, (.., object): &ObjectKey, (_, record): &ObjectCopy) -> u64 {
+        let bytes = record.as_ref().map_or(0, |record| record.encoded().len());
+        (OBJECT_OVERHEAD_BYTES + object.len() + bytes) as u64
+    }
+}
+
+/// The cached objects of all partitions of a host. Objects that are used only once are evicted first.
+pub(crate) struct ObjectCache(Cache<ObjectKey, ObjectCopy, ByMemory>);
+
+impl ObjectCache {
+    pub(crate) fn new() -> Self {
+        let items = CACHE_BYTES_MAX / (2 * OBJECT_OVERHEAD_BYTES);
+        let bytes = CACHE_BYTES_MAX as u64;
+        Self(Cache::with_weighter(items, bytes, ByMemory))
+    }
+
+    /// Memory of the cached objects.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.0.weight()
+    }
+}
+
+/// Small records that almost every log entry reads.
+#[derive(Default)]
+pub(crate) struct CachedRecords {
+    pub(crate) retention: BTreeMap<(), u64>,
+    /// The highest applied revisions of classes.
+    pub(crate) revisions: BTreeMap<u64, u64>,
+    pub(crate) indexes: BTreeMap<u64, Arc<ClassIndexes>>,
+}
+
+/// The cached part of one partition's state.
+pub(crate) struct CachedState {
+    objects: Arc<ObjectCache>,
+    /// The state's number in the cache. With another number, its cached objects are not found any longer.
+    number: AtomicU64,
+    /// Becomes odd only under the lock of `records`, which a reader holds while it adds what it has loaded.
+    version: AtomicU64,
+    records: Mutex<CachedRecords>,
+}
+
+impl CachedState {
+    pub(crate) fn new(objects: &Arc<ObjectCache>) -> Self {
+        Self {
+            objects: objects.clone(),
+            number: AtomicU64::new(NEXT_STATE.fetch_add(1, SeqCst)),
+            version: AtomicU64::new(0),
+            records: Mutex::default(),
+        }
+    }
+
+    /// The record of an object; `None` if it does not exist. `load` reads it from the database.
+    pub(crate) fn object(
+        &self,
+        class: u64,
+        object: &str,
+        load: impl FnOnce() -> Result<Option<ObjectRecord>, OdgmError>,
+    ) -> Result<Option<ObjectRecord>, OdgmError> {
+        let version = self.version.load(SeqCst);
+        let key = BorrowedKey(self.number.load(SeqCst), class, object);
+        if let Some((_, record)) = self.objects.0.get(&key).filter(|copy| copy.0 <= version) {
+            return Ok(record);
+        }
+        let record = load()?;
+        if let Some(_unchanged) = self.lock_at(version) {
+            self.insert(class, object, (version, record.clone()));
+        }
+        Ok(record)
+    }
+
+    /// A small record. `map` selects its kind, and `load` reads it from the database.
+    pub(crate) fn record<K: Ord, R: Clone>(
+        &self,
+        map: fn(&mut CachedRecords) -> &mut BTreeMap<K, R>,
+        key: K,
+        load: impl FnOnce() -> Result<R, OdgmError>,
+    ) -> Result<R, OdgmError> {
+        if let Some(record) = map(&mut self.records.lock()).get(&key) {
+            return Ok(record.clone());
+        }
+        let version = self.version.load(SeqCst);
+        let record = load()?;
+        if let Some(records) = self.lock_at(version).as_deref_mut().map(map) {
+            if records.len() == CACHED_RECORDS_MAX {
+                records.clear();
+            }
+            records.insert(key, record.clone());
+        }
+        Ok(record)
+    }
+
+    /// Notes that an entry is about to be written. The caller removes the small records that it changes.
+    pub(crate) fn begin_write(&self) -> MutexGuard<'_, CachedRecords> {
+        let records = self.records.lock();
+        self.version.fetch_or(1, SeqCst);
+        records
+    }
+
+    /// Replaces an object, before its entry is written.
+    pub(crate) fn stage_object(&self, class: u64, object: &str, record: Option<ObjectRecord>) {
+        drop(self.begin_write());
+        self.insert(class, object, (self.version.load(SeqCst) + 1, record));
+    }
+
+    /// Removes everything, before an entry is written that deletes a class.
+    pub(crate) fn stage_purge(&self) {
+        *self.begin_write() = CachedRecords::default();
+        self.number.store(NEXT_STATE.fetch_add(1, SeqCst), SeqCst);
+    }
+
+    /// Removes the small records, before an entry is written that changes indexes, and with them the revision of their class.
+    pub(crate) fn stage_index_change(&self) {
+        *self.begin_write() = CachedRecords::default();
+    }
+
+    /// Makes the staged objects valid, after their entry was written.
+    pub(crate) fn publish(&self) {
+        let next = self.version.load(SeqCst).next_multiple_of(2);
+        self.version.fetch_max(next, SeqCst);
+    }
+
+    /// Removes everything, because another state has replaced this one.
+    pub(crate) fn reset(&self) {
+        self.stage_purge();
+        self.publish();
+    }
+
+    /// Keeps entries from beginning their writes. `None` if the database may have changed since `version` was read.
+    fn lock_at(&self, version: u64) -> Option<MutexGuard<'_, CachedRecords>> {
+        let records = self.records.lock();
+        (version.is_multiple_of(2) && version == self.version.load(SeqCst)).then_some(records)
+    }
+
+    fn insert(&self, class: u64, object: &str, copy: ObjectCopy) {
+        let key = (self.number.load(SeqCst), class, object.into());
+        self.objects.0.insert(key, copy);
+    }
+}
+
+#[cfg(test)]
+#[path = "cache_tests.rs"]
+mod tests;

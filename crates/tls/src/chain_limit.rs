@@ -1,10 +1,8 @@
 //! Limits the work that the certificate chain of a TLS peer can cause.
 //!
-//! `webpki` tries up to 200,000 paths through the intermediate certificates before it checks a signature. So a stranger's chain
-//! of 60 KB blocks a thread for ten seconds. A client also copies the server's chain for each session ticket.
-//!
-//! Even four certificates form 65 paths if they have the name of a trusted authority. `webpki` checks a signature for each,
-//! which takes 130 ms with P-384. With different subjects, they form one path.
+//! The chain is input from a peer that is not authenticated yet, so its length and size have bounds
+//! like those of any other input. Its certificates must also have different subjects, as in the chain
+//! of a real authority.
 
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 
 use super::object_locks::{LOCK_BYTES_MAX, LOCKS_MAX, ObjectLocks};
 use crate::error::OdgmError;
-use crate::records::{Change, Commit, LockChange, ObjectLock, Rejection};
+use crate::records::{Change, Commit, LockChange, LockHeader, ObjectLock, Rejection};
 
 /// The room divided by this is reserved for each class: 1,024 turns and 1 MiB.
 const RESERVE_DIVISOR: u64 = 64;
@@ -28,6 +28,17 @@ pub(crate) fn apply_lock<'a>(
         return Ok(None);
     };
     let before = state.object_lock(commit.class, &commit.object)?;
+    debug_assert_eq!(
+        before.as_ref().map(|lock| lock.id),
+        change.continued(),
+        "invariant 2: a turn locks only a free object, and changes only its own lock"
+    );
+    debug_assert_eq!(
+        before.as_ref().map(LockHeader::of),
+        state.lock_header(commit.class, &commit.object),
+        "invariant 4: the locks in memory equal the stored ones"
+    );
+
     let (after, inputs) = match (change, before.clone()) {
         (LockChange::Begin(begin), _) => {
             let held = ObjectLock::new(begin, &commit.invocation, now_ms()?);

@@ -47,6 +47,11 @@ pub(super) fn apply_to<'a>(
 ) -> Result<Option<Tag>, OdgmError> {
     let (class, revision, change) = (commit.class, commit.revision, commit.change());
     let before = state.head(class, &commit.object)?;
+    debug_assert!(
+        change == Change::Keep || commit.base == before.map_or_else(Tag::default, |head| head.tag),
+        "invariant 2: a commit changes only the version that its turn has read"
+    );
+
     if revision > state.class_revision(class)? {
         writes.push(StateWrite::SetClassRevision { class, revision });
     }

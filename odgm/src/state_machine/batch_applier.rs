@@ -109,6 +109,11 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s
                 replies.push(reply.clone());
                 continue;
             }
+            debug_assert_eq!(
+                commit.term, self.term,
+                "invariant 2: only turns of the entry's leader take effect"
+            );
+
             let (state, earlier_writes) = (&mut self.state, writes.len());
             let number = (self.index << INCARNATION_POSITION_BITS) + replies.len() as u64;
             let tag = apply_to(state, messages, commit, old_values_bytes, number, writes)?;
@@ -122,6 +127,11 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s
             }
         }
         Ok(())
+    }
+
+    /// The replies of commits that are decided.
+    pub(super) fn replies(&self, part: Range<usize>) -> &[CommitReply] {
+        &self.applied.replies[part]
     }
 
     /// The commits with these indexes. Fails unless they are the next ones, because the indexes may come from the entry.

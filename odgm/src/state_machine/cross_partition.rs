@@ -40,7 +40,27 @@ pub(crate) fn apply_cross_partition<S: CommittedState + RetainedOutcomes + Objec
             batch.decide(part.commits(), stopped.as_ref(), &mut old_values_bytes)?;
         }
     }
-    Ok(stopped.is_none())
+
+    let takes_effect = stopped.is_none();
+    debug_assert!(
+        commit
+            .parts
+            .iter()
+            .all(|part| has_taken_effect(batches, *part) == takes_effect),
+        "invariant 3: all parts of a commit take effect, or none does"
+    );
+    Ok(takes_effect)
+}
+
+/// Whether the commits of a part that is decided have taken effect.
+fn has_taken_effect<S: CommittedState + RetainedOutcomes + ObjectLocks>(
+    batches: &[Option<BatchApplier<'_, '_, S>>],
+    part: CommitPart,
+) -> bool {
+    let is_committed = |reply| matches!(reply, &CommitReply::Committed(_));
+    batches[part.batch as usize]
+        .as_ref()
+        .is_some_and(|batch| batch.replies(part.commits()).iter().all(is_committed))
 }
 
 fn batch_of<B>(batches: &mut [B], part: CommitPart) -> Result<&mut B, OdgmError> {

@@ -29,6 +29,12 @@ impl DatabaseSnapshot {
         self.borrow_owner()
     }
 
+    /// Whether a crash would keep all that the snapshot sees. `None` while a flush runs.
+    pub(crate) fn is_durable(&self) -> Option<bool> {
+        let flushed = self.db().flushed.try_lock()?;
+        Some(*flushed >= self.borrow_dependent().sequence_number())
+    }
+
     /// For reads of the snapshot.
     pub(crate) fn source(&self) -> ScanSource<'_> {
         ScanSource {

@@ -328,6 +328,11 @@ impl Shared {
                 bytes += new.iter().map(|entry| entry.bytes.len()).sum::<usize>();
             }
         }
+        debug_assert!(
+            sync || entries == 0,
+            "invariant 1: entries are fsynced before Raft counts them"
+        );
+
         let start = Instant::now();
         self.write_batch(batch, sync)
             .map_err(|error| self.poison.latch(&error))?;

@@ -88,12 +88,21 @@ impl UsageIndex {
         }
         for class in classes {
             let usage = self.stored.of(class).plus(self.staged.of(class));
+            debug_assert!(
+                usage.object_bytes >= 0,
+                "invariant 3: the counters of a class change together with its objects"
+            );
             if usage.is_zero() {
                 batch.delete(space.class_usage(class));
             } else {
                 batch.put(space.class_usage(class), usage.encode_to_vec());
             }
         }
+    }
+
+    /// Whether changes wait for [`Self::publish`].
+    pub(crate) fn has_staged(&self) -> bool {
+        !self.staged.0.lock().is_empty()
     }
 
     /// Shows the staged changes, once they are stored.

@@ -168,7 +168,11 @@ impl EntryApplier {
     /// Stores the writes of the entry `at` together with its position, then notifies everything that waits
     /// for it.
     fn write(&mut self, batch: WriteBatch, at: LogId) -> Result<(), OdgmError> {
-        debug_assert!(self.applied < Some(at), "entry {at} was applied before");
+        debug_assert!(
+            self.applied < Some(at),
+            "invariant 4: entry {at} is applied once, in the order of the log"
+        );
+
         self.record.last_applied = Some(log_codec::log_id_record(&at));
         self.group.write(batch, &self.record)?;
         self.group.db().counters.entries.increment();

@@ -150,6 +150,11 @@ pub(super) fn begin_commits<'s, 'a>(
     commits: &'a CommitBatch,
     at: &LogId,
 ) -> Result<BatchApplier<'s, 'a, GroupState>, OdgmError> {
+    debug_assert!(
+        !state.has_staged_changes(),
+        "invariant 4: an entry sees all changes of the entries before it"
+    );
+
     let messages = begin_messages(state, at, commits.now_ms);
     let position = numbers(at).position;
     BatchApplier::new(state, messages, commits, at.leader_id.term, position)

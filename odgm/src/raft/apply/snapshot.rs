@@ -226,6 +226,11 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             let db = self.group.db().clone();
             blocking(move || db.flush_through(sequence)).await??;
         }
+        debug_assert!(
+            data.view.is_durable() != Some(false),
+            "invariant 1: entries leave the log only when their effects are durable"
+        );
+
         self.group.db().counters.snapshots_built.increment();
         self.is_built.store(true, Ordering::Release);
         Ok(Snapshot {

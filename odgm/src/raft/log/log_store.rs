@@ -31,6 +31,15 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &RaftVote) -> io::Result<()> {
+        debug_assert!(
+            self.0
+                .memory
+                .lock()
+                .vote
+                .is_none_or(|earlier| earlier.leader_id.term <= vote.leader_id.term),
+            "invariant 1: a replica never returns to an earlier term"
+        );
+
         self.0.newest_term.send_replace(vote.leader_id.term);
         let op = LogOp::Vote(log_codec::vote_record(vote));
         self.0.writer.write(self.0.group, op).await?;

@@ -209,6 +209,11 @@ impl GroupState {
         Ok(())
     }
 
+    /// Whether changes of counters or locks wait for [`Self::publish_changes`].
+    pub(crate) fn has_staged_changes(&self) -> bool {
+        self.usage.has_staged() || self.holds.has_staged()
+    }
+
     /// Shows the changes that an entry has made to what is in memory, once they are stored.
     pub(crate) fn publish_changes(&self) {
         self.cached.publish();

@@ -65,6 +65,11 @@ impl LockIndex {
         self.staged.lock().push(((class, object.to_owned()), held));
     }
 
+    /// Whether changes wait for [`Self::publish`].
+    pub(super) fn has_staged(&self) -> bool {
+        !self.staged.lock().is_empty()
+    }
+
     /// Shows the staged changes, once they are stored.
     pub(crate) fn publish(&self) {
         for (id, held) in self.staged.lock().drain(..) {

@@ -1,253 +1,298 @@
-//! Which file imports which, and the cycles among them.
+//! Which file of a crate imports which, and the cycles among files and among top-level modules.
 //!
-//! A file depends on the file that defines what it names: `crate::`, `super::` and `self::` paths are resolved, and a name
-//! that a module re-exports leads to where it comes from. Re-exporting is no dependency in itself, so a `mod.rs` may be the
-//! public face of its folder. Code for tests does not count.
+//! A file depends on the file that defines what it names: `crate::`, `super::` and `self::` paths
+//! are resolved, and a name that a module re-exports leads to where it comes from. Re-exporting is
+//! no dependency in itself, so a `mod.rs` may be the public face of its folder. Code for tests does
+//! not count. Neither do calls of methods, which only a compiler can resolve.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use syn::visit::{self, Visit};
 use syn::{Attribute, Item, ItemMod, ItemUse, UseTree, Visibility};
 
-/// The names of a path from the root of its crate.
-type ModulePath = Vec<String>;
+/// Longer chains of re-exports are not followed, so that circular ones end.
+const REEXPORTS_MAX: usize = 8;
 
-/// One source file and what it names.
-struct Module {
-    file: PathBuf,
-    /// Each path that the file names, as it is written.
-    paths: Vec<Vec<String>>,
-    /// What the file re-exports or imports: the local name and the path it stands for.
-    imports: BTreeMap<String, Vec<String>>,
-}
+/// The segments of a path, such as `["crate", "raft", "Group"]`.
+type Segments = Vec<String>;
 
-/// The modules of one crate.
+/// One module and what it names.
 #[derive(Default)]
-struct Crate {
-    modules: BTreeMap<ModulePath, Module>,
+struct Module {
+    /// Relative to the crate's source folder.
+    file: String,
+    children: Vec<ItemMod>,
+    /// The items that it defines.
+    items: BTreeSet<String>,
+    /// Each path that it uses, as it is written.
+    paths: Vec<Segments>,
+    /// What it re-exports or imports: the local name and the path it stands for.
+    imports: BTreeMap<String, Segments>,
+    /// The paths of its `use path::*`.
+    globs: Vec<Segments>,
 }
 
-/// The import cycles between the files of the crate whose sources lie in `source`, each as one line.
-pub(crate) fn cycles(source: &Path) -> Vec<String> {
-    let root = ["lib.rs", "main.rs"]
-        .map(|name| source.join(name))
-        .into_iter()
-        .find(|file| file.exists());
-    let mut krate = Crate::default();
-    krate.load(Vec::new(), root.expect("a crate has a root"));
-    let edges = krate.edges();
-    let reachable = |from: &Path| -> BTreeSet<&Path> {
-        let mut seen = BTreeSet::new();
-        let mut queue: Vec<&Path> = edges[from].iter().map(PathBuf::as_path).collect();
-        while let Some(file) = queue.pop() {
-            if seen.insert(file) {
-                queue.extend(edges[file].iter().map(PathBuf::as_path));
-            }
-        }
-        seen
-    };
-    let reach: BTreeMap<&Path, BTreeSet<&Path>> = edges
-        .keys()
-        .map(|file| (file.as_path(), reachable(file)))
-        .collect();
-    let mut found = BTreeSet::new();
-    for (file, ahead) in &reach {
-        if ahead.contains(file) {
-            let cycle = ahead.iter().filter(|other| reach[**other].contains(file));
-            let names: Vec<String> = cycle
-                .map(|file| {
-                    file.strip_prefix(source)
-                        .unwrap_or(file)
-                        .display()
-                        .to_string()
-                })
-                .collect();
-            found.insert(names.join(" <-> "));
-        }
-    }
-    found.into_iter().collect()
+/// The modules of one crate, by their paths from its root.
+#[derive(Default)]
+pub(crate) struct Crate {
+    modules: BTreeMap<Segments, Module>,
 }
 
 impl Crate {
-    fn load(&mut self, path: ModulePath, file: PathBuf) {
-        let text = fs::read_to_string(&file).expect("a module's file can be read");
-        let syntax = syn::parse_file(&text).expect("a module's file is Rust");
-        let mut reader = Reader::default();
-        reader.visit_file(&syntax);
-        let folder = file.parent().expect("a file has a folder").to_owned();
-        let stem = file
-            .file_stem()
-            .expect("a file has a name")
-            .to_string_lossy()
-            .into_owned();
-        let children = if ["mod", "lib", "main"].contains(&stem.as_str()) {
-            folder.clone()
-        } else {
-            folder.join(&stem)
-        };
-        for name in reader.children {
-            let flat = children.join(format!("{name}.rs"));
-            let nested = children.join(&name).join("mod.rs");
-            let child = if flat.exists() { flat } else { nested };
-            self.load([path.clone(), vec![name]].concat(), child);
-        }
-        self.modules.insert(
-            path,
-            Module {
-                file,
-                paths: reader.paths,
-                imports: reader.imports,
-            },
-        );
+    /// Parses the crate whose `lib.rs` or `main.rs` lies in `source`.
+    pub(crate) fn read(source: &Path) -> Self {
+        let mut krate = Self::default();
+        krate.load_file(source, &[], ["lib.rs", "main.rs"]);
+        krate
     }
 
-    /// Each file, and the others that it depends on.
-    fn edges(&self) -> BTreeMap<PathBuf, BTreeSet<PathBuf>> {
-        let edges = self.modules.iter().map(|(path, module)| {
-            let used = module
-                .paths
-                .iter()
-                .filter_map(|named| self.resolve(path, named, 0));
-            let others = used.filter(|file| **file != module.file).cloned().collect();
-            (module.file.clone(), others)
-        });
-        edges.collect()
+    /// The names of the modules directly below the one in `folder`, which is empty for the root.
+    pub(crate) fn children(&self, folder: &str) -> BTreeSet<String> {
+        let path: Segments = folder.split_terminator('/').map(str::to_owned).collect();
+        let children = self.modules[&path].children.iter();
+        children.map(|child| child.ident.to_string()).collect()
     }
 
-    /// The file that defines what `named` names in the module `at`; none if it is of another crate.
-    fn resolve(&self, at: &[String], named: &[String], depth: usize) -> Option<&PathBuf> {
-        const REEXPORTS_MAX: usize = 8;
-        let (first, rest) = named.split_first()?;
-        if depth > REEXPORTS_MAX {
-            return None;
-        }
-        let mut module = at.to_vec();
-        match first.as_str() {
-            "crate" => module.clear(),
-            "self" => {}
-            "super" => drop(module.pop()?),
-            name => {
-                let child = [at, &[name.to_owned()]].concat();
-                if self.modules.contains_key(&child) {
-                    module = child;
-                } else {
-                    // a name that this file imports; otherwise its own item, or another crate
-                    let path = self.modules[at].imports.get(name)?;
-                    return self.resolve(at, &[path.as_slice(), rest].concat(), depth + 1);
+    /// Each pair of a file and another one that it depends on.
+    pub(crate) fn imports(&self) -> BTreeSet<(&str, &str)> {
+        let mut imports = BTreeSet::new();
+        for (at, module) in &self.modules {
+            for path in &module.paths {
+                if let Some(defining) = self.resolve(at, path, 0) {
+                    imports.insert((module.file.as_str(), self.modules[&defining].file.as_str()));
                 }
             }
         }
-        for (index, name) in rest.iter().enumerate() {
-            if name == "super" {
-                module.pop()?;
-                continue;
-            }
-            let child = [module.as_slice(), std::slice::from_ref(name)].concat();
-            if self.modules.contains_key(&child) {
-                module = child;
-                continue;
-            }
-            return match self.modules[&module].imports.get(name) {
-                Some(path) => self.resolve(
-                    &module,
-                    &[path.as_slice(), &rest[index + 1..]].concat(),
-                    depth + 1,
-                ),
-                None => Some(&self.modules[&module].file),
-            };
+        imports.retain(|(user, used)| user != used);
+        imports
+    }
+
+    /// The cycles among files, and then those among top-level modules, each as one line.
+    pub(crate) fn cycles(&self) -> Vec<String> {
+        let files = self.imports();
+        let modules = files
+            .iter()
+            .map(|(user, used)| (top_module(user), top_module(used)))
+            .filter(|(user, used)| user != used)
+            .collect();
+        cycles(&files).into_iter().chain(cycles(&modules)).collect()
+    }
+
+    fn load_file(&mut self, source: &Path, path: &[String], candidates: [&str; 2]) {
+        let file = candidates.iter().find(|file| source.join(file).exists());
+        let file = file.unwrap_or_else(|| panic!("{} lacks {candidates:?}", source.display()));
+        let text = fs::read_to_string(source.join(file)).unwrap();
+        self.load(source, path, file, &syn::parse_file(&text).unwrap().items);
+    }
+
+    fn load(&mut self, source: &Path, path: &[String], file: &str, items: &[Item]) {
+        let mut module = Module {
+            file: file.to_owned(),
+            ..Module::default()
+        };
+        for item in items {
+            module.visit_item(item);
         }
-        Some(&self.modules[&module].file)
+
+        for child in &module.children {
+            let path = [path, &[child.ident.to_string()]].concat();
+            if let Some((_, items)) = &child.content {
+                self.load(source, &path, file, items);
+            } else {
+                let stem = path.join("/");
+                self.load_file(
+                    source,
+                    &path,
+                    [&format!("{stem}.rs"), &format!("{stem}/mod.rs")],
+                );
+            }
+        }
+        self.modules.insert(path.to_vec(), module);
+    }
+
+    /// The module that defines what `path` names in the module `at`; `None` if it is of another crate.
+    fn resolve(&self, at: &[String], path: &[String], reexports: usize) -> Option<Segments> {
+        if reexports > REEXPORTS_MAX {
+            return None;
+        }
+        let (reached, rest) = self.enter_modules(at, path);
+        let Some((name, rest)) = rest.split_first() else {
+            return Some(reached);
+        };
+
+        let module = &self.modules[&reached];
+        if module.items.contains(name) {
+            return Some(reached);
+        }
+        if let Some(imported) = module.imports.get(name) {
+            return self.resolve(&reached, &[imported, rest].concat(), reexports + 1);
+        }
+        for glob in &module.globs {
+            let (inner, unknown) = self.enter_modules(&reached, glob);
+            if unknown.is_empty()
+                && let Some(defining) =
+                    self.resolve(&inner, std::slice::from_ref(name), reexports + 1)
+            {
+                return Some(defining);
+            }
+        }
+        // In a module that the path names, a macro defines the item.
+        (reached != at).then_some(reached)
+    }
+
+    /// Follows the segments of `path` that name modules. Returns the last module and the rest.
+    fn enter_modules<'p>(&self, at: &[String], path: &'p [String]) -> (Segments, &'p [String]) {
+        let mut reached = at.to_vec();
+        for (index, name) in path.iter().enumerate() {
+            let child = [&reached, std::slice::from_ref(name)].concat();
+            match name.as_str() {
+                "crate" => reached.clear(),
+                "self" => {}
+                "super" => drop(reached.pop()),
+                _ if self.modules.contains_key(&child) => reached = child,
+                _ => return (reached, &path[index..]),
+            }
+        }
+        (reached, &[])
     }
 }
 
-/// Gathers what a file names.
-#[derive(Default)]
-struct Reader {
-    children: Vec<String>,
-    paths: Vec<Vec<String>>,
-    imports: BTreeMap<String, Vec<String>>,
+/// The first folder of a file's path, or the file's module if it lies in no folder.
+pub(crate) fn top_module(file: &str) -> &str {
+    file.split(['/', '.']).next().unwrap()
 }
 
-impl Reader {
-    fn import(&mut self, tree: &UseTree, mut prefix: Vec<String>, is_public: bool) {
-        let (name, path) = match tree {
-            UseTree::Path(path) => {
-                prefix.push(path.ident.to_string());
-                return self.import(&path.tree, prefix, is_public);
+/// The strongly connected components of a graph, each as one line.
+fn cycles(edges: &BTreeSet<(&str, &str)>) -> BTreeSet<String> {
+    let users: BTreeSet<&str> = edges.iter().map(|(user, _)| *user).collect();
+    let reach: BTreeMap<_, _> = users
+        .into_iter()
+        .map(|user| (user, reachable(edges, user)))
+        .collect();
+
+    let mut found = BTreeSet::new();
+    for (node, ahead) in &reach {
+        let leads_back = |other: &&str| reach.get(other).is_some_and(|next| next.contains(node));
+        let cycle: Vec<&str> = ahead.iter().copied().filter(leads_back).collect();
+        if !cycle.is_empty() {
+            found.insert(cycle.join(" <-> "));
+        }
+    }
+    found
+}
+
+fn reachable<'a>(edges: &BTreeSet<(&'a str, &'a str)>, from: &'a str) -> BTreeSet<&'a str> {
+    let mut seen = BTreeSet::new();
+    let mut queue = vec![from];
+    while let Some(node) = queue.pop() {
+        let outgoing = edges.range((node, "")..).take_while(|edge| edge.0 == node);
+        queue.extend(
+            outgoing
+                .map(|edge| edge.1)
+                .filter(|next| seen.insert(*next)),
+        );
+    }
+    seen
+}
+
+impl Module {
+    fn import(&mut self, tree: &UseTree, mut path: Segments, is_reexport: bool) {
+        match tree {
+            UseTree::Path(nested) => {
+                path.push(nested.ident.to_string());
+                return self.import(&nested.tree, path, is_reexport);
             }
             UseTree::Group(group) => {
-                return group
-                    .items
-                    .iter()
-                    .for_each(|tree| self.import(tree, prefix.clone(), is_public));
+                for tree in &group.items {
+                    self.import(tree, path.clone(), is_reexport);
+                }
+                return;
             }
-            UseTree::Glob(_) => (String::new(), prefix),
-            UseTree::Name(name) if name.ident == "self" => {
-                (prefix.last().cloned().unwrap_or_default(), prefix)
+            UseTree::Glob(_) => self.globs.push(path.clone()),
+            UseTree::Name(name) => {
+                if name.ident != "self" {
+                    path.push(name.ident.to_string());
+                }
+                self.imports
+                    .insert(path.last().unwrap().clone(), path.clone());
             }
-            UseTree::Name(name) => (
-                name.ident.to_string(),
-                [prefix, vec![name.ident.to_string()]].concat(),
-            ),
-            UseTree::Rename(rename) => (
-                rename.rename.to_string(),
-                [prefix, vec![rename.ident.to_string()]].concat(),
-            ),
-        };
-        if !is_public {
-            self.paths.push(path.clone());
+            UseTree::Rename(rename) => {
+                path.push(rename.ident.to_string());
+                self.imports.insert(rename.rename.to_string(), path.clone());
+            }
         }
-        self.imports.insert(name, path);
+        if !is_reexport {
+            self.paths.push(path);
+        }
     }
 }
 
-impl<'ast> Visit<'ast> for Reader {
+impl<'ast> Visit<'ast> for Module {
     fn visit_item(&mut self, item: &'ast Item) {
-        if !attributes(item).iter().any(is_for_tests) {
+        let (attributes, name) = attributes_and_name(item);
+        if !attributes.iter().any(is_for_tests) {
+            self.items.extend(name.map(ToString::to_string));
             visit::visit_item(self, item);
         }
     }
 
-    fn visit_item_mod(&mut self, module: &'ast ItemMod) {
-        match &module.content {
-            Some(_) => visit::visit_item_mod(self, module),
-            None => self.children.push(module.ident.to_string()),
+    fn visit_impl_item_fn(&mut self, method: &'ast syn::ImplItemFn) {
+        if !method.attrs.iter().any(is_for_tests) {
+            visit::visit_impl_item_fn(self, method);
         }
+    }
+
+    fn visit_item_mod(&mut self, module: &'ast ItemMod) {
+        self.children.push(module.clone());
     }
 
     fn visit_item_use(&mut self, item: &'ast ItemUse) {
-        self.import(
-            &item.tree,
-            Vec::new(),
-            !matches!(item.vis, Visibility::Inherited),
-        );
+        let is_reexport = !matches!(item.vis, Visibility::Inherited);
+        self.import(&item.tree, Vec::new(), is_reexport);
     }
+
+    /// `pub(in path)` uses nothing of that module.
+    fn visit_visibility(&mut self, _: &'ast Visibility) {}
 
     fn visit_path(&mut self, path: &'ast syn::Path) {
         if path.leading_colon.is_none() && path.segments.len() > 1 {
-            self.paths.push(
-                path.segments
-                    .iter()
-                    .map(|segment| segment.ident.to_string())
-                    .collect(),
-            );
+            let segments = path
+                .segments
+                .iter()
+                .map(|segment| segment.ident.to_string());
+            self.paths.push(segments.collect());
         }
         visit::visit_path(self, path);
     }
+
+    /// The arguments of a macro have no fixed grammar, so everything that looks like a path counts.
+    fn visit_macro(&mut self, call: &'ast syn::Macro) {
+        let text = call.tokens.to_string().replace(" :: ", "::");
+        let words = text.split(|c: char| !(c.is_alphanumeric() || c == '_' || c == ':'));
+        for path in words.filter(|word| word.contains("::")) {
+            self.paths
+                .push(path.split("::").map(str::to_owned).collect());
+        }
+        visit::visit_macro(self, call);
+    }
 }
 
-fn attributes(item: &Item) -> &[Attribute] {
+fn attributes_and_name(item: &Item) -> (&[Attribute], Option<&syn::Ident>) {
     match item {
-        Item::Const(item) => &item.attrs,
-        Item::Fn(item) => &item.attrs,
-        Item::Impl(item) => &item.attrs,
-        Item::Mod(item) => &item.attrs,
-        Item::Static(item) => &item.attrs,
-        Item::Struct(item) => &item.attrs,
-        Item::Use(item) => &item.attrs,
-        _ => &[],
+        Item::Const(item) => (&item.attrs, Some(&item.ident)),
+        Item::Enum(item) => (&item.attrs, Some(&item.ident)),
+        Item::Fn(item) => (&item.attrs, Some(&item.sig.ident)),
+        Item::Impl(item) => (&item.attrs, None),
+        Item::Macro(item) => (&item.attrs, item.ident.as_ref()),
+        Item::Mod(item) => (&item.attrs, None),
+        Item::Static(item) => (&item.attrs, Some(&item.ident)),
+        Item::Struct(item) => (&item.attrs, Some(&item.ident)),
+        Item::Trait(item) => (&item.attrs, Some(&item.ident)),
+        Item::Type(item) => (&item.attrs, Some(&item.ident)),
+        Item::Use(item) => (&item.attrs, None),
+        _ => (&[], None),
     }
 }
 
@@ -271,7 +316,7 @@ mod tests {
             fs::create_dir_all(file.parent().expect("a folder")).expect("a folder");
             fs::write(file, text).expect("a file");
         }
-        cycles(folder.path())
+        Crate::read(folder.path()).cycles()
     }
 
     #[test]
@@ -288,8 +333,33 @@ mod tests {
         ];
         assert_eq!(
             cycles_of(&files),
-            ["folder/a.rs <-> folder/b.rs <-> other.rs"]
+            [
+                "folder/a.rs <-> folder/b.rs <-> other.rs",
+                "folder <-> other"
+            ]
         );
+    }
+
+    #[test]
+    fn a_cycle_through_a_macro_and_a_glob_is_found() {
+        let files = [
+            ("lib.rs", "mod a; mod b; pub use b::*;"),
+            ("a.rs", "pub fn f() { assert!(crate::g()) }"),
+            ("b.rs", "pub fn g() { crate::a::f() }"),
+        ];
+        assert_eq!(cycles_of(&files), ["a.rs <-> b.rs", "a <-> b"]);
+    }
+
+    #[test]
+    fn a_cycle_of_folders_is_found_although_their_files_have_none() {
+        let files = [
+            ("lib.rs", "mod folder; mod other;"),
+            ("folder/mod.rs", "pub mod high; pub mod low;"),
+            ("folder/high.rs", "use crate::other::Other;"),
+            ("folder/low.rs", "pub struct Low;"),
+            ("other.rs", "pub struct Other(crate::folder::low::Low);"),
+        ];
+        assert_eq!(cycles_of(&files), ["folder <-> other"]);
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod crates;
 mod documentation;
 mod imports;
 mod language;
+mod layers;
 mod markdown_links;
 mod source_files;
 
@@ -17,25 +18,4 @@ mod source_files;
 #[track_caller]
 fn assert_none(found: &[String]) {
     assert!(found.is_empty(), "\n{}", found.join("\n"));
-}
-
-/// Files of a crate form no import cycle.
-#[test]
-fn files_import_in_one_direction() {
-    let crates = [
-        "crates/types",
-        "crates/telemetry",
-        "crates/mesh",
-        "odgm",
-        "host",
-        "gateway",
-        "cli",
-    ];
-    let found = crates.into_iter().flat_map(|name| {
-        let cycles = imports::cycles(&oprc_tests::root().join(name).join("src"));
-        cycles
-            .into_iter()
-            .map(move |cycle| format!("{name}/src: {cycle}"))
-    });
-    assert_none(&found.collect::<Vec<_>>());
 }

@@ -9,6 +9,8 @@ use crate::assert_none;
 
 /// Lines of a source file, its tests included.
 const FILE_LINES_MAX: usize = 800;
+/// The width of rustfmt.
+const COLUMNS_MAX: usize = 100;
 
 #[test]
 fn source_files_have_at_most_800_lines() {
@@ -18,6 +20,30 @@ fn source_files_have_at_most_800_lines() {
             .then(|| format!("{} has {lines} lines of {FILE_LINES_MAX}", path.display()))
     });
     assert_none(&long.collect::<Vec<_>>());
+}
+
+/// rustfmt does not wrap comments. A row of a table and a single long word cannot be wrapped.
+#[test]
+fn comments_stay_within_100_columns() {
+    let mut found = Vec::new();
+    for path in ["rs", "wit", "proto"].into_iter().flat_map(with_extension) {
+        let text = fs::read_to_string(&path).unwrap();
+        for (index, line) in text.lines().enumerate() {
+            let Some(comment) = line.trim_start().strip_prefix("//") else {
+                continue;
+            };
+            let comment = comment.trim_start_matches(['/', '!', ' ']);
+            let can_wrap = comment.contains(' ') && !comment.starts_with('|');
+            if can_wrap && line.chars().count() > COLUMNS_MAX {
+                found.push(format!(
+                    "{}:{}: wrap this comment",
+                    path.display(),
+                    index + 1
+                ));
+            }
+        }
+    }
+    assert_none(&found);
 }
 
 #[test]

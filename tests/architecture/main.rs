@@ -8,6 +8,7 @@
 
 mod crates;
 mod documentation;
+mod ignored_tests;
 mod imports;
 mod language;
 mod layers;

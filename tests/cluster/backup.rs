@@ -11,13 +11,10 @@ fn new_cluster_continues_with_a_backup() {
     run(continue_with_a_backup(Plan::of(HOSTS)));
 }
 
-mod long_suite {
-    use super::{HOSTS, Plan, continue_with_a_backup, run};
-
-    #[test]
-    fn new_cluster_continues_with_a_backup_of_several_logs() {
-        run(continue_with_a_backup(Plan::of(HOSTS).logs("3")));
-    }
+#[test]
+#[ignore = "slow"]
+fn new_cluster_continues_with_a_backup_of_several_logs() {
+    run(continue_with_a_backup(Plan::of(HOSTS).logs("3")));
 }
 
 async fn continue_with_a_backup(plan: Plan) {

@@ -28,18 +28,16 @@ fn durable_transfers_over_quic() {
 }
 
 /// With three logs, some pairs of partitions share a log, and others do not.
-mod long_suite {
-    use super::{HOSTS, Plan, TransferKind, run, transfers};
+#[test]
+#[ignore = "slow"]
+fn durable_transfers_between_logs() {
+    run(transfers(TransferKind::Durable, Plan::of(HOSTS).logs("3")));
+}
 
-    #[test]
-    fn durable_transfers_between_logs() {
-        run(transfers(TransferKind::Durable, Plan::of(HOSTS).logs("3")));
-    }
-
-    #[test]
-    fn atomic_transfers_between_logs() {
-        run(transfers(TransferKind::Atomic, Plan::of(HOSTS).logs("3")));
-    }
+#[test]
+#[ignore = "slow"]
+fn atomic_transfers_between_logs() {
+    run(transfers(TransferKind::Atomic, Plan::of(HOSTS).logs("3")));
 }
 
 async fn transfers(kind: TransferKind, plan: Plan) {

@@ -119,7 +119,7 @@ fn calls_run_once_despite_leader_kills() {
 }
 
 #[test]
-#[ignore = "make soak runs it"]
+#[ignore = "manual: `make soak` runs it"]
 fn ten_thousand_calls_run_once_despite_leader_kills() {
     run(kill_leaders_while_clients_call(
         "ten_thousand_calls",

@@ -73,22 +73,20 @@ fn under_sigkill() {
     ));
 }
 
-mod long_suite {
-    use super::{HOSTS, Plan, kill_hosts, run, under, under_partitions};
+#[test]
+#[ignore = "needs root"]
+fn under_partitions_of_quic_links() {
+    under_partitions(Plan::of(HOSTS).cuttable().quic());
+}
 
-    #[test]
-    fn under_partitions_of_quic_links() {
-        under_partitions(Plan::of(HOSTS).cuttable().quic());
-    }
-
-    #[test]
-    fn under_sigkill_with_several_logs() {
-        run(under(
-            "under_sigkill",
-            Plan::of(HOSTS).logs("3"),
-            kill_hosts,
-        ));
-    }
+#[test]
+#[ignore = "slow"]
+fn under_sigkill_with_several_logs() {
+    run(under(
+        "under_sigkill",
+        Plan::of(HOSTS).logs("3"),
+        kill_hosts,
+    ));
 }
 
 #[test]

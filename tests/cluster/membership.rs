@@ -35,14 +35,11 @@ fn cluster_grows_and_shrinks_under_load() {
     run(grow_and_shrink(Plan::of(1)));
 }
 
-mod long_suite {
-    use super::{Plan, grow_and_shrink, run};
-
-    /// With several logs, replicas also move to the fourth and the fifth host.
-    #[test]
-    fn cluster_with_several_logs_grows_and_shrinks() {
-        run(grow_and_shrink(Plan::of(1).logs("8")));
-    }
+/// With several logs, replicas also move to the fourth and the fifth host.
+#[test]
+#[ignore = "slow"]
+fn cluster_with_several_logs_grows_and_shrinks() {
+    run(grow_and_shrink(Plan::of(1).logs("8")));
 }
 
 async fn grow_and_shrink(plan: Plan) {

@@ -1,6 +1,9 @@
 //! `oprc class client`: the generated client of a deployed class calls its methods, with values of every type.
 
-use oprc_tests::{Class, Kind, Server, guests, run};
+use std::fs;
+use std::process::Command;
+
+use oprc_tests::{Class, Kind, Server, guests, require_program, run};
 
 #[test]
 fn client_is_printed_without_a_file() {
@@ -37,62 +40,56 @@ fn class_without_typed_methods_has_no_client() {
     });
 }
 
-mod long_suite {
-    use std::fs;
-    use std::process::Command;
+/// The class in a generated module whose objects are clients of `class`.
+fn client_name(class: &Class) -> String {
+    format!("{}Client", class.name.replace('-', ""))
+}
 
-    use oprc_tests::{Class, Kind, Server, guests, require_program, run};
-
-    /// The class in a generated module whose objects are clients of `class`.
-    fn client_name(class: &Class) -> String {
-        format!("{}Client", class.name.replace('-', ""))
-    }
-
-    #[test]
-    fn python_client_calls_methods_with_every_type() {
-        require_program("python3", &["--version"]);
-        run(async {
-            let server = Server::start(Kind::Embedded).await;
-            let types = Class::deploy(&server, "Types", guests::types(), "").await;
-            let counter = Class::deploy(&server, "Counter", guests::counter(), "").await;
-            for (class, file) in [(&types, "types_client.py"), (&counter, "counter_client.py")] {
-                let command = [
-                    "class",
-                    "client",
-                    &class.name,
-                    "--lang",
-                    "python",
-                    "--out",
-                    file,
-                ];
-                let output = server.cli(&command).await.ok();
-                assert_eq!(
-                    output,
-                    format!("wrote {file}, a client of {} version 1\n", class.name)
-                );
-            }
-            fs::write(
-                server.scratch().join("program.py"),
-                include_str!("generated_clients.py"),
-            )
+#[test]
+#[ignore = "needs Python"]
+fn python_client_calls_methods_with_every_type() {
+    require_program("python3", &["--version"]);
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let types = Class::deploy(&server, "Types", guests::types(), "").await;
+        let counter = Class::deploy(&server, "Counter", guests::counter(), "").await;
+        for (class, file) in [(&types, "types_client.py"), (&counter, "counter_client.py")] {
+            let command = [
+                "class",
+                "client",
+                &class.name,
+                "--lang",
+                "python",
+                "--out",
+                file,
+            ];
+            let output = server.cli(&command).await.ok();
+            assert_eq!(
+                output,
+                format!("wrote {file}, a client of {} version 1\n", class.name)
+            );
+        }
+        fs::write(
+            server.scratch().join("program.py"),
+            include_str!("generated_clients.py"),
+        )
+        .unwrap();
+        let mut program = Command::new("python3");
+        program.args([
+            "-B",
+            "program.py",
+            &server.url(),
+            &client_name(&types),
+            &client_name(&counter),
+        ]);
+        program
+            .current_dir(server.scratch())
+            .env("no_proxy", "127.0.0.1");
+        let done = tokio::task::spawn_blocking(move || program.output())
+            .await
+            .unwrap()
             .unwrap();
-            let mut program = Command::new("python3");
-            program.args([
-                "-B",
-                "program.py",
-                &server.url(),
-                &client_name(&types),
-                &client_name(&counter),
-            ]);
-            program
-                .current_dir(server.scratch())
-                .env("no_proxy", "127.0.0.1");
-            let done = tokio::task::spawn_blocking(move || program.output())
-                .await
-                .unwrap()
-                .unwrap();
-            let [out, err] = [&done.stdout, &done.stderr].map(|text| String::from_utf8_lossy(text));
-            assert_eq!(out, "all calls succeeded\n", "{err}");
-        });
-    }
+        let [out, err] = [&done.stdout, &done.stderr].map(|text| String::from_utf8_lossy(text));
+        assert_eq!(out, "all calls succeeded\n", "{err}");
+    });
 }

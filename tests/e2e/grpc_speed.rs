@@ -39,7 +39,7 @@ pub(crate) async fn rate<F: Future<Output = ()> + Send + 'static>(
 }
 
 #[test]
-#[ignore = "a measurement, not a proof"]
+#[ignore = "manual: a measurement"]
 fn beside_rest() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

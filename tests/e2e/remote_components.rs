@@ -445,7 +445,7 @@ fn start_docker_registry(dir: &Path, port: u16) -> tokio::process::Child {
 }
 
 #[test]
-#[ignore = "needs Debian's package docker-registry; run by name with --ignored"]
+#[ignore = "manual: needs Debian's package docker-registry"]
 fn image_of_docker_registry_is_deployed() {
     run(async {
         let server = Server::shared(Kind::Embedded).await;

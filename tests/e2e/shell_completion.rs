@@ -1,8 +1,9 @@
 //! Tab completion in bash, the completion scripts of the other shells, and manual pages.
 
+use std::path::Path;
 use std::process::Command;
 
-use oprc_tests::{Cli, oprc, run};
+use oprc_tests::{Cli, oprc, require_program, run};
 
 /// Runs the completion function that the script registers for `oprc`, as bash does at Tab, and returns what it offers.
 /// `words` are those after `oprc` up to the cursor; bash passes each `:` and `=` as a word of its own.
@@ -95,35 +96,29 @@ fn manual_pages_are_printed_and_written() {
     });
 }
 
-mod long_suite {
-    use std::path::Path;
-    use std::process::Command;
+/// Whether `shell` accepts the script.
+fn parses(shell: &str, flag: &str, script: &Path) -> bool {
+    let done = Command::new(shell).arg(flag).arg(script).output().unwrap();
+    done.status.success() && done.stderr.is_empty()
+}
 
-    use oprc_tests::{Cli, require_program, run};
-
-    /// Whether `shell` accepts the script.
-    fn parses(shell: &str, flag: &str, script: &Path) -> bool {
-        let done = Command::new(shell).arg(flag).arg(script).output().unwrap();
-        done.status.success() && done.stderr.is_empty()
-    }
-
-    #[test]
-    fn zsh_and_fish_accept_their_scripts() {
-        run(async {
-            let scratch = tempfile::tempdir().unwrap();
-            for (shell, flag, mark) in [
-                ("zsh", "-n", "#compdef oprc"),
-                ("fish", "--no-execute", "complete -c oprc"),
-            ] {
-                require_program(shell, &["--version"]);
-                let script = Cli::run(&["completions", shell], scratch.path(), &[], None)
-                    .await
-                    .ok();
-                assert!(script.contains(mark), "{script}");
-                let file = scratch.path().join(shell);
-                std::fs::write(&file, script).unwrap();
-                assert!(parses(shell, flag, &file), "{shell} does not take it");
-            }
-        });
-    }
+#[test]
+#[ignore = "needs zsh and fish"]
+fn zsh_and_fish_accept_their_scripts() {
+    run(async {
+        let scratch = tempfile::tempdir().unwrap();
+        for (shell, flag, mark) in [
+            ("zsh", "-n", "#compdef oprc"),
+            ("fish", "--no-execute", "complete -c oprc"),
+        ] {
+            require_program(shell, &["--version"]);
+            let script = Cli::run(&["completions", shell], scratch.path(), &[], None)
+                .await
+                .ok();
+            assert!(script.contains(mark), "{script}");
+            let file = scratch.path().join(shell);
+            std::fs::write(&file, script).unwrap();
+            assert!(parses(shell, flag, &file), "{shell} does not take it");
+        }
+    });
 }

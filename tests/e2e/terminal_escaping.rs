@@ -4,7 +4,10 @@
 use oprc_tests::{Class, Server, embedded, guests, in_terminal};
 use serde_json::json;
 
-embedded!(text_cannot_control_the_terminal);
+embedded!(
+    #[ignore = "needs the program `script`"]
+    text_cannot_control_the_terminal
+);
 
 /// Sets the title, clears the screen, changes the color with an 8-bit code, and reverses what follows.
 const HARMFUL: &str = "\u{1b}]0;owned\u{7}\u{1b}[2J\u{9b}31m\u{202e}text";

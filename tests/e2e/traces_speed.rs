@@ -34,7 +34,7 @@ async fn increments(server: &Server) -> f64 {
 }
 
 #[test]
-#[ignore = "a measurement, not a proof"]
+#[ignore = "manual: a measurement"]
 fn tracing_cost_of_increments() {
     run(async {
         for kind in [Kind::Embedded, Kind::Apart] {

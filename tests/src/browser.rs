@@ -10,7 +10,7 @@ use std::thread;
 use tempfile::TempDir;
 
 use crate::process::{spawn, tied};
-use crate::requirements::skip_without;
+use crate::requirements::require;
 use crate::runtime::tail;
 
 /// Names of the program, in the order in which they are searched.
@@ -28,7 +28,7 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Opens a page. `hosts` says where host names lead, in the syntax of Chromium's `--host-resolver-rules`. Skips the test
+    /// Opens a page. `hosts` says where host names lead, in the syntax of Chromium's `--host-resolver-rules`. Fails the test
     /// if Chromium is not installed.
     ///
     /// # Panics
@@ -97,12 +97,10 @@ impl Drop for Browser {
     }
 }
 
-/// The browser that the variable `CHROMIUM` names, or one in `PATH`. Skips the test if there is none.
+/// The browser that the variable `CHROMIUM` names, or one in `PATH`. Fails the test if there is none.
 fn program() -> PathBuf {
-    env::var_os("CHROMIUM")
-        .map(PathBuf::from)
-        .or_else(program_in_path)
-        .unwrap_or_else(|| skip_without("Chromium"))
+    let named = env::var_os("CHROMIUM").map(PathBuf::from);
+    require("Chromium", named.or_else(program_in_path))
 }
 
 fn program_in_path() -> Option<PathBuf> {

@@ -158,10 +158,10 @@ fn built(folder: &str) -> Bytes {
     guest.get_or_init(make).clone()
 }
 
-/// The counter built by `cargo component`. Skips the test if that is not installed.
+/// The counter built by `cargo component`.
 ///
 /// # Panics
-/// If the build fails.
+/// If that is not installed, or the build fails.
 pub fn counter_by_cargo_component() -> Bytes {
     require_program("cargo-component", &["--version"]);
     let (target, _lock) = locked_target();

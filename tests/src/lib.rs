@@ -8,7 +8,7 @@
 //!   between objects.
 //!
 //! Tests wait for conditions ([`eventually`]), never for a time. They use [`seed::rng`], which prints its seed. A test
-//! that cannot run on this machine calls [`skip`].
+//! that needs more than the build tools has `#[ignore]`, and calls [`require`].
 
 #![allow(
     clippy::unwrap_used,
@@ -87,7 +87,7 @@ pub use process::{Cli, Process};
 pub use proxy::{LINK_LEASE, Proxy};
 pub use registers::{AccessPath, Consistency, Registers};
 pub use reply::{Reply, tag};
-pub use requirements::{require_program, skip, skip_without};
+pub use requirements::{require, require_program};
 pub use resources::Resources;
 pub use runtime::{PATIENCE, TestArgument, eventually, run, run_on, within};
 pub use s3_server::S3Server;

@@ -3,7 +3,7 @@
 //! Cuttable links use network namespaces if the machine allows them (root, iproute2). Otherwise each pair of processes
 //! talks through its own TCP proxy, and gossip is disabled so that no process bypasses it. A cut proxy delays data
 //! instead of dropping it, which the product must tolerate too. `OPRC_TEST_LINKS` selects `namespaces` or `proxies`.
-//! The proxies cannot carry QUIC, so a test that cuts such links is skipped without namespaces.
+//! The proxies cannot carry QUIC, so a test that cuts such links has `#[ignore = "needs root"]`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::namespaces::{Namespace, Namespaces};
 use crate::proxy::Flow;
-use crate::{Proxy, free_port, skip};
+use crate::{Proxy, free_port};
 
 /// A process of a cluster, by its number from 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -97,7 +97,7 @@ impl Links {
         let kind = match Namespaces::open() {
             Ok(network) if wanted != "proxies" => Kind::Namespaces(network),
             Err(why) if wanted == "namespaces" => panic!("no network namespaces here: {why}"),
-            _ if protocol == Protocol::Quic => skip("only network namespaces can cut QUIC links"),
+            _ if protocol == Protocol::Quic => panic!("only network namespaces can cut QUIC links"),
             refused => {
                 if let Err(why) = refused {
                     println!("no network namespaces here ({why}): links are cut by TCP proxies");

@@ -211,12 +211,12 @@ mod tests {
 
     /// On a machine without namespaces, the other tests cut links with proxies: see `links`.
     fn network() -> Namespaces {
-        Namespaces::open()
-            .unwrap_or_else(|why| crate::skip(format!("no network namespaces: {why}")))
+        Namespaces::open().expect("root can create network namespaces")
     }
 
     /// The test can reach every party, and dropping the network removes everything.
     #[test]
+    #[ignore = "needs root"]
     fn network_is_created_and_removed() {
         let network = network();
         let first = network.join(1);
@@ -246,6 +246,7 @@ mod tests {
     /// A closed port refuses connections at once while the link works. While either direction is cut, there is no
     /// response.
     #[test]
+    #[ignore = "needs root"]
     fn links_are_cut_and_healed() {
         let network = network();
         let first = network.join(1);

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::WebPage;
 use crate::files::tool_dir;
-use crate::requirements::skip_without;
+use crate::requirements::require;
 
 /// A screen. Sizes are in CSS pixels.
 #[derive(Clone, Copy)]
@@ -107,9 +107,7 @@ pub async fn review_page(page: &mut WebPage, name: &str) {
 }
 
 fn load_axe(page: &mut WebPage) {
-    let Some(source) = &*AXE else {
-        skip_without("axe-core");
-    };
+    let source = require("axe-core", AXE.as_ref());
     if page.evaluate("'axe' in window") == false {
         assert_eq!(
             page.evaluate(&format!("{source}\n;'axe' in window")),

@@ -9,7 +9,6 @@ use std::sync::{LazyLock, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use crate::binary::oprc;
-use crate::requirements::require_program;
 
 /// A running process. Killed when dropped, and by the kernel when this test run dies.
 pub struct Process {
@@ -164,13 +163,11 @@ impl Process {
         );
     }
 
-    /// Limits the files of this process to `bytes`, so that writes beyond fail. Skips the test if `prlimit` (util-linux)
-    /// is not installed.
+    /// Limits the files of this process to `bytes`, so that writes beyond fail.
     ///
     /// # Panics
     /// If the limit cannot be set.
     pub fn limit_files(&self, bytes: u64) {
-        require_program("prlimit", &["--version"]);
         let pid = self.pid().to_string();
         let limit = format!("--fsize={bytes}");
         let done = Command::new("prlimit")

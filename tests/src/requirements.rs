@@ -1,33 +1,37 @@
-//! What a test needs of the machine. A test that cannot run never passes.
+//! What a test needs beyond the build tools.
 //!
-//! These functions panic with a message that the test runner recognises. For plain `cargo test`, the test has failed.
+//! Such a test has `#[ignore = "needs ..."]`, so that `cargo test` passes on every machine. If it
+//! runs and its tool is missing, it fails.
 
-use std::fmt::Display;
+use std::env;
 use std::process::{Command, Stdio};
 
-/// Ends a test that needs what no installation provides, such as root or a newer kernel. Both suites report it as skipped.
+/// Returns what the caller has `found` of `tool`, such as its path.
 ///
 /// # Panics
-/// Always.
-pub fn skip(reason: impl Display) -> ! {
-    panic!("cannot run here: {reason}")
+/// If it has found nothing, or if the test lacks `#[ignore]`. The second check finds a forgotten
+/// attribute also on a machine that has the tool.
+pub fn require<T>(tool: &str, found: Option<T>) -> T {
+    let runs_ignored_tests =
+        env::args().any(|arg| arg == "--ignored" || arg == "--include-ignored");
+    assert!(
+        runs_ignored_tests,
+        r#"this test must have #[ignore = "needs {tool}"]"#
+    );
+
+    found.unwrap_or_else(|| {
+        panic!("this test needs {tool}; `scripts/setup --all` installs the tools on Debian")
+    })
 }
 
-/// Calls [`skip_without`] unless `program` succeeds with `args`.
+/// Checks that `program` succeeds with `args`.
+///
+/// # Panics
+/// As [`require`] does.
 pub fn require_program(program: &str, args: &[&str]) {
     let done = Command::new(program)
         .args(args)
         .stdin(Stdio::null())
         .output();
-    if !done.is_ok_and(|done| done.status.success()) {
-        skip_without(program);
-    }
-}
-
-/// Ends a test whose tool is missing. `make test` reports it as skipped. In `make test-all`, which installs all tools, it has failed.
-///
-/// # Panics
-/// Always.
-pub fn skip_without(tool: &str) -> ! {
-    panic!("missing tool: {tool}; `scripts/setup --all` installs the tools on Debian")
+    require(program, done.ok().filter(|done| done.status.success()));
 }

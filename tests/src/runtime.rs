@@ -140,11 +140,14 @@ impl TestArgument for Kind {
 }
 
 /// Makes the test `name::embedded` of each `async fn name(_: impl TestArgument)`. It runs against `oprc up`.
+///
+/// Attributes before a name, such as `#[ignore = "slow"]`, apply to its test.
 #[macro_export]
 macro_rules! embedded {
-    ($($name:ident),+ $(,)?) => {$(
+    ($($(#[$attribute:meta])* $name:ident),+ $(,)?) => {$(
         mod $name {
             #[test]
+            $(#[$attribute])*
             fn embedded() {
                 $crate::TestArgument::run($crate::Kind::Embedded, super::$name);
             }
@@ -158,14 +161,16 @@ macro_rules! embedded {
 /// one such test, because only these encode its requests for the mesh.
 #[macro_export]
 macro_rules! both {
-    ($($name:ident),+ $(,)?) => {$(
+    ($($(#[$attribute:meta])* $name:ident),+ $(,)?) => {$(
         mod $name {
             #[test]
+            $(#[$attribute])*
             fn embedded() {
                 $crate::TestArgument::run($crate::Kind::Embedded, super::$name);
             }
 
             #[test]
+            $(#[$attribute])*
             fn apart() {
                 $crate::TestArgument::run($crate::Kind::Apart, super::$name);
             }

@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::files::tool_dir;
 use crate::http::Http;
 use crate::process::Process;
-use crate::requirements::skip_without;
+use crate::requirements::require;
 use crate::runtime::{PATIENCE, within};
 use crate::test_dirs::free_port;
 
@@ -23,14 +23,13 @@ pub struct S3Server {
 }
 
 impl S3Server {
-    /// Starts a server whose log is in `dir`. Skips the test if moto is not installed.
+    /// Starts a server whose log is in `dir`.
     ///
     /// # Panics
-    /// If it does not start.
+    /// If moto is not installed, or does not start.
     pub async fn start(bucket: &str, dir: &Path) -> Self {
-        let Some(venv) = tool_dir("moto").filter(|venv| venv.join(".tools").exists()) else {
-            skip_without("moto");
-        };
+        let venv = tool_dir("moto").filter(|venv| venv.join(".tools").exists());
+        let venv = require("moto", venv);
         let port = free_port();
         let script = include_str!("s3_server.py");
         let args = ["-I", "-c", script, &port.to_string(), bucket].map(str::to_owned);

@@ -7,11 +7,10 @@ use crate::binary::oprc;
 use crate::process::{spawn, tied};
 use crate::requirements::require_program;
 
-/// Runs `oprc` with `args` in `dir`, and returns what appears on the terminal, without colors of `oprc` itself. Skips the test
-/// if `script` (util-linux) is missing, which makes the terminal.
+/// Runs `oprc` with `args` in `dir`, and returns what appears on the terminal, without colors of `oprc` itself.
 ///
 /// # Panics
-/// If the command cannot be started.
+/// If the command cannot be started, or `script` is missing, which makes the terminal.
 pub async fn in_terminal(args: &[&str], dir: &Path, env: &[(&str, &str)]) -> String {
     require_program("script", &["--version"]);
     let quoted = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));

@@ -42,7 +42,7 @@ pub struct WebPage {
 }
 
 impl WebPage {
-    /// Opens a page of a server on 127.0.0.1. Skips the test if Chromium is not installed.
+    /// Opens a page of a server on 127.0.0.1. Fails the test if Chromium is not installed.
     ///
     /// # Panics
     /// If the browser does not start.

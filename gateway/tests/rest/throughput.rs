@@ -52,7 +52,7 @@ async fn rate(address: SocketAddr, path: &str, connections: usize) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement"]
+#[ignore = "manual: a measurement"]
 async fn throughput_relative_to_a_bare_handler() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let bare = listener.local_addr().unwrap();

@@ -4,29 +4,26 @@ use std::time::Duration;
 
 use crate::recovery::verification_tests::{Cluster, until};
 
-mod long_suite {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn heavy_calls_are_spread_evenly_over_six_hosts() {
-        let mut cluster = Cluster::with_logs(41, 1).await;
-        let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
-        for dir in &dirs {
-            cluster.add_host(dir).await;
-        }
-        until("each host leads two or three partitions", || {
-            let mut is_even = true;
-            for host in &cluster.hosts {
-                let mut led = host.partitions();
-                led.retain(|partition| partition.leader_term().is_ok());
-                for partition in &led {
-                    partition.count_guest_run(Duration::from_secs(1));
-                }
-                is_even &= (2..=3).contains(&led.len());
-            }
-            is_even
-        })
-        .await;
-        cluster.stop().await;
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn heavy_calls_are_spread_evenly_over_six_hosts() {
+    let mut cluster = Cluster::with_logs(41, 1).await;
+    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    for dir in &dirs {
+        cluster.add_host(dir).await;
     }
+    until("each host leads two or three partitions", || {
+        let mut is_even = true;
+        for host in &cluster.hosts {
+            let mut led = host.partitions();
+            led.retain(|partition| partition.leader_term().is_ok());
+            for partition in &led {
+                partition.count_guest_run(Duration::from_secs(1));
+            }
+            is_even &= (2..=3).contains(&led.len());
+        }
+        is_even
+    })
+    .await;
+    cluster.stop().await;
 }

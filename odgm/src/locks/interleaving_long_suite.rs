@@ -117,6 +117,7 @@ const DEPLOYMENT: Case = Case {
 };
 
 #[test]
+#[ignore = "slow"]
 fn no_order_of_events_is_wrong_or_stuck() {
     let mut count = 0;
     let mut kinds = HashSet::new();
@@ -133,6 +134,7 @@ fn no_order_of_events_is_wrong_or_stuck() {
 
 /// The cases find a wrong result as soon as the hosts or `apply` break a rule.
 #[test]
+#[ignore = "slow"]
 fn each_rule_is_needed() {
     for (rule, case) in [
         (Rule::LockBeforeEffects, COMPETITION),

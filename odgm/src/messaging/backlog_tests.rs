@@ -171,7 +171,7 @@ fn run_ready(group: &GroupState, messages: usize, index: &mut u64) {
 
 /// Resident memory grows by the size of the caches, and not by that of the backlog.
 #[test]
-#[ignore = "takes minutes; part of the soak"]
+#[ignore = "manual: `make soak` runs it"]
 fn memory_does_not_grow_with_a_backlog_of_a_million_messages() {
     let resident = || -> u64 {
         let pages = std::fs::read_to_string("/proc/self/statm").unwrap();
@@ -204,11 +204,8 @@ fn batch_of_an_outbox_ends_with_the_message_that_reaches_its_size() {
     );
 }
 
-mod long_suite {
-    use super::*;
-
-    #[test]
-    fn backlog_of_100_000_messages_is_processed_in_pages() {
-        backlog(100_000);
-    }
+#[test]
+#[ignore = "slow"]
+fn backlog_of_100_000_messages_is_processed_in_pages() {
+    backlog(100_000);
 }

@@ -16,7 +16,7 @@ const FOUNDINGS: u32 = 8;
 
 /// Runs in the child process: increments objects in an endless loop, and prints each acknowledged version.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "child process of the tests below"]
+#[ignore = "manual: the child process of the tests below"]
 async fn child() {
     let Ok(dir) = std::env::var(DIR) else { return };
     let odgm = open(Path::new(&dir)).await;

@@ -70,7 +70,7 @@ async fn measure(odgm: &Odgm, writers: usize, partitions: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement"]
+#[ignore = "manual: a measurement"]
 async fn durable_commits_per_second() {
     // twice, because results vary
     for _ in 0..2 {

@@ -12,6 +12,7 @@ const ROUNDS: u64 = 3;
 const PATIENCE: Duration = Duration::from_mins(2);
 
 #[test]
+#[ignore = "slow"]
 fn accepted_calls_survive_the_leader() {
     run(async {
         let cluster = Plan::of(3).gateways(2).start().await;

@@ -21,6 +21,7 @@ async fn purge_eventually(class: &Class, query: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn purge_waits_for_the_branches_of_committed_transactions() {
     run(async {
         let crashing = |plan: Plan, host| plan.host_env(host, "OPRC_TEST_CRASH", "after-decision");

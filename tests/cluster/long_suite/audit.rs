@@ -14,6 +14,7 @@ async fn records(cluster: &Cluster) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn audit_log_is_complete_after_the_death_of_the_leader() {
     run(async {
         let cluster = Plan::of(3).start().await;

@@ -43,6 +43,7 @@ fn of_canary(class: &Class, share: u32) -> BTreeSet<String> {
 /// A host misses the deployment of a canary. After its return it leads objects of both versions, so it must fetch the
 /// component.
 #[test]
+#[ignore = "slow"]
 fn restarted_host_runs_the_same_versions() {
     run(async {
         let cluster = Plan::of(3).logs("3").gateways(2).start().await;
@@ -83,6 +84,7 @@ fn restarted_host_runs_the_same_versions() {
 
 /// A host that does not know the canary serves no calls; after the partition it does as the others.
 #[test]
+#[ignore = "slow"]
 fn partitioned_host_runs_the_same_versions() {
     run(async {
         let cluster = Plan::of(3).logs("3").gateways(1).cuttable().start().await;
@@ -115,6 +117,7 @@ fn partitioned_host_runs_the_same_versions() {
 
 /// The catalog's leader dies during the deployment of a canary. Afterwards all hosts have the canary, or none.
 #[test]
+#[ignore = "slow"]
 fn interrupted_canary_deployment_is_atomic() {
     run(async {
         let cluster = Plan::of(3).logs("3").gateways(2).start().await;

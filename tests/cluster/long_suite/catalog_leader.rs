@@ -6,6 +6,7 @@ use oprc_tests::{Class, ClusterStatus, Ledger, Party, Plan, guests, run, seed};
 use rand::Rng as _;
 
 #[test]
+#[ignore = "slow"]
 fn killed_during_a_placement_change() {
     run(async {
         let mut rng = seed::rng("killed_during_a_placement_change");

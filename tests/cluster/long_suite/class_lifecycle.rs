@@ -29,6 +29,7 @@ async fn generations(cluster: &Cluster, class: &Class) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn interrupted_deployment_is_atomic() {
     run(async {
         let cluster = Plan::of(3).logs("3").gateways(2).start().await;
@@ -72,6 +73,7 @@ fn interrupted_deployment_is_atomic() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hosts_get_components_that_they_never_had() {
     run(async {
         let cluster = Plan::of(3).logs("4").gateways(2).start().await;

@@ -26,6 +26,7 @@ async fn node(cluster: &Cluster) -> Option<Value> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn host_with_a_wrong_clock_leads_nothing() {
     run(async {
         // With three logs, each host would lead one.

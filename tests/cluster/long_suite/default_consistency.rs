@@ -6,6 +6,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 #[test]
+#[ignore = "slow"]
 fn isolated_leader_answers_no_read_by_its_lease() {
     run(async {
         let args = ["--default-consistency", "linearizable"];

@@ -6,6 +6,7 @@ use oprc_tests::{Class, Party, Plan, eventually, guests, run};
 use serde_json::json;
 
 #[test]
+#[ignore = "slow"]
 fn cluster_with_round_trips_of_200_ms_serves_and_fails_over() {
     run(async {
         let cluster = Plan::of(3)

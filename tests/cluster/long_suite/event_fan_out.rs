@@ -80,6 +80,7 @@ async fn counting(server: &Server, path: String, seen: Arc<AtomicUsize>, ready: 
 }
 
 #[test]
+#[ignore = "slow"]
 fn stalled_subscriber_does_not_delay_the_others() {
     run(async {
         let readers = READERS_MAX.min(open_files_available());
@@ -135,6 +136,7 @@ fn stalled_subscriber_does_not_delay_the_others() {
 
 /// The gateway disconnects a stalled subscriber with a reason. Another subscriber gets every event meanwhile.
 #[test]
+#[ignore = "slow"]
 fn slow_subscriber_is_disconnected_with_a_reason() {
     for kind in [Kind::Embedded, Kind::Apart] {
         run(async {

@@ -31,6 +31,7 @@ async fn follow(mut events: Events, latest: watch::Sender<Versions>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn subscriber_misses_no_event_while_leaders_die() {
     run(async {
         let mut rng = seed::rng("subscriber_misses_no_event_while_leaders_die");

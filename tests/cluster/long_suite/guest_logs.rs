@@ -55,6 +55,7 @@ async fn take(events: &mut Events, beginning: &str) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lines_of_all_hosts_are_one_list_and_one_stream() {
     run(async {
         let cluster = Plan::of(3).logs("3").start().await;
@@ -107,6 +108,7 @@ fn lines_of_all_hosts_are_one_list_and_one_stream() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn trace_spans_several_hosts() {
     run(async {
         let collector = Collector::start().await;

@@ -7,6 +7,7 @@ use super::indexed_objects::IndexedObjects;
 use super::maintenance::{LogSplit, check_replicas, rebuild, settled};
 
 #[test]
+#[ignore = "slow"]
 fn indexes_agree_after_a_kill_a_split_and_a_rebuild() {
     run(async {
         let mut rng = seed::rng("indexes_agree_after_a_kill_a_split_and_a_rebuild");

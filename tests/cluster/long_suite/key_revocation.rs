@@ -6,6 +6,7 @@ use oprc_tests::{Class, Cli, Events, Plan, guests, run, write_secret};
 use serde_json::json;
 
 #[test]
+#[ignore = "slow"]
 fn revoked_key_is_rejected_by_every_gateway() {
     run(async {
         let place = tempfile::tempdir().unwrap();

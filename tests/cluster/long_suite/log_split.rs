@@ -40,6 +40,7 @@ pub(crate) async fn wait_for_logs(cluster: &Cluster, least: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_split_refuses_no_call() {
     run(async {
         let cluster = start().await;
@@ -84,6 +85,7 @@ fn a_split_refuses_no_call() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_log_splits_by_itself() {
     run(async {
         let plan = Plan::of(3);
@@ -114,6 +116,7 @@ fn large_log_splits_by_itself() {
 
 /// The first entries of the old log name all partitions, also those that the host has in the new log by then.
 #[test]
+#[ignore = "slow"]
 fn host_gets_the_old_log_after_the_new_one() {
     run(async {
         let cluster = start().await;
@@ -145,6 +148,7 @@ fn host_gets_the_old_log_after_the_new_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hosts_are_killed_while_logs_are_split() {
     run(async {
         let mut rng = seed::rng("hosts_are_killed_while_logs_are_split");

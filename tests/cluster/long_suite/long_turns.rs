@@ -29,6 +29,7 @@ fn nap(class: &Class, key: &str) -> Call {
 }
 
 #[test]
+#[ignore = "slow"]
 fn long_method_runs_once_on_an_idle_cluster() {
     run(async {
         let cluster = Plan::of(3).start().await;

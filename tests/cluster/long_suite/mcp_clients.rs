@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use oprc_tests::{Class, Cli, Plan, eventually, guests, run, skip_without, tool_dir, write_secret};
+use oprc_tests::{Class, Cli, Plan, eventually, guests, require, run, tool_dir, write_secret};
 use serde_json::json;
 
 const MANIFEST: &str =
@@ -13,7 +13,7 @@ const MANIFEST: &str =
 fn clients() -> [(&'static str, Command); 2] {
     let installed = |tool: &str, mark: &str| {
         let folder = tool_dir(tool).filter(|folder| folder.join(mark).exists());
-        folder.unwrap_or_else(|| skip_without(tool))
+        require(tool, folder)
     };
     let mut node = Command::new("node");
     node.args(["--input-type=module", "-e", include_str!("mcp_client.mjs")]);
@@ -24,6 +24,7 @@ fn clients() -> [(&'static str, Command); 2] {
 }
 
 #[test]
+#[ignore = "needs Node.js and Python"]
 fn official_clients_call_tools_and_pay_once() {
     let clients = clients();
     run(async {

@@ -14,11 +14,13 @@ const BATCH: u64 = 5;
 const ROUNDS: usize = 6;
 
 #[test]
+#[ignore = "slow"]
 fn hosts_are_killed_with_messages_in_flight() {
     run(exchange_messages(Plan::of(3)));
 }
 
 #[test]
+#[ignore = "slow"]
 fn hosts_are_killed_with_messages_between_logs() {
     run(exchange_messages(Plan::of(3).logs("3")));
 }

@@ -11,6 +11,7 @@ const WALL_MS: u64 = 60_000;
 const OBJECTS: u32 = 64;
 
 #[test]
+#[ignore = "slow"]
 fn call_chain_crosses_all_hosts() {
     run(async {
         let cluster = Plan::of(3).logs("3").start().await;

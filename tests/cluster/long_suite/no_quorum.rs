@@ -59,6 +59,7 @@ async fn without_quorum(cluster: &Cluster, away: impl Fn(&Cluster), back: impl A
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_of_three_killed() {
     run(async {
         let cluster = Plan::of(3).start().await;
@@ -77,6 +78,7 @@ fn two_of_three_killed() {
 
 /// All three hosts run, but are partitioned from each other. No host has a quorum, not even a former leader.
 #[test]
+#[ignore = "slow"]
 fn all_three_partitioned() {
     run(async {
         let cluster = Plan::of(3).cuttable().start().await;

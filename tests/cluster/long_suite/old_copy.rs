@@ -62,6 +62,7 @@ async fn check_refusal_is_named(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn restored_copies_are_refused_and_a_host_that_has_crashed_is_not() {
     run(async {
         let cluster = Plan::of(3).start().await;

@@ -8,6 +8,7 @@ const DEADLINE_MS: u64 = 60_000;
 
 /// The isolated leader runs a turn that it cannot commit, and then a turn that would send a request.
 #[test]
+#[ignore = "slow"]
 fn no_request_is_sent_on_uncommitted_state() {
     run(async {
         let cluster = Plan::of(3).start().await;

@@ -9,6 +9,7 @@ use oprc_tests::{ClusterStatus, Ledger, Party, Plan, run};
 const BALANCE_SLACK: usize = 2;
 
 #[test]
+#[ignore = "slow"]
 fn three_hosts_a_router_and_a_gateway() {
     run(async {
         // Hosts can be balanced only if there are many logs.
@@ -49,6 +50,7 @@ fn three_hosts_a_router_and_a_gateway() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replicas_are_spread_over_zones() {
     run(async {
         let cluster = Plan::of(4)

@@ -9,6 +9,7 @@ async fn write(cluster: &Cluster, ledger: &Ledger) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn last_host_continues_the_cluster() {
     run(async {
         let cluster = Plan::of(3).start().await;

@@ -33,6 +33,7 @@ async fn measured(cluster: &Cluster, spare_hosts: u64, risk: Option<&str>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_hosts_are_one_copy_too_few() {
     run(async {
         let cluster = Plan::of(2).start().await;
@@ -50,6 +51,7 @@ fn two_hosts_are_one_copy_too_few() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_lost_host_leaves_a_line_in_the_logs() {
     run(async {
         let cluster = Plan::of(3).start().await;
@@ -95,6 +97,7 @@ fn each_lost_host_leaves_a_line_in_the_logs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn metrics_follow_lost_and_returned_hosts() {
     run(async {
         let cluster = Plan::of(3).start().await;
@@ -112,6 +115,7 @@ fn metrics_follow_lost_and_returned_hosts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replica_that_does_not_catch_up_is_no_copy() {
     run(async {
         let cluster = Plan::of(3).cuttable().start().await;
@@ -142,6 +146,7 @@ fn replica_that_does_not_catch_up_is_no_copy() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn status_names_broken_links_that_stop_no_call() {
     run(async {
         let cluster = Plan::of(3).cuttable().start().await;

@@ -23,6 +23,7 @@ async fn equal_replicas(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damaged_replicas_are_found_and_rebuilt_under_load() {
     run(async {
         let cluster = Plan::of(3)
@@ -79,6 +80,7 @@ fn damaged_replicas_are_found_and_rebuilt_under_load() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replicas_have_the_same_state_after_kills() {
     run(async {
         let cluster = Plan::of(3).start().await;

@@ -60,7 +60,7 @@ struct Run {
 }
 
 #[test]
-#[ignore = "make soak runs it"]
+#[ignore = "manual: `make soak` runs it"]
 fn days_in_minutes() {
     run(async {
         let rng = seed::rng("days_in_minutes");

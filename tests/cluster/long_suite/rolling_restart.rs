@@ -17,6 +17,7 @@ const PATIENCE: Duration = Duration::from_mins(2);
 const LEADER_SEARCH: Duration = Duration::from_secs(5);
 
 #[test]
+#[ignore = "slow"]
 fn rolling_restart_fails_no_call() {
     run(async {
         let cluster = Plan::of(3).start().await;

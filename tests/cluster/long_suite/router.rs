@@ -3,6 +3,7 @@
 use oprc_tests::{Ledger, Party, Plan, run};
 
 #[test]
+#[ignore = "slow"]
 fn cluster_works_through_the_router_only() {
     run(async {
         let cluster = Plan::of(3).router().cuttable().start().await;
@@ -27,6 +28,7 @@ fn cluster_works_through_the_router_only() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn connected_peers_work_without_the_router() {
     run(async {
         let cluster = Plan::of(3).router().start().await;

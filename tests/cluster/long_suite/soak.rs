@@ -27,7 +27,7 @@ pub(crate) fn length() -> Duration {
 }
 
 #[test]
-#[ignore = "make soak runs it"]
+#[ignore = "manual: `make soak` runs it"]
 fn soak() {
     run(async {
         let mut rng = seed::rng("soak");

@@ -83,6 +83,7 @@ impl Scene {
 
 /// The old leader and its gateway are paused beyond the lease. Both resume with reads already in their queues.
 #[test]
+#[ignore = "slow"]
 fn paused_leader_serves_no_stale_read() {
     run(async {
         let cluster = Plan::of(3).short_lease().gateways(2).start().await;
@@ -111,6 +112,7 @@ fn paused_leader_serves_no_stale_read() {
 
 /// The old leader and its gateway are partitioned from the other hosts.
 #[test]
+#[ignore = "slow"]
 fn partitioned_leader_serves_no_stale_read() {
     run(async {
         let cluster = Plan::of(3).gateways(2).cuttable().start().await;
@@ -138,6 +140,7 @@ fn partitioned_leader_serves_no_stale_read() {
 /// The followers restart within the lease of the partitioned leader. They must not elect another leader before the
 /// lease expires.
 #[test]
+#[ignore = "slow"]
 fn restarted_followers_respect_the_lease() {
     run(async {
         let cluster = Plan::of(3).gateways(2).cuttable().start().await;
@@ -181,6 +184,7 @@ fn restarted_followers_respect_the_lease() {
 
 /// The leader is killed and restarts at once. It must not assume that it still leads.
 #[test]
+#[ignore = "slow"]
 fn restarted_leader_serves_no_stale_read() {
     run(async {
         let cluster = Plan::of(3).short_lease().gateways(2).start().await;

@@ -21,6 +21,7 @@ async fn increment_all(cluster: &Cluster, class: &Class, expected: u32) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn host_of_another_cluster_ends_and_disturbs_no_calls() {
     run(async {
         let other = Server::start(Kind::Apart).await;

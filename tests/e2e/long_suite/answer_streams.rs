@@ -104,6 +104,7 @@ async fn next_token(events: &mut Events) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn task_streams_for_two_minutes_while_its_object_serves_and_is_deployed() {
     run(async {
         let cluster = Plan::of(3).long_lease().gateways(2).start().await;
@@ -159,6 +160,7 @@ fn task_streams_for_two_minutes_while_its_object_serves_and_is_deployed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn task_replies_once_if_its_host_is_killed_stopped_or_drained() {
     run(async {
         let cluster = Plan::of(3).long_lease().start().await;
@@ -231,6 +233,7 @@ async fn drained_host_waits_up_to_its_limit(cluster: &Cluster, chat: &Object, mo
 }
 
 #[test]
+#[ignore = "slow"]
 fn single_host_replays_output_counts_tasks_and_stops_without_them() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

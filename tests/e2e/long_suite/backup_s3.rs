@@ -10,6 +10,7 @@ const LOCATION: &str = "s3://backups/of/test";
 const WRONG_SECRET: &str = "wrong-secret";
 
 #[test]
+#[ignore = "needs moto"]
 fn backups_in_a_bucket_are_created_verified_and_restored() {
     run(async {
         let restored = Server::prepare(Kind::Embedded);

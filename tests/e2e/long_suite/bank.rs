@@ -15,6 +15,7 @@ const KILLS: usize = 4;
 const TRANSFERS: usize = 400;
 
 #[test]
+#[ignore = "slow"]
 fn durable_transfers() {
     run(transfers_through_crashes(
         "durable_transfers",
@@ -23,6 +24,7 @@ fn durable_transfers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn atomic_transfers() {
     run(transfers_through_crashes(
         "atomic_transfers",

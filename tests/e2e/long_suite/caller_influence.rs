@@ -11,8 +11,11 @@ use crate::async_invocations::later;
 use crate::outgoing_http::{deploy, request};
 
 embedded!(
+    #[ignore = "slow"]
     short_deadline_of_a_client_fails_no_nested_call,
+    #[ignore = "slow"]
     short_wall_time_of_a_calling_class_fails_no_nested_call,
+    #[ignore = "slow"]
     guest_sees_only_its_own_time_limit
 );
 
@@ -84,6 +87,7 @@ async fn guest_sees_only_its_own_time_limit(server: Server) {
 
 /// Otherwise a payment provider would replay its success, and the new turn would commit without a payment.
 #[test]
+#[ignore = "slow"]
 fn call_with_an_expired_key_sends_requests_with_new_keys() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

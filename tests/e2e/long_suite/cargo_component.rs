@@ -4,6 +4,7 @@ use oprc_tests::{Class, Kind, Server, guests, run};
 use serde_json::json;
 
 #[test]
+#[ignore = "needs cargo-component"]
 fn the_counter_built_by_cargo_component() {
     let component = guests::counter_by_cargo_component();
     run(async {

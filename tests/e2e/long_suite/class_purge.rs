@@ -17,6 +17,7 @@ const SENDERS: u64 = 160;
 const STARTS: u64 = 8;
 
 #[test]
+#[ignore = "slow"]
 fn messages_of_other_classes_arrive_after_a_purge_and_a_replay() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

@@ -102,6 +102,7 @@ async fn compiler_gone(pid: u32) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn component_past_the_memory_of_the_compiler_is_refused() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
@@ -114,6 +115,7 @@ fn component_past_the_memory_of_the_compiler_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn refusal_is_remembered_until_the_deployment_is_forced() {
     run(async {
         let server = impatient(Kind::Apart).await;
@@ -153,6 +155,7 @@ async fn state_reached(class: &Class, location: &str, state: &str) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn compiler_and_deployment_do_not_outlive_a_killed_host() {
     run(async {
         let server = Server::start(Kind::Apart).await;
@@ -189,6 +192,7 @@ fn compiler_and_deployment_do_not_outlive_a_killed_host() {
 
 /// Without the limits of this test's server, the compilation would take as long as its deadline.
 #[test]
+#[ignore = "slow"]
 fn server_stops_soon_while_a_component_compiles() {
     for kind in [Kind::Embedded, Kind::Apart] {
         run(async {
@@ -239,7 +243,7 @@ async fn latencies(class: &Class, is_over: impl Fn() -> bool) -> (u32, u32) {
 
 /// Calls before, during and after the compilation of 20 MiB.
 #[test]
-#[ignore = "a measurement, not a proof"]
+#[ignore = "manual: a measurement"]
 fn latency_beside_a_large_component() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

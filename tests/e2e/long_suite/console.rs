@@ -6,6 +6,7 @@ use serde_json::json;
 use crate::authorization::closed;
 
 #[test]
+#[ignore = "needs Chromium"]
 fn form_calls_a_method_and_the_page_shows_the_change() {
     run(async {
         let (server, root) = closed(Kind::Embedded).await;
@@ -49,6 +50,7 @@ fn form_calls_a_method_and_the_page_shows_the_change() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn objects_are_found_by_an_index() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
@@ -87,6 +89,7 @@ fn objects_are_found_by_an_index() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn dropped_component_is_checked_and_deployed() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
@@ -124,6 +127,7 @@ fn dropped_component_is_checked_and_deployed() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn key_is_created_and_revoked() {
     run(async {
         let (server, root) = closed(Kind::Embedded).await;
@@ -166,6 +170,7 @@ fn key_is_created_and_revoked() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn overview_shows_alerts() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

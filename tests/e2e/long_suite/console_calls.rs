@@ -17,6 +17,7 @@ async fn open(class: &Class, part: &str) -> WebPage {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn object_shows_its_history_its_outcomes_and_what_waits_for_it() {
     run_on(Kind::Embedded, |server| async move {
         let class = Class::deploy(&server, "Busy", guests::prober(), LONG_TURNS).await;
@@ -57,6 +58,7 @@ fn object_shows_its_history_its_outcomes_and_what_waits_for_it() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn class_shows_its_inbox_and_its_indexes() {
     run_on(Kind::Embedded, |server| async move {
         let index = "[[class.index]]\nname = \"by-count\"\nfields = [\"-count\"]";
@@ -108,6 +110,7 @@ fn class_shows_its_inbox_and_its_indexes() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn failed_calls_are_listed_and_open_with_their_stack_and_output() {
     run_on(Kind::Embedded, |server| async move {
         let class = Class::deploy(
@@ -146,6 +149,7 @@ fn failed_calls_are_listed_and_open_with_their_stack_and_output() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn workflow_has_a_timeline_and_jobs_are_cancelled() {
     run_on(Kind::Embedded, |server| async move {
         let (class, url, _silent) = deploy(&server).await;

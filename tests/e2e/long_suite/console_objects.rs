@@ -5,6 +5,7 @@ use serde_json::json;
 
 /// The test uses no mouse: each step needs the focus where the step before has left it.
 #[test]
+#[ignore = "needs Chromium"]
 fn fields_are_edited_with_the_keyboard_and_a_conflict_writes_nothing() {
     run_on(Kind::Embedded, |server| async move {
         let class = Class::deploy(&server, "Edited", guests::counter(), "").await;
@@ -86,6 +87,7 @@ async fn edit(page: &mut WebPage, value: &str) {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn events_of_other_clients_appear_and_continue_after_a_lost_gateway() {
     run(async {
         let server = Server::start(Kind::Apart).await;

@@ -16,6 +16,7 @@ const PAGES_MAX: usize = 40;
 
 /// Pages are found by their links, so a new page is checked without a change of this test.
 #[test]
+#[ignore = "needs Chromium"]
 fn every_page_shows_its_content_and_is_accessible() {
     run(async {
         let (server, root) = closed(Kind::Embedded).await;
@@ -107,6 +108,7 @@ fn every_page_shows_its_content_and_is_accessible() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn deeply_nested_dead_letter_hides_no_failures() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
@@ -130,6 +132,7 @@ fn deeply_nested_dead_letter_hides_no_failures() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn timer_after_the_last_date_does_not_hide_its_object() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
@@ -149,6 +152,7 @@ fn timer_after_the_last_date_does_not_hide_its_object() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn dead_letters_are_retried_and_deleted() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

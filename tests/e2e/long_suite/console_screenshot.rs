@@ -6,7 +6,7 @@ use oprc_tests::{Class, Kind, Server, WebPage, guests, root, run};
 use serde_json::json;
 
 #[test]
-#[ignore = "writes docs/figures/console.png; scripts/console-screenshot runs it"]
+#[ignore = "manual: scripts/console-screenshot runs it"]
 fn console_shows_an_account() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

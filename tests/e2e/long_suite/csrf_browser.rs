@@ -12,6 +12,7 @@ const PAGE: &str = include_str!("browser.html");
 const PAGES: usize = 7;
 
 #[test]
+#[ignore = "needs Chromium"]
 fn pages_reach_only_a_server_that_allows_them() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
@@ -96,6 +97,7 @@ fn pages_reach_only_a_server_that_allows_them() {
 
 /// Chromium marks such a request like one for an address that the user has entered.
 #[test]
+#[ignore = "needs Chromium"]
 fn prefetch_of_a_page_is_rejected() {
     run(async {
         let server = Server::prepare(Kind::Embedded);

@@ -9,6 +9,7 @@ use oprc_tests::{Key, WebPage, root, run};
 use tempfile::TempDir;
 
 #[test]
+#[ignore = "needs the tools of `make docs`"]
 fn no_link_is_dead() {
     let folder = build_site();
     let site = folder.path().canonicalize().unwrap();
@@ -35,6 +36,7 @@ fn no_link_is_dead() {
 }
 
 #[test]
+#[ignore = "needs the tools of `make docs`, and Chromium"]
 fn search_leads_to_the_tutorial_with_named_and_highlighted_code() {
     let site = build_site();
     run(async {

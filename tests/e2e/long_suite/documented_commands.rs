@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use oprc_tests::page_steps::{Step, steps};
-use oprc_tests::{copy, free_port, guests, oprc, root, skip_without};
+use oprc_tests::{copy, free_port, guests, oprc, require, root};
 
 /// What the commands need of the repository.
 const COPIED: [&str; 5] = ["Makefile", "guest-examples", "scripts", "sdk", "wit"];
@@ -19,6 +19,7 @@ const COPIED: [&str; 5] = ["Makefile", "guest-examples", "scripts", "sdk", "wit"
 const SESSION_SECONDS_MAX: &str = "840";
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn shop_works_as_printed() {
     check_page("guest-examples/shop/README.md", Network::Isolated);
 }
@@ -100,12 +101,12 @@ impl Session {
 
     /// Runs the steps of `page`. The error describes those that did not do what the page says.
     pub(crate) fn check(&self, page: &str, steps: &[Step], network: Network) -> Result<(), String> {
-        let works = isolated("true", network)
-            .output()
-            .is_ok_and(|done| done.status.success());
-        if !works {
-            skip_without("`unshare` with permission for user namespaces, or `ip`");
-        }
+        let trial = isolated("true", network).output().ok();
+        require(
+            "user namespaces and `ip`",
+            trial.filter(|done| done.status.success()),
+        );
+
         self.run(steps, network);
         let failures: Vec<_> = steps
             .iter()

@@ -27,6 +27,7 @@ async fn launch_apart() -> (Server, impl Drop, String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn idle_connections_leave_files_for_the_databases() {
     run(async {
         let server = start(Kind::Embedded, FILES);
@@ -60,6 +61,7 @@ fn idle_connections_leave_files_for_the_databases() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn silent_connections_to_the_mesh_get_a_sixteenth_of_the_files() {
     run(async {
         let (_server, _logs_on_panic, address) = launch_apart().await;
@@ -82,6 +84,7 @@ fn silent_connections_to_the_mesh_get_a_sixteenth_of_the_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn server_with_too_few_files_does_not_start() {
     run(async {
         let server = start(Kind::Embedded, FILES - 1);

@@ -442,4 +442,7 @@ async fn assert_clean_shutdown(server: &Server) {
     }
 }
 
-both!(noise_does_no_harm);
+both!(
+    #[ignore = "slow"]
+    noise_does_no_harm
+);

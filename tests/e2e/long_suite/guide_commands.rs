@@ -1,7 +1,7 @@
 //! The commands of README.md and of the guide work as printed.
 //!
 //! The tests find the pages by themselves. To run one page:
-//! `OPRC_TEST_PAGE=docs/build/http.md scripts/test --test e2e guide_commands`.
+//! `OPRC_TEST_PAGE=docs/build/http.md scripts/test --all --test e2e guide_commands`.
 //!
 //! Most pages assume a server with some classes. Their hidden commands create these with the functions of `guide_commands.sh`.
 //! Commands that need other machines or systemd do not run; `cli/src/command_line/documented_tests.rs` parses them.
@@ -33,26 +33,31 @@ const EMPTY_COMPONENT: &str = r#"(component
     (func (export "close-day") (canon lift (core func $code "none"))))"#;
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn start() {
     check_part("start");
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn concepts() {
     check_part("concepts");
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn build() {
     check_part("build");
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn call() {
     check_part("call");
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn operate() {
     check_part("operate");
 }

@@ -29,6 +29,7 @@ async fn nap(class: &Class, count: usize, change: impl Fn(Call) -> Call) -> Join
 }
 
 #[test]
+#[ignore = "slow"]
 fn slow_calls_leave_slots_for_another_class() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
@@ -61,6 +62,7 @@ fn slow_calls_leave_slots_for_another_class() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn slow_asynchronous_calls_do_not_delay_another_class() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
@@ -81,6 +83,7 @@ fn slow_asynchronous_calls_do_not_delay_another_class() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn slow_compilations_leave_slots_for_another_class() {
     /// Components that a host compiles for one class, waiting ones included.
     const OF_CLASS: u64 = 32;

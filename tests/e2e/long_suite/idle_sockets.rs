@@ -127,6 +127,7 @@ async fn start(sockets: usize) -> (Server, Class) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sockets_and_subscriptions_are_limited_by_the_flag() {
     run(async {
         let (server, class) = start(3).await;
@@ -142,7 +143,6 @@ fn sockets_and_subscriptions_are_limited_by_the_flag() {
 
 /// Raises the soft limit on the open files of this process to the hard limit, and returns it.
 fn raise_file_limit() -> usize {
-    oprc_tests::require_program("prlimit", &["--version"]);
     let prlimit = |args: &[&str]| {
         let pid = std::process::id().to_string();
         let output = Command::new("prlimit")
@@ -163,7 +163,7 @@ fn raise_file_limit() -> usize {
 
 /// The figures of `docs/internals/benchmarks.md`. `OPRC_BENCH_SOCKETS` is the number of sockets.
 #[test]
-#[ignore = "a measurement; run by name with --ignored --nocapture"]
+#[ignore = "manual: a measurement"]
 fn memory_and_time_of_an_event() {
     let wanted =
         std::env::var("OPRC_BENCH_SOCKETS").map_or(SOCKETS_DEFAULT, |text| text.parse().unwrap());

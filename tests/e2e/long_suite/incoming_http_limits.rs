@@ -16,6 +16,7 @@ use crate::incoming_http::at;
 const CANCEL_PATIENCE: Duration = Duration::from_secs(20);
 
 #[test]
+#[ignore = "slow"]
 fn unread_responses_count_for_their_subject_and_end_with_their_client() {
     run(async {
         let issuer = JwtIssuer::new("a");

@@ -86,6 +86,7 @@ async fn check_method_with_request(server: &Server, project: &Path, origin: &Htt
 }
 
 #[test]
+#[ignore = "slow"]
 fn new_project_tests_builds_and_deploys() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

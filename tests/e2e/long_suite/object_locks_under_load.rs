@@ -42,6 +42,7 @@ fn load(class: &Class) -> JoinSet<()> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn turns_with_effects_finish_in_a_busy_class() {
     run(async {
         let server = start().await;
@@ -88,6 +89,7 @@ fn turns_with_effects_finish_in_a_busy_class() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn abandoned_calls_fill_only_the_backlog_of_their_class() {
     run(async {
         let server = start().await;
@@ -126,6 +128,7 @@ fn abandoned_calls_fill_only_the_backlog_of_their_class() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn messages_for_an_unfinished_turn_delay_no_others_and_all_run_after_it() {
     /// More than can wait in memory.
     const SENDERS: usize = 600;
@@ -182,6 +185,7 @@ fn messages_for_an_unfinished_turn_delay_no_others_and_all_run_after_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn messages_that_call_an_object_with_an_unfinished_turn_are_postponed() {
     run(async {
         let server = start().await;

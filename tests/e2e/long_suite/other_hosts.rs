@@ -13,6 +13,7 @@ fn get(class: &Class, path: &str) -> Call {
 }
 
 #[test]
+#[ignore = "slow"]
 fn spin_component_has_its_route_variables_and_store_but_no_databases() {
     run_on(Kind::Embedded, |server| async move {
         let class = Class::deploy(&server, "Spin", guests::spin_handler(), MANIFEST).await;
@@ -53,6 +54,7 @@ fn spin_component_has_its_route_variables_and_store_but_no_databases() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn wasmcloud_component_has_its_configuration_log_and_bucket() {
     run_on(Kind::Embedded, |server| async move {
         let class = Class::deploy(&server, "Cloud", guests::wasmcloud_handler(), MANIFEST).await;

@@ -10,6 +10,7 @@ use crate::call_floods::{GATEWAY_CALLS_MAX, SLEEPY, asleep, flood};
 
 /// One call runs, and waiting calls fill the gateway's remaining slots. Further calls are rejected.
 #[test]
+#[ignore = "slow"]
 fn gateway_concurrency_is_limited() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
@@ -32,6 +33,7 @@ fn gateway_concurrency_is_limited() {
 /// The mailbox limit of an object, reached through two gateways: one turn runs, the mailbox is full, and a further call
 /// is rejected. Other objects are not affected.
 #[test]
+#[ignore = "slow"]
 fn mailbox_is_limited() {
     run(async {
         let server = Server::start(Kind::Apart).await;
@@ -72,6 +74,7 @@ fn mailbox_is_limited() {
 
 /// Hundreds of concurrent turns on different objects: each runs, or is rejected in time.
 #[test]
+#[ignore = "slow"]
 fn concurrent_turns_are_limited() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

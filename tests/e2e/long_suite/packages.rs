@@ -5,6 +5,7 @@ use std::process::Command;
 use oprc_tests::{oprc, require_program, root};
 
 #[test]
+#[ignore = "needs Node.js and Python"]
 fn installed_packages_lead_to_a_first_call() {
     require_program("npm", &["--version"]);
     require_program("python3", &["-c", "import ensurepip, tomllib"]);

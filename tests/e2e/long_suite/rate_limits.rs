@@ -11,8 +11,11 @@ use tonic_types::StatusExt as _;
 use crate::authorization::closed;
 
 embedded!(
+    #[ignore = "slow"]
     class_rate_limit,
+    #[ignore = "slow"]
     class_rate_limit_over_grpc,
+    #[ignore = "slow"]
     calls_in_flight_of_a_class_are_limited
 );
 
@@ -241,6 +244,7 @@ async fn key_limits(kind: Kind) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cli_creates_a_key_with_limits() {
     run(async {
         let (server, root) = closed(Kind::Embedded).await;
@@ -271,4 +275,7 @@ fn cli_creates_a_key_with_limits() {
     });
 }
 
-embedded!(key_limits);
+embedded!(
+    #[ignore = "slow"]
+    key_limits
+);

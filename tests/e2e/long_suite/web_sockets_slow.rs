@@ -13,6 +13,7 @@ use tokio_tungstenite::tungstenite::Message;
 use crate::web_sockets::{Socket, connect};
 
 #[test]
+#[ignore = "slow"]
 fn flood_of_pings_or_pongs_closes_the_socket() {
     /// The gateway's limit.
     const CONTROL_FRAMES_MAX: usize = 300;
@@ -47,6 +48,7 @@ fn flood_of_pings_or_pongs_closes_the_socket() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unread_results_keep_no_slots_of_calls() {
     const RESULTS: u64 = 48;
     const RESULT_BYTES: u64 = 512 * 1024;
@@ -79,6 +81,7 @@ fn unread_results_keep_no_slots_of_calls() {
 
 /// Its turns end. Otherwise it would keep all others from the object.
 #[test]
+#[ignore = "slow"]
 fn object_is_free_while_a_client_does_not_read_its_results() {
     run(async {
         let server = Server::start(Kind::Embedded).await;

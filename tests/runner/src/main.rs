@@ -1,26 +1,26 @@
 //! Builds the test binaries, runs them, and reports the result and the time of each test. `scripts/test` starts it in the root
 //! of the repository.
 //!
-//! The quick suite has every test outside the modules whose names end in `long_suite`. The long suite has the tests inside them, and fuzzing.
-//! Tests with `#[ignore]` are in neither: they are measurements and soak tests.
+//! The quick suite is what `cargo test` runs. The long suite adds fuzzing, and the tests that have
+//! `#[ignore]` because they are slow or need more than the build tools: see [`Suite`].
 
 mod report;
+mod suite;
 mod test_binary;
 mod test_run;
 
 use std::num::NonZero;
 use std::process::{Command, ExitCode};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 use std::{env, fs, io, thread};
 
 use report::{Outcome, Report, TestResult};
+use suite::Suite;
 use test_binary::TestBinary;
+use test_run::Test;
 
 const USAGE: &str = "usage: scripts/test [--all] [--lib | --bins | --test NAME]... [FILTER]...";
-/// The part of a test's name that puts it into the long suite.
-const LONG_SUITE: &str = "long_suite::";
-/// The arguments of libtest that select the quick suite.
-const QUICK_SUITE: [&str; 2] = ["--skip", LONG_SUITE];
 /// The module whose tests build components of up to 19 MB, and have hosts compile them.
 ///
 /// A host compiles with low priority, so beside other work of normal priority a compilation takes 10 to 40 times as long. These tests
@@ -31,14 +31,31 @@ const PROCESS_TESTS: [&str; 4] = ["--test", "cluster", "--test", "e2e"];
 /// A test that takes longer is stopped, with the rest of its binary.
 const TEST_TIME_MAX: Duration = Duration::from_mins(15);
 
+/// Whether this user may create networks. In a container, even root may lack the permission.
+static HAS_NETWORK_NAMESPACES: LazyLock<bool> = LazyLock::new(|| {
+    Command::new("unshare")
+        .args(["--net", "ip", "link", "add", "type", "bridge"])
+        .output()
+        .is_ok_and(|done| done.status.success())
+});
+
+/// The passes over the test binaries, in their order. A test runs in at most one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    Quick,
+    Long,
+    /// See [`LANGUAGE_TESTS`].
+    Languages,
+}
+
 /// The command line.
 #[derive(Default)]
 struct Options {
-    /// Runs the long suite too, and fails the tests that lack a tool.
+    /// Runs the long suite too.
     all: bool,
-    /// The options of Cargo that select test binaries. All their tests run, of both suites.
+    /// The options of Cargo that select test binaries.
     targets: Vec<String>,
-    /// Runs only the tests, of both suites, whose names contain one of these texts.
+    /// Runs only the tests whose names contain one of these texts.
     filters: Vec<String>,
 }
 
@@ -57,6 +74,23 @@ impl Options {
             }
         }
         Ok(options)
+    }
+
+    /// Whether the filters accept `test`.
+    fn selects(&self, test: &Test) -> bool {
+        self.filters.is_empty() || self.filters.iter().any(|text| test.name.contains(text))
+    }
+
+    /// The pass that runs `test`. `None` if it does not run.
+    fn pass_of(&self, test: &Test) -> Option<Pass> {
+        match test.suite() {
+            Suite::Quick => Some(Pass::Quick),
+            Suite::Manual => None,
+            _ if !self.all => None,
+            Suite::Root if !*HAS_NETWORK_NAMESPACES => None,
+            _ if test.name.contains(LANGUAGE_TESTS) => Some(Pass::Languages),
+            Suite::Long | Suite::Root => Some(Pass::Long),
+        }
     }
 }
 
@@ -78,65 +112,106 @@ fn main() -> ExitCode {
 
 /// Runs the selected tests, and adds their results to `report`. Fails if the tests do not build, or if none is selected.
 fn run(options: &Options, report: &mut Report) -> io::Result<()> {
-    report.needs_all_tools = options.all;
-    if !options.targets.is_empty() || !options.filters.is_empty() {
-        let binaries = TestBinary::build(&options.targets)?;
-        let filters: Vec<&str> = options.filters.iter().map(String::as_str).collect();
-        run_binaries(&binaries, &filters, report)?;
-        if report.is_empty() {
-            return Err(io::Error::other("no test has such a name"));
+    let binaries = if options.targets.is_empty() && options.filters.is_empty() {
+        let binaries = run_whole_quick_suite(options, report)?;
+        if options.all {
+            report.add(run_command("fuzzing", "scripts/fuzz", &["1"])?);
         }
-        return Ok(());
-    }
-
-    // The tests of real processes often wait. The other tests are compiled in that time.
-    let of_processes = TestBinary::build(&PROCESS_TESTS.map(str::to_owned))?;
-    let mut compiler = TestBinary::build_all_in_idle_time()?;
-    let ran = run_binaries(&of_processes, &QUICK_SUITE, report);
-    compiler.wait()?;
-    ran?;
-    let all = TestBinary::build(&[])?;
-    let others = all.iter().filter(|binary| !of_processes.contains(binary));
-    run_binaries(others, &QUICK_SUITE, report)?;
-    let doc_tests = ["test", "--workspace", "--locked", "--doc"];
-    report.add(run_command("doc tests", "cargo", &doc_tests)?);
+        binaries
+    } else {
+        let binaries = TestBinary::build(&options.targets)?;
+        run_pass(Pass::Quick, &binaries, options, report)?;
+        binaries
+    };
 
     if options.all {
-        report.add(run_command("fuzzing", "scripts/fuzz", &["1"])?);
         // .ci/run waits for this line
         println!("the long suite");
-        run_binaries(&all, &[LONG_SUITE, "--skip", LANGUAGE_TESTS], report)?;
-        run_binaries(&all, &[LANGUAGE_TESTS], report)?;
+        run_pass(Pass::Long, &binaries, options, report)?;
+        run_pass(Pass::Languages, &binaries, options, report)?;
+    }
+
+    count_ignored(&binaries, options, report)?;
+    if report.is_empty() {
+        return Err(io::Error::other("no test has such a name"));
     }
     Ok(())
 }
 
-/// Runs the binaries one after another. `selection` has the arguments of libtest that select tests.
-fn run_binaries<'b>(
+/// Runs the quick suite of all binaries, and the doc tests. Returns the binaries.
+fn run_whole_quick_suite(options: &Options, report: &mut Report) -> io::Result<Vec<TestBinary>> {
+    // The tests of real processes often wait. The other tests are compiled in that time.
+    let of_processes = TestBinary::build(&PROCESS_TESTS.map(str::to_owned))?;
+    let mut compiler = TestBinary::build_all_in_idle_time()?;
+    let ran = run_pass(Pass::Quick, &of_processes, options, report);
+    compiler.wait()?;
+    ran?;
+
+    let all = TestBinary::build(&[])?;
+    let others = all.iter().filter(|binary| !of_processes.contains(binary));
+    run_pass(Pass::Quick, others, options, report)?;
+
+    let doc_tests = ["test", "--workspace", "--locked", "--doc"];
+    report.add(run_command("doc tests", "cargo", &doc_tests)?);
+    Ok(all)
+}
+
+/// Runs the selected tests of `pass`, one binary after another.
+fn run_pass<'b>(
+    pass: Pass,
     binaries: impl IntoIterator<Item = &'b TestBinary>,
-    selection: &[&str],
+    options: &Options,
     report: &mut Report,
 ) -> io::Result<()> {
     let cores = thread::available_parallelism().map_or(1, NonZero::get);
-    let niceness = match selection {
-        [filter] if filter.contains(LANGUAGE_TESTS) => 19,
-        _ => 0,
-    };
+    let niceness = if pass == Pass::Languages { 19 } else { 0 };
     for binary in binaries {
+        let mut tests = selected_tests(binary, options)?;
+        tests.retain(|test| options.pass_of(test) == Some(pass));
+        if tests.is_empty() {
+            continue;
+        }
+
         let mut command = binary.command(niceness);
-        command.args(selection);
         command.arg(format!("--test-threads={}", binary.concurrent_tests(cores)));
+        if pass != Pass::Quick {
+            command.arg("--ignored");
+        }
+        command.arg("--exact");
+        command.args(tests.iter().map(|test| &test.name));
+
         let start = Instant::now();
         let results = test_run::run(&binary.name, command, TEST_TIME_MAX)?;
-        if !results.is_empty() {
-            let seconds = start.elapsed().as_secs_f64();
-            println!("{}: {} tests in {seconds:.1} s", binary.name, results.len());
-        }
+        let seconds = start.elapsed().as_secs_f64();
+        println!("{}: {} tests in {seconds:.1} s", binary.name, results.len());
         for result in results {
             report.add(result);
         }
     }
     Ok(())
+}
+
+/// Adds the selected tests that no pass has run to `report`.
+fn count_ignored(
+    binaries: &[TestBinary],
+    options: &Options,
+    report: &mut Report,
+) -> io::Result<()> {
+    for binary in binaries {
+        let tests = selected_tests(binary, options)?;
+        let left_out = tests.iter().filter(|test| options.pass_of(test).is_none());
+        for reason in left_out.filter_map(Test::ignore_reason) {
+            report.add_ignored(reason);
+        }
+    }
+    Ok(())
+}
+
+/// The tests of `binary` that the filters accept, without the manual ones.
+fn selected_tests(binary: &TestBinary, options: &Options) -> io::Result<Vec<Test>> {
+    let mut tests = test_run::list(binary.command(0))?;
+    tests.retain(|test| options.selects(test) && test.suite() != Suite::Manual);
+    Ok(tests)
 }
 
 /// Runs a command that counts as one test.

@@ -1,14 +1,12 @@
 //! The results of a test run, and their text.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::time::Duration;
 
 /// Has the time of each test of the last run. The path is relative to the repository.
 pub(crate) const TIMES_FILE: &str = "target/test-times.tsv";
-/// A test that cannot run panics with one of these texts and the reason: see `tests/src/requirements.rs`.
-const UNSUPPORTED: &str = "cannot run here: ";
-const MISSING_TOOL: &str = "missing tool: ";
 const SLOWEST_SHOWN: usize = 20;
 /// The output of a failed test is cut to this many lines from its start, where the panic is, and as many from its end.
 const OUTPUT_LINES_SHOWN: usize = 80;
@@ -19,20 +17,6 @@ pub(crate) enum Outcome {
     Passed,
     /// With the output of the test.
     Failed(String),
-    /// The machine lacks something that the test needs. With the line of the test that says so.
-    Skipped(String),
-}
-
-impl Outcome {
-    /// The outcome of a test that panicked with this output.
-    pub(crate) fn of_panic(output: String) -> Self {
-        let is_reason =
-            |line: &&str| line.starts_with(UNSUPPORTED) || line.starts_with(MISSING_TOOL);
-        match output.lines().find(is_reason) {
-            Some(reason) => Self::Skipped(reason.to_owned()),
-            None => Self::Failed(output),
-        }
-    }
 }
 
 /// A test that has ended.
@@ -54,27 +38,26 @@ impl TestResult {
     }
 }
 
-/// The results of a run. Its text ends with the line `N passed, N failed`, and `, N skipped` if there are any.
+/// The results of a run. Its text ends with the line `N passed, N failed`, and `, N ignored` if there are any.
 #[derive(Default)]
 pub(crate) struct Report {
-    /// Whether a test that lacks a tool counts as failed.
-    pub(crate) needs_all_tools: bool,
     results: Vec<TestResult>,
+    /// How many tests did not run, by the reason in their `#[ignore]`.
+    ignored: BTreeMap<String, usize>,
 }
 
 impl Report {
-    pub(crate) fn add(&mut self, mut result: TestResult) {
-        if self.needs_all_tools
-            && let Outcome::Skipped(reason) = &result.outcome
-            && reason.starts_with(MISSING_TOOL)
-        {
-            result.outcome = Outcome::Failed(reason.clone());
-        }
+    pub(crate) fn add(&mut self, result: TestResult) {
         self.results.push(result);
     }
 
+    /// Counts a test that did not run.
+    pub(crate) fn add_ignored(&mut self, reason: &str) {
+        *self.ignored.entry(reason.to_owned()).or_default() += 1;
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
-        self.results.is_empty()
+        self.results.is_empty() && self.ignored.is_empty()
     }
 
     pub(crate) fn is_success(&self) -> bool {
@@ -96,15 +79,7 @@ impl Report {
     fn failures(&self) -> impl Iterator<Item = (&String, &String)> {
         self.results.iter().filter_map(|one| match &one.outcome {
             Outcome::Failed(output) => Some((&one.name, output)),
-            _ => None,
-        })
-    }
-
-    /// The name and the reason of each skipped test.
-    fn skips(&self) -> impl Iterator<Item = (&String, &String)> {
-        self.results.iter().filter_map(|one| match &one.outcome {
-            Outcome::Skipped(reason) => Some((&one.name, reason)),
-            _ => None,
+            Outcome::Passed => None,
         })
     }
 }
@@ -119,18 +94,18 @@ impl fmt::Display for Report {
             writeln!(f, "\n---- {name} ----\n{}", shortened(output))?;
         }
         writeln!(f)?;
-        for (name, reason) in self.skips() {
-            writeln!(f, "skipped: {name}: {reason}")?;
+        for (reason, count) in &self.ignored {
+            writeln!(f, "ignored: {reason} ({count})")?;
         }
         for (name, _) in self.failures() {
             writeln!(f, "failed: {name}")?;
         }
         let failed = self.failures().count();
-        let skipped = self.skips().count();
-        let passed = self.results.len() - failed - skipped;
+        let ignored: usize = self.ignored.values().sum();
+        let passed = self.results.len() - failed;
         write!(f, "{passed} passed, {failed} failed")?;
-        if skipped > 0 {
-            write!(f, ", {skipped} skipped")?;
+        if ignored > 0 {
+            write!(f, ", {ignored} ignored")?;
         }
         writeln!(f)
     }
@@ -150,14 +125,10 @@ fn shortened(output: &str) -> String {
 mod tests {
     use super::*;
 
-    /// The report of a passed test, and of a slower one that panicked with `message`.
-    fn report(message: &str, needs_all_tools: bool) -> Report {
-        let mut report = Report {
-            needs_all_tools,
-            ..Report::default()
-        };
-        let skipped = Outcome::of_panic(format!("thread 'two' panicked:\n{message}\n"));
-        for (name, seconds, outcome) in [("one", 1, Outcome::Passed), ("two", 2, skipped)] {
+    /// The report of a passed test, and of a slower one with this outcome.
+    fn report(second: Outcome) -> Report {
+        let mut report = Report::default();
+        for (name, seconds, outcome) in [("one", 1, Outcome::Passed), ("two", 2, second)] {
             report.add(TestResult {
                 name: name.to_owned(),
                 time: Duration::from_secs(seconds),
@@ -168,21 +139,19 @@ mod tests {
     }
 
     #[test]
-    fn skipped_test_is_named_and_not_counted_as_passed() {
-        for (message, needs_all_tools) in [
-            ("missing tool: zsh", false),
-            ("cannot run here: no root", true),
-        ] {
-            let report = report(message, needs_all_tools);
-            let end = format!("skipped: two: {message}\n1 passed, 0 failed, 1 skipped\n");
-            assert!(report.to_string().ends_with(&end), "{report}");
-            assert!(report.is_success());
+    fn ignored_tests_are_counted_by_their_reasons() {
+        let mut report = report(Outcome::Passed);
+        for reason in ["slow", "needs zsh", "slow"] {
+            report.add_ignored(reason);
         }
+        let end = "ignored: needs zsh (1)\nignored: slow (2)\n2 passed, 0 failed, 3 ignored\n";
+        assert!(report.to_string().ends_with(end), "{report}");
+        assert!(report.is_success());
     }
 
     #[test]
-    fn missing_tool_fails_where_all_are_needed() {
-        let report = report("missing tool: zsh", true);
+    fn failed_test_is_named_and_fails_the_run() {
+        let report = report(Outcome::Failed("the reason".to_owned()));
         let end = "failed: two\n1 passed, 1 failed\n";
         assert!(report.to_string().ends_with(end), "{report}");
         assert!(!report.is_success());
@@ -190,6 +159,6 @@ mod tests {
 
     #[test]
     fn slowest_test_comes_first() {
-        assert_eq!(report("", false).times(), "2.000\ttwo\n1.000\tone\n");
+        assert_eq!(report(Outcome::Passed).times(), "2.000\ttwo\n1.000\tone\n");
     }
 }

@@ -1,4 +1,4 @@
-//! Runs one test binary, and reads the events of libtest.
+//! Lists and runs the tests of one binary, and reads the events of libtest.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader};
@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 
 use crate::report::{Outcome, TestResult};
+use crate::suite::Suite;
 
 /// How often a long run prints its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
@@ -44,6 +45,60 @@ enum Change {
     Ignored,
 }
 
+/// A test, as a line of `--list --format=json` describes it.
+#[derive(Deserialize)]
+pub(crate) struct Test {
+    pub(crate) name: String,
+    ignore: bool,
+    ignore_message: String,
+}
+
+impl Test {
+    /// The text of its `#[ignore]`, if it has this attribute.
+    pub(crate) fn ignore_reason(&self) -> Option<&str> {
+        self.ignore.then_some(&self.ignore_message)
+    }
+
+    pub(crate) fn suite(&self) -> Suite {
+        Suite::of(self.ignore_reason())
+    }
+}
+
+/// A line of `--list --format=json`.
+#[derive(Deserialize)]
+#[serde(tag = "type", rename_all = "lowercase")]
+enum Listed {
+    Suite,
+    Test(Test),
+}
+
+/// Returns the tests of the binary of `command`. Fails if the binary does, or if a line of its list
+/// has an unknown format.
+pub(crate) fn list(mut command: Command) -> io::Result<Vec<Test>> {
+    request_json(&mut command);
+    let done = command.arg("--list").stderr(Stdio::inherit()).output()?;
+    if !done.status.success() {
+        return Err(io::Error::other(format!("{command:?}: {}", done.status)));
+    }
+
+    let mut tests = Vec::new();
+    for line in done.stdout.lines() {
+        if let Listed::Test(test) = serde_json::from_str(&line?)? {
+            tests.push(test);
+        }
+    }
+    Ok(tests)
+}
+
+/// Makes a test binary print JSON.
+///
+/// That is an unstable option of libtest, which any value of `RUSTC_BOOTSTRAP` permits. The value
+/// names the crates that rustc would treat as unstable, so guests that tests build are not affected.
+fn request_json(command: &mut Command) {
+    command.env("RUSTC_BOOTSTRAP", "no_crate");
+    command.args(["-Zunstable-options", "--format=json"]);
+}
+
 /// Runs the test binary of `command`, and returns a result for each test that began. `binary` is the start of their names.
 ///
 /// The binary is killed if a test takes longer than `time_max`. If it ends early for any reason, its running tests have failed,
@@ -53,10 +108,8 @@ pub(crate) fn run(
     mut command: Command,
     time_max: Duration,
 ) -> io::Result<Vec<TestResult>> {
-    // libtest reports times and events only with unstable options, which any value of this variable permits. The value names the crates
-    // that rustc would treat as unstable, so guests that tests build are not affected.
-    command.env("RUSTC_BOOTSTRAP", "no_crate");
-    command.args(["-Zunstable-options", "--format=json", "--report-time"]);
+    request_json(&mut command);
+    command.arg("--report-time");
     let mut child = command
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -152,7 +205,7 @@ impl<'b> Run<'b> {
                 match event {
                     Change::Started => drop(self.running.insert(name, Instant::now())),
                     Change::Ok => self.end(&name, time, Outcome::Passed),
-                    Change::Failed => self.end(&name, time, Outcome::of_panic(stdout + &message)),
+                    Change::Failed => self.end(&name, time, Outcome::Failed(stdout + &message)),
                     Change::Ignored => {
                         self.running.remove(&name);
                         self.expected -= 1;
@@ -198,35 +251,33 @@ mod tests {
 
     /// Tests that the tests below run in a child process.
     mod samples {
+        /// Otherwise `cargo test -- --ignored` runs the samples, and they must pass.
+        fn is_child_process() -> bool {
+            std::env::var_os("OPRC_TEST_SAMPLES").is_some()
+        }
+
         #[test]
-        #[ignore = "a sample"]
+        #[ignore = "manual: a sample"]
         fn a_passes() {}
 
         #[test]
-        #[ignore = "a sample"]
+        #[ignore = "manual: a sample"]
         fn b_fails() {
-            panic!("the reason");
+            assert!(!is_child_process(), "the reason");
         }
 
         #[test]
-        #[ignore = "a sample"]
-        fn c_lacks_a_tool() {
-            panic!("missing tool: zsh");
-        }
-
-        #[test]
-        #[ignore = "a sample"]
-        fn d_exits() {
-            // `cargo test -- --ignored` must not end here
-            if std::env::var_os("OPRC_TEST_SAMPLES").is_some() {
+        #[ignore = "manual: a sample"]
+        fn c_exits() {
+            if is_child_process() {
                 std::process::exit(0);
             }
         }
 
         #[test]
-        #[ignore = "a sample"]
-        fn e_hangs() {
-            while std::env::var_os("OPRC_TEST_SAMPLES").is_some() {
+        #[ignore = "manual: a sample"]
+        fn d_hangs() {
+            while is_child_process() {
                 std::thread::park();
             }
         }
@@ -247,18 +298,28 @@ mod tests {
     }
 
     #[test]
-    fn test_that_lacks_a_tool_is_skipped_with_its_reason() {
-        let [passed, failed, skipped] = &outcomes("abc", Duration::MAX)[..] else {
-            panic!("three tests ran");
+    fn list_has_the_reasons_of_ignored_tests() {
+        let tests = list(Command::new(std::env::current_exe().unwrap())).unwrap();
+        let reason_of = |name| {
+            let test = tests.iter().find(|test| test.name.ends_with(name));
+            test.unwrap().ignore_reason()
+        };
+        assert_eq!(reason_of("a_passes"), Some("manual: a sample"));
+        assert_eq!(reason_of("test_that_hangs_is_stopped"), None);
+    }
+
+    #[test]
+    fn failed_test_has_its_output() {
+        let [passed, failed] = &outcomes("ab", Duration::MAX)[..] else {
+            panic!("two tests ran");
         };
         assert_eq!(*passed, Outcome::Passed);
         assert!(failed_with(failed, "the reason"), "{failed:?}");
-        assert_eq!(*skipped, Outcome::Skipped("missing tool: zsh".to_owned()));
     }
 
     #[test]
     fn binary_that_exits_with_success_before_its_last_test_fails() {
-        let [passed, exited, rest] = &outcomes("ade", Duration::MAX)[..] else {
+        let [passed, exited, rest] = &outcomes("acd", Duration::MAX)[..] else {
             panic!("two tests began");
         };
         assert_eq!(*passed, Outcome::Passed);
@@ -268,9 +329,9 @@ mod tests {
 
     #[test]
     fn test_that_hangs_is_stopped() {
-        let outcomes = outcomes("e", Duration::ZERO);
+        let outcomes = outcomes("d", Duration::ZERO);
         assert!(
-            failed_with(&outcomes[0], "e_hangs took over"),
+            failed_with(&outcomes[0], "d_hangs took over"),
             "{outcomes:?}"
         );
     }

@@ -25,9 +25,8 @@ fn clusters_keep_their_promises_and_a_seed_repeats_its_trace() {
     assert_eq!(&again - &first, BTreeSet::new());
 }
 
-mod long_suite {
-    #[test]
-    fn cluster_of_30_hosts_keeps_its_promises() {
-        assert_eq!(super::simulate(&["--hosts=30"]).len(), 1);
-    }
+#[test]
+#[ignore = "slow"]
+fn cluster_of_30_hosts_keeps_its_promises() {
+    assert_eq!(simulate(&["--hosts=30"]).len(), 1);
 }

@@ -206,6 +206,7 @@ fn strike(bug: Bug, register: &mut State, operation: &Operation, stale: State) -
 }
 
 #[test]
+#[ignore = "slow"]
 fn correct_register_is_always_accepted() {
     let mut rng = seed::rng("correct_register_is_always_accepted");
     for round in 0..300 {
@@ -233,6 +234,7 @@ fn correct_register_is_always_accepted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_bug_is_detected() {
     let mut rng = seed::rng("every_bug_is_detected");
     for round in 0..50 {
@@ -253,6 +255,7 @@ fn every_bug_is_detected() {
 
 /// Lost updates are excluded: a following operation with an unknown outcome can mask one.
 #[test]
+#[ignore = "slow"]
 fn bugs_are_detected_among_unknown_outcomes() {
     let mut rng = seed::rng("bugs_are_detected_among_unknown_outcomes");
     for round in 0..30 {
@@ -273,6 +276,7 @@ fn bugs_are_detected_among_unknown_outcomes() {
 
 /// The number of visited positions grows with the operations, not with their permutations.
 #[test]
+#[ignore = "slow"]
 fn long_histories_take_few_positions() {
     let mut rng = seed::rng("long_histories_take_few_positions");
     for unknown in [0.0, 0.01, 0.05] {
@@ -297,6 +301,7 @@ fn long_histories_take_few_positions() {
 
 /// On small random histories, valid and invalid, the search agrees with brute force.
 #[test]
+#[ignore = "slow"]
 fn search_agrees_with_trying_every_order() {
     let mut rng = seed::rng("search_agrees_with_trying_every_order");
     let mut right = 0;
@@ -377,6 +382,7 @@ fn brute_force(state: State, history: &[Operation], left: u32) -> bool {
 
 /// The same seed gives the same run, so a failure can be reproduced.
 #[test]
+#[ignore = "slow"]
 fn runs_can_be_repeated() {
     let run = Run {
         clients: 5,

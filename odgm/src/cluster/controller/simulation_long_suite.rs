@@ -370,6 +370,7 @@ fn deploy_grid(world: &mut World, partitions: u32) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cluster_grows_to_five_hosts_and_shrinks_to_three() {
     let mut world = World::new(1);
     world.run(30);
@@ -409,6 +410,7 @@ fn cluster_grows_to_five_hosts_and_shrinks_to_three() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn number_of_moving_partitions_is_limited() {
     let mut world = World::new(3);
     world.run(30);
@@ -477,6 +479,7 @@ proptest! {
 
     /// The assertions hold after each step, and when all hosts have returned, all moves complete.
     #[test]
+    #[ignore = "slow"]
     fn placement_settles_after_any_sequence_of_events(
         start in 1..5_u64,
         events in proptest::collection::vec(any_event(), 0..24),

@@ -169,52 +169,49 @@ async fn large_log_waits_for_other_replicas_unless_disk_space_is_low() {
     }
 }
 
-mod long_suite {
-    use super::*;
-
-    /// The replica needs entries that are purged, so it gets a snapshot, while writes continue.
-    #[tokio::test(flavor = "multi_thread")]
-    async fn replica_that_needs_purged_entries_catches_up_during_writes() {
-        let network = LocalNetwork::new(5);
-        let [a, b, c] = three(&network).await;
-        committed(&[&a, &b, &c], "before", "0").await;
-        let leading = leader(&[&a, &b, &c]).await.node;
-        let (mut others, rest): (Vec<_>, Vec<_>) =
-            [a, b, c].into_iter().partition(|host| host.node != leading);
-        let leading = rest.into_iter().next().unwrap();
-        let absent = others.pop().unwrap().crash(&network).await;
-        let third = others.pop().unwrap();
-        let big = "v".repeat(20_000);
-        for n in 0..1_300 {
-            committed(&[&leading, &third], &format!("o{n:04}"), &big).await;
-        }
-        for host in [&leading, &third] {
-            checkpoint::take(&host.dir.store.state, vec![host.group.clone()], u64::MAX)
-                .await
-                .unwrap();
-        }
-        until("a purged log", || {
-            leading.group.purged().filter(|upto| *upto > 50)
-        })
-        .await;
-        let restarted = Host::start(&network, absent).await;
-        let everyone = [&leading, &third, &restarted];
-        let mut more = 0;
-        // writes continue until the replica has caught up, including the entries written meanwhile
-        while restarted.value("o1299").is_none() {
-            committed(&everyone, &format!("more{more}"), "1").await;
-            more += 1;
-        }
-        let last = format!("more{more}");
-        committed(&everyone, &last, "1").await;
-        until("the replica has the newest object", || {
-            restarted.value(&last)
-        })
-        .await;
-        assert_eq!(restarted.value("o0000"), Some(big));
-        assert_eq!(
-            fields(&Reader::newest(restarted.state.clone()), "before"),
-            pairs(&[("x", "0")])
-        );
+/// The replica needs entries that are purged, so it gets a snapshot, while writes continue.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn replica_that_needs_purged_entries_catches_up_during_writes() {
+    let network = LocalNetwork::new(5);
+    let [a, b, c] = three(&network).await;
+    committed(&[&a, &b, &c], "before", "0").await;
+    let leading = leader(&[&a, &b, &c]).await.node;
+    let (mut others, rest): (Vec<_>, Vec<_>) =
+        [a, b, c].into_iter().partition(|host| host.node != leading);
+    let leading = rest.into_iter().next().unwrap();
+    let absent = others.pop().unwrap().crash(&network).await;
+    let third = others.pop().unwrap();
+    let big = "v".repeat(20_000);
+    for n in 0..1_300 {
+        committed(&[&leading, &third], &format!("o{n:04}"), &big).await;
     }
+    for host in [&leading, &third] {
+        checkpoint::take(&host.dir.store.state, vec![host.group.clone()], u64::MAX)
+            .await
+            .unwrap();
+    }
+    until("a purged log", || {
+        leading.group.purged().filter(|upto| *upto > 50)
+    })
+    .await;
+    let restarted = Host::start(&network, absent).await;
+    let everyone = [&leading, &third, &restarted];
+    let mut more = 0;
+    // writes continue until the replica has caught up, including the entries written meanwhile
+    while restarted.value("o1299").is_none() {
+        committed(&everyone, &format!("more{more}"), "1").await;
+        more += 1;
+    }
+    let last = format!("more{more}");
+    committed(&everyone, &last, "1").await;
+    until("the replica has the newest object", || {
+        restarted.value(&last)
+    })
+    .await;
+    assert_eq!(restarted.value("o0000"), Some(big));
+    assert_eq!(
+        fields(&Reader::newest(restarted.state.clone()), "before"),
+        pairs(&[("x", "0")])
+    );
 }

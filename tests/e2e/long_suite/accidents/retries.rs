@@ -12,6 +12,7 @@ use crate::object_locks::dead_letter;
 use crate::outgoing_http::{deploy, request};
 
 #[test]
+#[ignore = "slow"]
 fn turn_whose_server_never_answers_becomes_a_dead_letter() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
@@ -38,6 +39,7 @@ fn turn_whose_server_never_answers_becomes_a_dead_letter() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn call_whose_callee_never_answers_becomes_a_dead_letter_at_the_deadline() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
@@ -74,11 +76,13 @@ fn call_whose_callee_never_answers_becomes_a_dead_letter_at_the_deadline() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn message_whose_run_kills_the_host_becomes_a_dead_letter() {
     kill_host_during_each_run("GET", "internal");
 }
 
 #[test]
+#[ignore = "slow"]
 fn message_that_kills_the_host_after_an_effect_becomes_a_dead_letter() {
     kill_host_during_each_run("POST", "conflict");
 }

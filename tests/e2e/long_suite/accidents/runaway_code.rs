@@ -33,6 +33,7 @@ fn peak_mib(pid: u32) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn endless_loops_in_64_objects_end_at_the_cpu_limit() {
     run(async {
         let server = Server::start(Kind::Apart).await;
@@ -56,6 +57,7 @@ fn endless_loops_in_64_objects_end_at_the_cpu_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn endless_allocation_in_64_objects_fits_into_a_host_with_1_gib() {
     run(async {
         let server = Server::prepare(Kind::Embedded);
@@ -80,6 +82,7 @@ fn endless_allocation_in_64_objects_fits_into_a_host_with_1_gib() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn endless_output_is_dropped_and_counted() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
@@ -104,6 +107,7 @@ fn endless_output_is_dropped_and_counted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn components_that_compile_without_end_are_refused() {
     run(async {
         let server = impatient(Kind::Embedded).await;

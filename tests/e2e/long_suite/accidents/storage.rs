@@ -60,6 +60,7 @@ async fn set_read_only(server: &Server, class: &Class, state: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn messages_that_each_send_two_more_stop_at_the_backlog_limit_and_can_be_purged() {
     beside_neighbour("backlog_max = 200", async |server, class| {
         let object = class.object("1");
@@ -93,6 +94,7 @@ fn messages_that_each_send_two_more_stop_at_the_backlog_limit_and_can_be_purged(
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_without_end_stop_at_the_quota_and_the_class_can_delete() {
     beside_neighbour("storage_mib = 16", async |server, class| {
         let hoarder = class.object("hoarder");
@@ -121,6 +123,7 @@ fn writes_without_end_stop_at_the_quota_and_the_class_can_delete() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keys_without_end_are_refused_and_stored_outcomes_stay() {
     beside_neighbour("outcomes_max = 100", async |server, class| {
         let object = class.object("o");
@@ -142,6 +145,7 @@ fn keys_without_end_are_refused_and_stored_outcomes_stay() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn asynchronous_calls_without_end_are_refused_and_accepted_ones_run() {
     beside_neighbour(
         "backlog_max = 50\noutcomes_max = 10",

@@ -131,6 +131,7 @@ async fn add(object: &Object, price: u32, key: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_objects_are_upgraded_under_load_and_across_a_kill() {
     let components = Language::Rust.components();
     run(async {

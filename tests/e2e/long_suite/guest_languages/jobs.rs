@@ -14,6 +14,7 @@ use super::projects::Language;
 const DAY_MS: u32 = 86_400_000;
 
 #[test]
+#[ignore = "needs Node.js and Python"]
 fn scenarios_pass_in_each_language() {
     // Python finds the class of another object by its name in the source.
     let classes = [

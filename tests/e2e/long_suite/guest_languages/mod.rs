@@ -17,12 +17,14 @@ use super::documented_commands::{Network, check_page};
 use super::guide_commands::{Tool, check_pages_with};
 
 #[test]
+#[ignore = "needs cargo-component"]
 fn rust_pages_work_as_printed() {
     require_program("cargo-component", &["--version"]);
     check_pages_with(Tool::Cargo);
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn typescript_pages_work_as_printed() {
     require_program("node", &["-e", NODE_VERSION_CHECK]);
     require_program("npm", &["--version"]);
@@ -30,44 +32,52 @@ fn typescript_pages_work_as_printed() {
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn assistant_page_works_as_printed() {
     check_typescript_page("guest-examples/assistant/README.md");
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn chat_page_works_as_printed() {
     check_typescript_page("guest-examples/chat/README.md");
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn python_pages_work_as_printed() {
     require_program("python3", &["-c", PYTHON_VERSION_CHECK]);
     check_pages_with(Tool::Pip);
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn sensors_page_works_as_printed() {
     check_python_page("guest-examples/sensors/README.md");
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn order_page_works_as_printed() {
     check_python_page("guest-examples/checkout/README.md");
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn typescript_sdk_passes_its_tests() {
     require_program("node", &["-e", NODE_VERSION_CHECK]);
     succeeds("sdk/typescript", "node", &["--test", "test/"]);
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn python_sdk_passes_its_tests() {
     require_program("python3", &["-c", PYTHON_VERSION_CHECK]);
     succeeds("sdk/python", "python3", &["-B", "-m", "unittest"]);
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn python_library_and_packages_work_in_a_class() {
     require_program("python3", &["-c", PYTHON_VERSION_CHECK]);
     let script = r#"python3 -m venv "$0" && . "$0/bin/activate" && pip install --no-compile -r requirements.txt &&
@@ -82,6 +92,7 @@ fn python_library_and_packages_work_in_a_class() {
 }
 
 #[test]
+#[ignore = "needs clang"]
 fn guest_in_c_runs() {
     run_on(Kind::Embedded, |server| async move {
         const FOLDER: &str = "tests/guests/score";

@@ -41,16 +41,19 @@ macro_rules! in_each_language {
             }
 
             #[test]
+            #[ignore = "slow"]
             fn rust() {
                 run(Language::Rust);
             }
 
             #[test]
+            #[ignore = "needs Node.js"]
             fn typescript() {
                 run(Language::TypeScript);
             }
 
             #[test]
+            #[ignore = "needs Python"]
             fn python() {
                 run(Language::Python);
             }
@@ -181,6 +184,7 @@ fn build_sagas(
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn typescript_classes_need_no_wit() {
     require_program("node", &["-e", NODE_VERSION_CHECK]);
     let folder = tempfile::tempdir().unwrap();
@@ -193,6 +197,7 @@ fn typescript_classes_need_no_wit() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn python_classes_need_no_wit() {
     require_program("python3", &["-c", PYTHON_VERSION_CHECK]);
     let folder = tempfile::tempdir().unwrap();
@@ -206,6 +211,7 @@ fn python_classes_need_no_wit() {
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn web_platform_and_npm_packages_work_as_in_node() {
     require_program("node", &["-e", NODE_VERSION_CHECK]);
     let commands = format!(

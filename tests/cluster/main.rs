@@ -1,5 +1,5 @@
-//! Many hosts, and what goes wrong between them: one promise per module, which stands at its head. The modules in this folder are the
-//! essential ones, which `make test` runs.
+//! Many hosts, and what goes wrong between them: one promise per module, which stands at its head.
+//! The essential tests are in the quick suite, and the others are ignored as slow.
 
 #![allow(
     clippy::unwrap_used,
@@ -7,14 +7,49 @@
     reason = "tests fail by panicking"
 )]
 
+mod async_invocations;
+mod atomic_purge;
+mod audit;
 mod backup;
 mod bank;
+mod canary;
+mod catalog_leader;
+mod class_lifecycle;
+mod clock_skew;
+mod default_consistency;
+mod distant_hosts;
+mod event_fan_out;
+mod events;
 mod exactly_once;
 mod failover;
 mod fault_injection;
+mod guest_logs;
+mod indexed_objects;
+mod indexes;
+mod key_revocation;
+mod leak_workload;
 mod linearizable;
-mod long_suite;
+mod log_split;
+mod long_turns;
+mod maintenance;
+mod mcp_clients;
 mod membership;
+mod messages;
+mod nested_calls;
+mod no_quorum;
+mod old_copy;
+mod output_gate;
+mod placement;
+mod quorum_loss_recovery;
+mod redundancy;
+mod replica_verification;
+mod resource_drift;
+mod resource_samples;
+mod rolling_restart;
+mod router;
 mod single_host;
 mod snapshot_transfer;
+mod soak;
+mod stale_reads;
 mod write_durability;
+mod wrong_cluster_id;

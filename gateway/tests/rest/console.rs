@@ -1,4 +1,4 @@
-//! The files of the web console and their headers. A browser uses the console in `tests/e2e/long_suite/console.rs`.
+//! The files of the web console and their headers. A browser uses the console in `tests/e2e/console`.
 
 use oprc_gateway::{Access, GatewayConfig};
 

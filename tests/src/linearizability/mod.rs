@@ -9,7 +9,7 @@ mod history;
 mod model;
 mod search;
 #[cfg(test)]
-mod simulation_long_suite;
+mod simulation_tests;
 #[cfg(test)]
 mod tests;
 

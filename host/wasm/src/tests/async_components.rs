@@ -1,4 +1,4 @@
-//! Small components for the async engine. `tests/e2e/async_components.rs` runs one that is built from Rust.
+//! Small components for the async engine. `tests/e2e/components/async_components.rs` runs one that is built from Rust.
 
 use oprc_types::catalog::ClassSettings;
 use oprc_types::error::Code;

@@ -1,0 +1,16 @@
+//! Deployments, and the life of a class afterwards.
+
+mod canary_lifecycle;
+mod canary_routing;
+pub(crate) mod compiler;
+mod config;
+mod deploy_validation;
+mod descriptions;
+mod hot_swap;
+mod lifecycle;
+mod purge;
+mod remote_components;
+mod removal;
+mod suspension;
+mod uploads;
+mod version_fencing;

@@ -1,0 +1,13 @@
+//! The commands of `oprc` that have no other folder, and `oprc-bench`.
+
+mod bench;
+mod dev;
+mod doctor;
+mod generated_clients;
+mod new_project;
+mod objects;
+mod session;
+mod shell_completion;
+mod terminal_escaping;
+mod test_server;
+mod upgrade;

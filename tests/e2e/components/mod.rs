@@ -1,0 +1,9 @@
+//! What a component can export and import, whichever tools have built it.
+
+mod async_components;
+mod cargo_component;
+mod exported_resources;
+mod keyvalue;
+mod other_hosts;
+mod sandbox_isolation;
+mod wit_types;

@@ -1,0 +1,9 @@
+//! Classes that serve and send HTTP requests.
+
+pub(crate) mod incoming;
+mod incoming_limits;
+pub(crate) mod incoming_uploads;
+pub(crate) mod outgoing;
+mod outgoing_crashes;
+mod outgoing_turns;
+mod response_replay;

@@ -1,0 +1,230 @@
+//! The state of a class changes between deployments without loss, in the three SDKs. `tests/sdks/order.wit` describes both versions.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use futures::{StreamExt as _, stream};
+use oprc_tests::{BackgroundLoad, Class, Kind, Object, Party, Plan, Server, eventually, run};
+use oprc_types::error::Code;
+use serde_json::{Value, json};
+
+use super::projects::{Components, Language, in_each_language};
+use crate::objects::queries::{built, find, index};
+
+fn manifest() -> String {
+    format!(
+        "readonly = [\"summary\"]\n{}",
+        index("by-amount", &["currency", "count", "amount"])
+    )
+}
+
+/// The fields of an object of version 2.
+fn upgraded(amount: u32, count: u32) -> Value {
+    json!({ "$state-version": 2, "amount": amount, "count": count, "currency": "EUR" })
+}
+
+in_each_language!(state_is_checked_and_upgraded);
+
+async fn state_is_checked_and_upgraded(_: Language, components: &Components) {
+    let server = Server::start(Kind::Embedded).await;
+    let _logs_on_panic = server.show_logs_on_panic();
+    let manifest = manifest();
+    let class = Class::deploy(&server, "Order", components.order_1.clone(), &manifest).await;
+    let [read, written, idle, broken] =
+        ["read", "written", "idle", "broken"].map(|id| class.object(id));
+    for object in [&read, &written, &idle] {
+        object.invoke("add", json!([900])).await.expect(204);
+    }
+    broken
+        .put(&json!({ "total": "lost", "count": "1" }))
+        .send()
+        .await
+        .expect(201);
+
+    // The class `Values` has the same state version, no `total`, and another type for `count`.
+    let refused = class
+        .redeploy_carefully(components.values.clone(), "")
+        .await
+        .problem(Code::Conflict);
+    let detail = refused["detail"].as_str().unwrap();
+    assert!(
+        detail.contains("total is removed") && detail.contains("count: string becomes"),
+        "{detail}"
+    );
+    class
+        .canary(components.order_2.clone(), &manifest, 10)
+        .await
+        .problem(Code::Conflict);
+    class
+        .redeploy_carefully(components.order_2.clone(), &manifest)
+        .await
+        .ok();
+    class.roll_back(None).await.problem(Code::Conflict);
+
+    // A read-only method sees the upgraded state, and stores nothing.
+    assert_eq!(
+        read.invoke("summary", json!([])).await.expect(200).json(),
+        json!([900, 1, "EUR"])
+    );
+    assert_eq!(read.fields().await, json!({ "total": 900, "count": "1" }));
+    written.invoke("add", json!([1])).await.expect(204);
+    assert_eq!(written.fields().await, upgraded(901, 2));
+    let new = class.object("new");
+    new.invoke("add", json!([5])).await.expect(204);
+    assert_eq!(new.fields().await, upgraded(5, 1));
+    // The next turn would take these values for those of version 1.
+    idle.patch(&json!({ "amount": 1 }))
+        .send()
+        .await
+        .problem(Code::Conflict);
+    // It would skip the upgrade of one object, and repeat that of the other.
+    idle.patch(&json!({ "$state-version": 2 }))
+        .send()
+        .await
+        .problem(Code::Conflict);
+    written
+        .patch(&json!({ "$state-version": { "$delete": true } }))
+        .send()
+        .await
+        .problem(Code::Conflict);
+
+    // An upgrade that fails names its object, leaves it as it was, and does not stop the others.
+    let failure = server
+        .cli(&["class", "upgrade", &class.name])
+        .await
+        .fails(1);
+    assert!(
+        failure.contains("/broken") && failure.contains("lost"),
+        "{failure}"
+    );
+    assert_eq!(
+        broken.fields().await,
+        json!({ "total": "lost", "count": "1" })
+    );
+    assert_eq!(idle.fields().await, upgraded(900, 1));
+    built(&class).await;
+    assert_eq!(
+        find(&class, &["currency=EUR", "count=1"], "", 10).await,
+        ["new", "idle", "read"]
+    );
+
+    broken.put(&upgraded(0, 1)).send().await.expect(200);
+    let version = idle.version().await;
+    server.cli(&["class", "upgrade", &class.name]).await.ok();
+    assert_eq!(idle.version().await, version);
+}
+
+const OBJECTS: u32 = 10_000;
+const CLIENTS: u32 = 4;
+
+/// Adds an item exactly once, whatever happens to the hosts.
+async fn add(object: &Object, price: u32, key: &str) {
+    let call = object
+        .method("add")
+        .json(&json!([price]))
+        .header("idempotency-key", key);
+    eventually("an item is added", || async {
+        let reply = call.clone().try_send().await.ok()?;
+        (![429, 503, 504].contains(&reply.status)).then(|| reply.expect(204))
+    })
+    .await;
+}
+
+#[test]
+#[ignore = "slow"]
+fn many_objects_are_upgraded_under_load_and_across_a_kill() {
+    let components = Language::Rust.components();
+    run(async {
+        let cluster = Plan::of(3).start().await;
+        let _logs_on_panic = cluster.show_logs_on_panic();
+        let manifest = manifest();
+        let class = Class::deploy(&cluster, "Order", components.order_1.clone(), &manifest).await;
+        let order = |number: u32| class.object(format!("o{number:05}"));
+        let create = async |number| add(&order(number), number, "first").await;
+        stream::iter(0..OBJECTS)
+            .for_each_concurrent(32, create)
+            .await;
+
+        // The clients add items with the price 1 to every seventh order.
+        let added: Arc<[AtomicU32]> = (0..OBJECTS).map(|_| AtomicU32::new(0)).collect();
+        let mut load = BackgroundLoad::default();
+        for client in 0..CLIENTS {
+            let (class, added) = (class.clone(), added.clone());
+            load.spawn(async move |load| {
+                let numbers = (0..OBJECTS).step_by(7).cycle().enumerate();
+                for (call, number) in numbers.take_while(|_| !load.is_over()) {
+                    add(
+                        &class.object(format!("o{number:05}")),
+                        1,
+                        &format!("{client}-{call}"),
+                    )
+                    .await;
+                    added[number as usize].fetch_add(1, Ordering::Relaxed);
+                }
+            });
+        }
+        let count = async |query: &str| {
+            let reply = class
+                .http
+                .get(format!("{}/object-count?where={query}", class.path()))
+                .try_send()
+                .await
+                .ok()?;
+            (reply.status == 200).then(|| reply.json()["count"].as_u64().unwrap())
+        };
+        eventually("the clients have called version 1", || async {
+            (added[70].load(Ordering::Relaxed) > 0).then_some(())
+        })
+        .await;
+        eventually("version 2 is deployed", || async {
+            let reply = class
+                .redeploy_carefully(components.order_2.clone(), &manifest)
+                .await;
+            (reply.status < 500).then(|| reply.ok())
+        })
+        .await;
+
+        let kill = async {
+            // More than the clients upgrade.
+            eventually("the upgrade is under way", || async {
+                count("currency%3DEUR").await.filter(|count| *count > 2_000)
+            })
+            .await;
+            let leader = cluster.leader_of(&class.name, "o00000").await;
+            cluster.kill(Party::Host(leader));
+            cluster.start_host(leader).await;
+        };
+        let command = ["class", "upgrade", &class.name];
+        let (upgrade, ()) = tokio::join!(cluster.cli(&command), kill);
+        assert!(upgrade.ok().contains("10000 objects"));
+        load.stop().await;
+        cluster.settled(3).await;
+
+        let expected = |number: u32| {
+            let added = added[number as usize].load(Ordering::Relaxed);
+            (1 + added, number + added)
+        };
+        let check = async |number| {
+            let (count, amount) = expected(number);
+            let object = order(number);
+            let read = eventually("an order is read", || async {
+                Some(object.get().await).filter(|reply| reply.status < 429)
+            });
+            assert_eq!(
+                read.await.expect(200).json()["fields"],
+                upgraded(amount, count),
+                "{number}"
+            );
+        };
+        stream::iter(0..OBJECTS)
+            .for_each_concurrent(32, check)
+            .await;
+        let mut numbers: Vec<_> = (0..OBJECTS).collect();
+        numbers.sort_by_key(|&number| (expected(number), number));
+        let ids: Vec<_> = numbers.into_iter().map(|number| order(number).id).collect();
+        assert!(
+            find(&class, &["currency=EUR"], "", 1_000).await == ids,
+            "the index has other values than the objects"
+        );
+    });
+}

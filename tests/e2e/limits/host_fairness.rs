@@ -1,0 +1,119 @@
+//! A class that uses all slots of a host that it can get leaves some for others: for calls, messages and deployments.
+
+use oprc_tests::metrics::Metrics;
+use oprc_tests::{Call, Class, Kind, Reply, Server, eventually, guests, heavy_components, run};
+use oprc_types::error::Code;
+use serde_json::json;
+use tokio::task::JoinSet;
+
+use crate::messaging::async_invocations::{accepted, decided, later};
+
+const LONG_TURNS: &str = "[class.limits]\nwall_ms = 60000";
+/// Requests on one HTTP/2 connection; a gateway accepts 256.
+const STREAMS: usize = 200;
+
+/// Sends `count` calls that sleep for a minute, each to an object of its own.
+async fn nap(class: &Class, count: usize, change: impl Fn(Call) -> Call) -> JoinSet<Reply> {
+    let mut naps = JoinSet::new();
+    for first in (0..count).step_by(STREAMS) {
+        let class = class.through(&class.http.multiplexed().await);
+        for n in first..first + STREAMS {
+            let nap = class
+                .object(format!("o{n}"))
+                .method("nap")
+                .json(&json!({ "ms": 60_000 }));
+            naps.spawn(change(nap.header("x-request-timeout-ms", 60_000)).send());
+        }
+    }
+    naps
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_calls_leave_slots_for_another_class() {
+    run(async {
+        let server = Server::prepare(Kind::Embedded);
+        // the gateway is to admit more than the host runs
+        server.tune("max-concurrency", "4096");
+        server.launch().await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let greedy = Class::deploy(&server, "Greedy", guests::prober(), LONG_TURNS).await;
+        let modest = Class::deploy(&server, "Modest", guests::prober(), "").await;
+        let mut naps = nap(&greedy, 1_200, |call| call).await;
+        let rejected = naps
+            .join_next()
+            .await
+            .unwrap()
+            .unwrap()
+            .problem(Code::Overloaded);
+        for n in 0..20 {
+            modest
+                .object(format!("o{n}"))
+                .invoke("add", json!({ "by": 1 }))
+                .await
+                .expect(200);
+        }
+        let detail = rejected["detail"].as_str().unwrap();
+        assert!(
+            detail.contains(&greedy.name) && detail.contains("quota"),
+            "{detail}"
+        );
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_asynchronous_calls_do_not_delay_another_class() {
+    run(async {
+        let server = Server::prepare(Kind::Embedded);
+        // the gateway is to admit more than the host runs
+        server.tune("max-concurrency", "4096");
+        server.launch().await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let greedy = Class::deploy(&server, "Greedy", guests::prober(), LONG_TURNS).await;
+        let modest = Class::deploy(&server, "Modest", guests::prober(), "").await;
+        // more than each partition and the host deliver at the same time
+        for reply in nap(&greedy, 2_000, later).await.join_all().await {
+            accepted(&reply);
+        }
+        let add = modest.object("o").method("add").json(&json!({ "by": 1 }));
+        let location = accepted(&later(add).send().await);
+        assert_eq!(decided(&modest, &location).await["state"], "done");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_compilations_leave_slots_for_another_class() {
+    /// Components that a host compiles for one class, waiting ones included.
+    const OF_CLASS: u64 = 32;
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let greedy = Class {
+            http: server.http(),
+            name: "Greedy".to_owned(),
+        };
+        let mut deployments = JoinSet::new();
+        let deploy = |variant: u64| {
+            greedy
+                .upload(heavy_components::endless(variant as u32), None)
+                .send()
+        };
+        // One after the other, because a host accepts fewer uploads at once than compilations.
+        for count in 1..=OF_CLASS {
+            deployments.spawn(deploy(count));
+            eventually("the compiler has the component", || async {
+                let metrics = Metrics::of_host(&server).await;
+                (metrics.sum("oprc_host_compilations", &[]) == count).then_some(())
+            })
+            .await;
+        }
+        let detail = deploy(0).await.problem(Code::Overloaded);
+        Class::deploy(&server, "Modest", guests::prober(), "").await;
+        assert!(
+            detail["detail"].as_str().unwrap().contains("class Greedy"),
+            "{detail}"
+        );
+    });
+}

@@ -1,0 +1,181 @@
+//! Messages that use up their attempts become dead letters, which are listed, retried and purged.
+
+use oprc_tests::metrics::Metrics;
+use oprc_tests::{Class, Kind, Server, both, embedded, eventually, guests, run};
+use oprc_types::error::Code;
+use serde_json::{Value, json};
+
+use crate::messaging::messages::{counts_to, deploy, note, notes};
+
+both!(dead_letters_are_listed_retried_and_purged);
+embedded!(messages_to_a_missing_class);
+
+async fn letters(class: &Class) -> Vec<Value> {
+    let path = format!("{}/dead-letters", class.path());
+    class.http.get(path).send().await.expect(200).json()["items"]
+        .as_array()
+        .unwrap()
+        .clone()
+}
+
+async fn dies(class: &Class, count: usize) -> Vec<Value> {
+    eventually(&format!("{count} dead letters"), || async {
+        let letters = letters(class).await;
+        assert!(letters.len() <= count, "{letters:?}");
+        (letters.len() == count).then_some(letters)
+    })
+    .await
+}
+
+async fn dead_letters_are_listed_retried_and_purged(server: Server) {
+    let class = deploy(&server, "[class.messages]\nattempts = 2").await;
+    let receiver = class.object("r");
+    for n in 1..=3 {
+        let payload = json!({ "n": n }).to_string();
+        let stubborn = json!({
+            "class": class.name, "id": "r", "method": "stubborn", "payload": payload, "delay": 0, "key": null,
+        });
+        class.object("s").invoke("post", stubborn).await.expect(204);
+    }
+    class
+        .object("s")
+        .invoke("post", note(&class, &receiver, 4, 0, None))
+        .await
+        .expect(204);
+    let dead = dies(&class, 3).await;
+    counts_to(&receiver, 1).await;
+    let first = &dead[0];
+    assert_eq!(
+        (&first["object"], &first["method"]),
+        (&json!("r"), &json!("stubborn"))
+    );
+    assert_eq!(
+        (&first["attempts"], &first["payload"]),
+        (&json!(2), &json!({ "n": 1 }))
+    );
+    assert_eq!(first["problem"]["code"], "function-error");
+    assert_eq!(first["problem"]["error"], "not yet");
+    assert_eq!(
+        first["sender"],
+        json!({ "class": class.name, "object": "s" })
+    );
+    // page by page
+    let path = format!("{}/dead-letters?limit=2", class.path());
+    let page = class.http.get(&path).send().await.expect(200).json();
+    let next = format!("{path}&cursor={}", page["next"].as_str().unwrap());
+    let rest = class.http.get(next).send().await.expect(200).json();
+    assert_eq!(
+        (
+            page["items"].as_array().unwrap().len(),
+            rest["items"][0]["id"].clone()
+        ),
+        (2, dead[2]["id"].clone())
+    );
+    // with the CLI: one is deleted, one is retried and fails again, then all succeed
+    let id = |n: usize| dead[n]["id"].as_str().unwrap().to_owned();
+    let shown = server
+        .cli(&["call", "dead-letters", "ls", &class.name])
+        .await;
+    let shown = shown.ok();
+    assert!(
+        shown.contains(&id(0)) && shown.contains("r.stubborn"),
+        "{shown}"
+    );
+    let purged = server
+        .cli(&["call", "dead-letters", "purge", &class.name, &id(0)])
+        .await;
+    assert_eq!(purged.ok().trim(), "1 message deleted");
+    server
+        .cli(&["call", "dead-letters", "retry", &class.name, &id(1)])
+        .await
+        .ok();
+    eventually("it fails again", || async {
+        let again = letters(&class).await;
+        (again.len() == 2 && again.iter().all(|letter| letter["id"] != dead[1]["id"])).then_some(())
+    })
+    .await;
+    receiver.patch(&json!({ "ok": true })).send().await.ok();
+    let all = class
+        .http
+        .post(format!("{}/dead-letters/retry", class.path()))
+        .send()
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(all["count"], 2);
+    counts_to(&receiver, 3).await;
+    let mut noted = notes(&receiver).await;
+    noted.sort_unstable();
+    assert_eq!((noted, letters(&class).await), (vec![2, 3, 4], vec![]));
+    let bad = class
+        .http
+        .post(format!("{}/dead-letters/purge?id=x", class.path()))
+        .send()
+        .await;
+    bad.problem(Code::Invalid);
+}
+
+/// Messages to a missing class wait briefly and then become dead letters. They can be retried once the class exists.
+async fn messages_to_a_missing_class(server: Server) {
+    let class = deploy(&server, "").await;
+    let late = Class {
+        http: class.http.clone(),
+        name: format!("{}-late", class.name),
+    };
+    let receiver = late.object("r");
+    class
+        .object("s")
+        .invoke("post", note(&late, &receiver, 1, 0, None))
+        .await
+        .expect(204);
+    let dead = dies(&late, 1).await;
+    assert_eq!(dead[0]["problem"]["code"], "not-found");
+    late.redeploy(guests::mailer(), "").await.expect(201);
+    let retry = format!("{}/dead-letters/retry", late.path());
+    let retried = late.http.post(retry).send().await.expect(200);
+    assert_eq!(retried.json()["count"], 1);
+    counts_to(&receiver, 1).await;
+}
+
+#[test]
+fn next_class_of_a_name_gets_no_messages_of_the_purged_one() {
+    run(async {
+        let server = Server::start(Kind::Embedded).await;
+        let _logs_on_panic = server.show_logs_on_panic();
+        let manifest = "[class.messages]\nattempts = 1";
+        let class = deploy(&server, manifest).await;
+        let other = Class::deploy(&server, "Other", guests::mailer(), manifest).await;
+        let sender = other.object("s");
+        let post = async |to: &Class, method: &str, n: u64| {
+            let mut message = note(to, &to.object("r"), n, 0, None);
+            message["method"] = method.into();
+            sender.invoke("post", message).await.expect(204);
+        };
+        post(&other, "stubborn", 1).await;
+        post(&class, "stubborn", 2).await;
+        dies(&other, 1).await;
+        dies(&class, 1).await;
+        // It waits during the purge. On a slow machine the purged class runs it, with the same result.
+        let late = note(&class, &class.object("r"), 3, 3_000, None);
+        sender.invoke("post", late).await.expect(204);
+
+        server.cli(&["rm", &class.name, "--purge"]).await.ok();
+        class.redeploy(guests::mailer(), manifest).await.expect(201);
+        assert_eq!(letters(&class).await, [] as [Value; 0]);
+        post(&class, "stubborn", 4).await;
+        assert_eq!(dies(&class, 1).await[0]["payload"], json!({ "n": 4 }));
+        // This one is due later than the message to the purged class, and has the same queue.
+        let later = note(&class, &class.object("r"), 5, 3_000, None);
+        sender.invoke("post", later).await.expect(204);
+        counts_to(&class.object("r"), 1).await;
+        assert_eq!(notes(&class.object("r")).await, [5]);
+        eventually("the purge has deleted one dead letter", || async {
+            let stored = Metrics::of_host(&server)
+                .await
+                .sum("oprc_odgm_dead_letters", &[]);
+            (stored == 2).then_some(())
+        })
+        .await;
+        assert_eq!(letters(&other).await.len(), 1);
+    });
+}

@@ -1,0 +1,273 @@
+//! Operators list and cancel tasks and workflows, and see the steps of a workflow. Callers start workflows, but no tasks.
+
+use std::net::TcpListener;
+
+use oprc_tests::grpc::{Grpc, call, pb};
+use oprc_tests::openapi::Document;
+use oprc_tests::protocols::{Protocol, ProtocolCall, Protocols};
+use oprc_tests::{Class, Kind, Object, Server, both, embedded, eventually, saga};
+use oprc_types::error::Code;
+use serde_json::{Value, json};
+
+use crate::messaging::call_listings::{columns, list, wait_for_items};
+use crate::streams::web_sockets::Socket;
+
+both!(jobs_are_shown_and_cancelled);
+embedded!(callers_start_workflows_and_no_tasks);
+
+const DAY_MS: u64 = 86_400_000;
+
+/// Deploys the class Saga with one attempt for each message. A task with the returned URL waits as long as the listener lives.
+pub(crate) async fn deploy(server: &Server) -> (Class, String, TcpListener) {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let allow = format!("[class.allow]\nhttp = [{url:?}]\nhttp_networks = [\"127.0.0.0/8\"]");
+    let class = saga::deploy(server, &format!("{allow}\n[class.messages]\nattempts = 1")).await;
+    (class, url, silent)
+}
+
+/// Waits until the first workflow of an object has this state at this step, and returns its path.
+async fn workflow_at(object: &Object, state: &str, step: &str) -> String {
+    let path = format!("{}/workflows", object.path());
+    eventually(
+        &format!("{path} has one that is {state} at {step}"),
+        || async {
+            let job = list(&object.class.http, &path, 9)
+                .await
+                .into_iter()
+                .next()?;
+            let found = format!("{path}/{}", job["id"].as_str()?);
+            (job["state"] == state && job["step"] == step).then_some(found)
+        },
+    )
+    .await
+}
+
+async fn jobs_are_shown_and_cancelled(server: Server) {
+    let (class, url, _silent) = deploy(&server).await;
+    waiting_workflow_shows_its_steps_and_compensates(&server, &class).await;
+    tasks_are_listed_in_pages_and_cancelled(&server, &class, &url).await;
+    dead_letter_ends_only_by_force(&server, &class).await;
+    let audit = server.cli(&["cluster", "audit"]).await.ok();
+    assert!(
+        audit.contains("cancel-task") && audit.contains("cancel-workflow"),
+        "{audit}"
+    );
+}
+
+async fn waiting_workflow_shows_its_steps_and_compensates(server: &Server, class: &Class) {
+    let (http, object) = (&class.http, class.object("order"));
+    let location = saga::start(&object, "checkout", json!(["stock", "ok", DAY_MS])).await;
+    saga::call(&object, "notify", json!(["early", "x".repeat(300)])).await;
+    let path = workflow_at(&object, "waiting", "shipped").await;
+    let reply = http.get(&path).send().await.expect(200);
+    Document::read(http, "/openapi.json").await.expect(&reply);
+    let shown = reply.json();
+    let steps = shown["steps"].as_array().unwrap();
+    let expected = json!([
+        ["open", "step", "done"],
+        ["reserve", "call", "done"],
+        ["charge", "task", "done"],
+        ["shipped", "signal", "waiting"],
+    ]);
+    assert_eq!(columns(steps, &["name", "kind", "state"]), expected);
+    assert_eq!(steps[1]["target"], format!("{}/stock.note", class.name));
+    assert_eq!(
+        shown["workflow"]["due_at_ms"],
+        steps[3]["due_at_ms"].as_u64().unwrap()
+    );
+    assert_eq!(
+        shown["signals"][0]["payload"],
+        format!("\"{} ...", "x".repeat(199))
+    );
+    let inbox = list(http, &format!("{}/inbox", object.path()), 9).await;
+    assert_eq!(
+        columns(&inbox, &["job", "state"]),
+        json!([["workflow", "running"]])
+    );
+
+    let address = format!("{}/order", class.name);
+    let text = server
+        .cli(&["call", "workflows", "show", &address])
+        .await
+        .ok();
+    for part in ["done: \"reserve\"", "waiting, due in", "early"] {
+        assert!(text.contains(part), "{text}");
+    }
+    server
+        .cli(&["call", "workflows", "cancel", &address])
+        .await
+        .ok();
+    assert_eq!(
+        saga::outcome(class, &location).await["result"],
+        "undone:cancelled"
+    );
+    let again = http.post(format!("{path}/cancel")).send().await;
+    again.problem(Code::NotFound);
+}
+
+async fn tasks_are_listed_in_pages_and_cancelled(server: &Server, class: &Class, url: &str) {
+    let (http, path) = (&class.http, format!("{}/tasks", class.path()));
+    let (chat, order) = (class.object("chat"), class.object("slow"));
+    saga::call(&chat, "begin", json!([url])).await;
+    let location = saga::start(&order, "checkout", json!(["stock", url, DAY_MS])).await;
+    let tasks = eventually("both tasks run", || async {
+        let tasks = list(http, &path, 1).await;
+        (columns(&tasks, &["state"]) == json!([["running"], ["running"]])).then_some(tasks)
+    });
+    for task in tasks.await {
+        let address = format!("{}/{}", class.name, task["object"].as_str().unwrap());
+        let key = task["id"].as_str().unwrap();
+        let table = server.cli(&["call", "tasks", "ls", &address]).await.ok();
+        assert!(table.contains(key) && table.lines().count() == 2, "{table}");
+        server
+            .cli(&["call", "tasks", "cancel", &address, key])
+            .await
+            .ok();
+    }
+    assert_eq!(saga::notes(&chat, 1).await, json!(["job:cancelled"]));
+    assert_eq!(
+        saga::outcome(class, &location).await["result"],
+        "undone:cancelled"
+    );
+
+    // By force, the task of a workflow ends too, and nothing is compensated.
+    let order = class.object("forced");
+    let location = saga::start(&order, "checkout", json!(["stock", url, DAY_MS])).await;
+    let workflow = workflow_at(&order, "waiting", "charge").await;
+    http.post(format!("{workflow}/cancel?force=true"))
+        .send()
+        .await
+        .expect(204);
+    assert_eq!(
+        saga::outcome(class, &location).await["problem"]["code"],
+        "conflict"
+    );
+    assert_eq!(saga::notes(&order, 0).await, json!([]));
+    wait_for_items(http, &path, 0).await;
+}
+
+async fn dead_letter_ends_only_by_force(server: &Server, class: &Class) {
+    let (http, object) = (&class.http, class.object("buggy"));
+    let location = saga::start(&object, "wrong", json!(["bug"])).await;
+    let path = workflow_at(&object, "dead-letter", "a").await;
+    let letters = wait_for_items(http, &format!("{}/dead-letters", class.path()), 1).await;
+    let shown = http.get(&path).send().await.json();
+    assert_eq!(shown["workflow"]["dead_letter"], letters[0]["id"]);
+    let table = server
+        .cli(&["call", "workflows", "ls", &class.name])
+        .await
+        .ok();
+    assert!(
+        table.contains("dead-letter") && table.contains("(trap)"),
+        "{table}"
+    );
+    http.post(format!("{path}/cancel"))
+        .send()
+        .await
+        .problem(Code::Conflict);
+    let address = format!("{}/buggy", class.name);
+    server
+        .cli(&["call", "workflows", "cancel", &address, "--force"])
+        .await
+        .ok();
+    assert_eq!(
+        saga::outcome(class, &location).await["problem"]["code"],
+        "conflict"
+    );
+    http.get(&path).send().await.problem(Code::NotFound);
+}
+
+async fn callers_start_workflows_and_no_tasks(kind: Kind) {
+    let server = Server::prepare(kind);
+    server.accept_zenoh_queries();
+    server.launch().await;
+    let _logs_on_panic = server.show_logs_on_panic();
+    let class = saga::deploy(&server, "").await;
+    let (http, object) = (&class.http, class.object("o"));
+    let arguments = json!(["stock", "ok", DAY_MS]);
+    let address = format!("{}/o", class.name);
+    let id = server
+        .cli(&["invoke", &address, "Checkout", &arguments.to_string()])
+        .await
+        .ok();
+    workflow_at(&object, "waiting", "shipped").await;
+
+    // The compensation waits for the method in quarantine.
+    let quarantine = format!("{}/quarantine/note", class.path());
+    http.put(&quarantine).send().await.expect(204);
+    let cancelled = server.cli(&["call", "cancel", id.trim()]).await;
+    assert!(cancelled.err.contains("compensates"), "{}", cancelled.err);
+    assert_eq!(cancelled.ok(), "running\n");
+    http.delete(&quarantine).send().await.expect(204);
+    let ended = server
+        .cli(&["call", "show", id.trim(), "--wait", "1m"])
+        .await;
+    assert_eq!(ended.ok(), "done\n\"undone:cancelled\"\n");
+
+    for call in [object.method("work"), class.function("relay")] {
+        let call = call.json(&json!(["ok"])).header("prefer", "respond-async");
+        call.send().await.problem(Code::Invalid);
+    }
+    let description = server.cli(&["class", "describe", &class.name]).await.ok();
+    for line in ["\nworkflow    relay:", "\ntask        work:"] {
+        assert!(description.contains(line), "{description}");
+    }
+    let document = http
+        .get(format!("{}/openapi.json", class.path()))
+        .send()
+        .await
+        .json();
+    let responses =
+        |rest: &str| &document["paths"][format!("{}/{rest}", class.path())]["post"]["responses"];
+    let of_workflow = responses("objects/{id}/invoke/relay");
+    assert!(of_workflow["202"].is_object() && of_workflow["200"].is_null());
+    for absent in [
+        "functions/relay",
+        "functions/work",
+        "objects/{id}/invoke/work",
+    ] {
+        assert_eq!(*responses(absent), Value::Null, "{absent}");
+    }
+    other_protocols_start_workflows_only_asynchronously(&server, &class).await;
+}
+
+async fn other_protocols_start_workflows_only_asynchronously(server: &Server, class: &Class) {
+    let arguments = json!(["stock"]);
+    let synchronous = ProtocolCall {
+        class: class.name.clone(),
+        object: Some("p".into()),
+        call: Some(("relay".into(), arguments.clone())),
+        key: None,
+        timeout_ms: None,
+        raw: false,
+    };
+    let protocols = Protocols::of(server, None).await;
+    let mut socket = Socket::open(&class.http).await;
+    let message =
+        json!({ "class": class.name, "object": "p", "function": "relay", "payload": arguments });
+    socket.send(&json!({ "id": "a", "call": message })).await;
+    let mut refusals = vec![socket.next().await];
+    for protocol in [Protocol::Grpc, Protocol::Mesh] {
+        refusals.push(
+            protocols
+                .ask(protocol, &synchronous)
+                .await
+                .answer
+                .unwrap_err(),
+        );
+    }
+    for refusal in refusals {
+        assert!(
+            refusal.to_string().contains("`relay` is a workflow"),
+            "{refusal}"
+        );
+    }
+    let call = Some(call(class, Some("p"), "relay", &arguments));
+    let mut invocations = Grpc::to(server).await.invocations;
+    invocations
+        .submit(pb::SubmitRequest { call })
+        .await
+        .unwrap();
+    workflow_at(&class.object("p"), "waiting", "s1").await;
+}

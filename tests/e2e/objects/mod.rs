@@ -1,0 +1,15 @@
+//! Clients read, write, list and query objects without calling a method.
+
+mod conditional_create;
+mod expiry;
+mod json_forms;
+mod listing;
+mod listing_fields;
+mod model_based;
+mod preconditions;
+pub(crate) mod queries;
+mod queries_cost;
+mod queries_crashes;
+mod queries_scans;
+mod recreation;
+mod size;

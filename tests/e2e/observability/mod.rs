@@ -1,0 +1,10 @@
+//! Logs, metrics and traces.
+
+mod logs;
+mod logs_follow;
+mod metrics;
+mod metrics_names;
+mod trace_helpers;
+mod traces;
+mod traces_export;
+mod traces_speed;

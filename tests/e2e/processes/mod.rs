@@ -1,0 +1,12 @@
+//! Servers start, stop and crash, and their disks, clocks and networks fail.
+
+mod clocks;
+mod crash_durability;
+mod data_dir_lock;
+mod disk_full;
+mod disk_write_failure;
+mod network_faults;
+mod restart;
+pub(crate) mod separate_processes;
+pub(crate) mod shutdown;
+mod sigkill;

@@ -1,0 +1,10 @@
+//! HTTP, OpenAPI, MCP and Zenoh, and what all protocols have in common.
+
+mod fuzz;
+mod http;
+mod mcp;
+mod openapi;
+mod openapi_classes;
+mod parity;
+mod parity_rejections;
+mod zenoh_clients;

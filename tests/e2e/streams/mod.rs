@@ -1,0 +1,11 @@
+//! What a server pushes to its clients: events, live queries and the messages of sockets.
+
+mod answer_streams;
+mod events;
+mod events_clients;
+mod events_resume;
+mod idle_sockets;
+mod live_queries;
+mod object_sockets;
+pub(crate) mod web_sockets;
+mod web_sockets_slow;

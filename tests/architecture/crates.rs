@@ -198,8 +198,9 @@ fn crates_depend_only_on_lower_layers() {
     );
     for (name, direct) in &GRAPH.members {
         for used in direct.iter().filter(|used| members.contains(used.as_str())) {
+            // A crate names itself to turn on a feature for its tests.
             assert!(
-                layers[name.as_str()].contains(&used.as_str()),
+                used == name || layers[name.as_str()].contains(&used.as_str()),
                 "{name} must not use {used}"
             );
         }

@@ -12,8 +12,8 @@
 //! Local and remote calls have the same results and the same [`oprc_types::error::Problem`]s.
 //!
 //! Hosts also send each other datagrams ([`PeerNetwork::send_datagram`]), which have no response; Raft uses
-//! them. The [`Directory`] contains what this process knows of the cluster. [`testing`] has a network within
-//! one process.
+//! them. The [`Directory`] contains what this process knows of the cluster. The feature `testing` adds
+//! a network within one process.
 #![allow(
     rustdoc::private_intra_doc_links,
     reason = "this page is a map for readers of the code"
@@ -31,6 +31,7 @@ mod node;
 mod operation_handler;
 mod peer_network;
 mod routing;
+#[cfg(feature = "testing")]
 pub mod testing;
 mod transport;
 mod zenoh_clients;
@@ -44,6 +45,8 @@ pub use node::request_server::request_cancelled;
 pub use operation_handler::OperationHandler;
 pub use peer_network::{DatagramReceiver, PeerNetwork, Priority};
 pub use routing::router::Router;
+pub use transport::connection::{OnMessage, SimulatedSession};
 pub use transport::open_endpoints::OpenEndpoint;
+pub use transport::session::OnToken;
 pub use zenoh_clients::client_queries::{ClientQuery, ClientReply, QueryHandler, QueryServer};
 pub use zenoh_clients::event_publisher::EventPublisher;

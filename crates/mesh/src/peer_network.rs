@@ -1,6 +1,6 @@
 //! The network between hosts, as `odgm` needs it: datagrams and calls.
 //!
-//! [`crate::Mesh`] implements it over Zenoh, [`crate::testing`] within one process.
+//! [`crate::Mesh`] implements it over Zenoh, the module `testing` within one process.
 
 use std::collections::BTreeSet;
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use oprc_mesh::testing::{OnMessage, OnToken, SimulatedSession};
+use oprc_mesh::{OnMessage, OnToken, SimulatedSession};
 use oprc_types::id::NodeId;
 use parking_lot::Mutex;
 

@@ -21,8 +21,6 @@ mod local_network;
 mod local_peers;
 mod network_state;
 
-pub use crate::transport::connection::{OnMessage, SimulatedSession};
-pub use crate::transport::session::OnToken;
 pub use foreign_client::{ForeignClient, ForeignQuery, ForeignReply, LinkOptions};
 pub use local_network::LocalNetwork;
 pub use local_peers::LocalPeers;

@@ -14,6 +14,14 @@ use crate::error::MeshError;
 use crate::mesh_secret::{CredentialsPipe, MeshSecret, USER_NAME};
 use crate::transport::{derived_certificates, endpoint};
 
+// Zenoh reads this variable when it is compiled, and has no setting for it. `.cargo/config.toml`
+// sets it and says why, but some builds do not read that file, such as `cargo install --git`.
+const _: () = assert!(
+    matches!(option_env!("TREES_COMPUTATION_DELAY_MS"), Some(ms) if matches!(ms.as_bytes(), b"0")),
+    "set the environment variable TREES_COMPUTATION_DELAY_MS=0 for this build: \
+     without it, Zenoh loses routes when a link is restored quickly"
+);
+
 /// Connections whose handshake is not complete. Strangers can open them without the mesh secret, so that no member can
 /// connect while there are too many. Zenoh's default is 100, for 10 s each.
 const HANDSHAKES_MAX: usize = 4_096;

@@ -3,7 +3,7 @@ set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
-# The scripts publish target/oprc and target/guests/*.wasm. .cargo/config.toml says where everything else is built.
+# The scripts publish target/oprc and target/guests/*.wasm. .cargo/local.toml may move everything else.
 unset CARGO_TARGET_DIR
 out=$root/target
 # Tools, and the build folder of guests. All clones share them.

@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::env;
-use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -12,7 +11,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 
-use crate::binary::{oprc, root};
+use crate::binary::{as_user, oprc, root};
 use crate::files::tool_dir;
 use crate::requirements::require_program;
 
@@ -293,18 +292,4 @@ fn output_of(mut build: Command, file: &Path) -> Bytes {
     fs::read(file)
         .unwrap_or_else(|error| panic!("{}: {error}", file.display()))
         .into()
-}
-
-/// `program` as a user would run it: without the variables that Cargo and the test runner set for this test.
-fn as_user(program: impl AsRef<OsStr>) -> Command {
-    let mut command = Command::new(program);
-    for (name, _) in env::vars_os() {
-        let text = name.to_string_lossy();
-        let outer =
-            text.starts_with("CARGO_") && !matches!(&*text, "CARGO_HOME" | "CARGO_NET_OFFLINE");
-        if outer || matches!(&*text, "RUSTFLAGS" | "RUSTC_BOOTSTRAP") {
-            command.env_remove(name);
-        }
-    }
-    command
 }

@@ -59,12 +59,28 @@ impl Invocation {
         command
             .envs(env.iter().cloned())
             .envs(more_env.iter().copied());
+        assert!(
+            cfg!(debug_assertions) || !injects_faults(&command),
+            "with --release, this test needs CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS=true"
+        );
         command
             .stdout(file.try_clone().expect("a file descriptor can be cloned"))
             .stderr(file);
         spawn(command)
             .unwrap_or_else(|error| panic!("oprc {} does not start: {error}", args.join(" ")))
     }
+}
+
+/// Whether `command` sets a variable that `oprc` reads only if it has debug assertions.
+fn injects_faults(command: &Command) -> bool {
+    let names = [
+        "OPRC_TEST_CLOCK_OFFSET_MS",
+        "OPRC_TEST_CRASH",
+        "OPRC_TEST_DAMAGED_VALUE",
+    ];
+    command
+        .get_envs()
+        .any(|(name, value)| value.is_some() && names.iter().any(|fault| name == *fault))
 }
 
 impl Process {

@@ -84,8 +84,6 @@ impl TestBinary {
     /// processes under load.
     pub(crate) fn concurrent_tests(&self, cores: usize) -> usize {
         match self.name.as_str() {
-            // All sessions of a process share Zenoh's threads, so a test that stalls a link can stall those of other tests.
-            "mesh/integration" => 1,
             "tests/cluster" => cores,
             "tests/e2e" | "odgm" => 3 * cores,
             _ => 2 * cores,

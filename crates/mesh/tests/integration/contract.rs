@@ -16,6 +16,8 @@ use oprc_types::wire::{
 use tokio::sync::Barrier;
 use tokio::time::Instant;
 
+use crate::common::exclusive_zenoh;
+
 const NODE: NodeId = NodeId(7);
 const LEADERSHIP: Leadership = Leadership {
     group: 3,
@@ -164,6 +166,7 @@ async fn check_results(mesh: &Mesh) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn results_are_equal_in_process_and_over_a_link() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = free_endpoint();
     let host = host(&endpoint).await;
     check_results(&host).await;
@@ -177,6 +180,7 @@ async fn results_are_equal_in_process_and_over_a_link() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gateway_learns_catalog_and_leaders() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = free_endpoint();
     let host = host(&endpoint).await;
     let gateway = gateway(&endpoint).await;
@@ -208,6 +212,7 @@ async fn gateway_learns_catalog_and_leaders() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_waits_for_a_revision_share_one_read() {
+    let _zenoh = exclusive_zenoh().await;
     let handler = Arc::new(Host::default());
     let host = host_with(&free_endpoint(), handler.clone()).await;
     let client = ClusterClient::new(host.clone());
@@ -219,6 +224,7 @@ async fn concurrent_waits_for_a_revision_share_one_read() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restarted_host_is_found_again() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = free_endpoint();
     let gateway = gateway(&endpoint).await;
     for _ in 0..10 {
@@ -245,6 +251,7 @@ async fn until_leader_is(mesh: &Mesh, leader: Option<NodeId>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_host_fails_its_calls_before_their_deadline() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = free_endpoint();
     let handler = Arc::new(Host::default());
     let host = host_with(&endpoint, handler.clone()).await;
@@ -281,6 +288,7 @@ async fn lost_host_fails_its_calls_before_their_deadline() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn second_process_with_the_id_of_a_running_host_finds_it() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = free_endpoint();
     let host = host(&endpoint).await;
     let join_as = |node| {
@@ -323,6 +331,7 @@ impl OperationHandler for WaitingHost {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn last_reply_of_a_stopping_host_arrives() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = free_endpoint();
     let handler = Arc::new(WaitingHost(Barrier::new(2)));
     let host = host_with(&endpoint, handler.clone()).await;
@@ -340,6 +349,7 @@ async fn last_reply_of_a_stopping_host_arrives() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_messages_are_ignored() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = free_endpoint();
     let host = host(&endpoint).await;
     let gateway = gateway(&endpoint).await;
@@ -371,6 +381,7 @@ async fn malformed_messages_are_ignored() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clusters_with_different_names_are_separate() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = free_endpoint();
     let host = host(&endpoint).await;
     let config = MeshConfig {

@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 
-use crate::common::{Datagrams, NamedHost, eventually, free_endpoint, host, name_of, until_alive};
+use crate::common::{
+    Datagrams, NamedHost, eventually, exclusive_zenoh, free_endpoint, host, name_of, until_alive,
+};
 use bytes::Bytes;
 use oprc_mesh::testing::LocalNetwork;
 use oprc_mesh::{MeshConfig, MeshError, PeerNetwork, Priority};
@@ -74,6 +76,7 @@ async fn contract(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn datagrams_over_a_link() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = free_endpoint();
     let listen = MeshConfig {
         listen: vec![endpoint.clone()],

@@ -12,7 +12,7 @@ use oprc_types::id::NodeId;
 use oprc_types::wire::{Answer, CatalogRead, Empty, Leadership, NodeStatus, Op};
 use tokio::time::Instant;
 
-use crate::common::{eventually, free_endpoint, soon};
+use crate::common::{eventually, exclusive_zenoh, free_endpoint, soon};
 
 const LEADER: Leadership = Leadership {
     group: 7,
@@ -98,6 +98,7 @@ async fn gateway(endpoint: &str) -> (Mesh, ClusterClient) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gateway_has_no_catalog_until_a_host_has_caught_up() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = free_endpoint();
     let (host, state) = member(1, &endpoint).await;
     let (gateway, client) = gateway(&endpoint).await;
@@ -119,6 +120,7 @@ async fn gateway_has_no_catalog_until_a_host_has_caught_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gateway_calls_the_leader_through_a_follower_or_is_cut_off() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = free_endpoint();
     let (follower, state) = member(1, &endpoint).await;
     state.is_catching_up.store(false, Ordering::SeqCst);
@@ -143,6 +145,7 @@ async fn gateway_calls_the_leader_through_a_follower_or_is_cut_off() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unavailable_host_is_no_part_of_a_majority_for_itself_or_others() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = free_endpoint();
     let (sick, state) = member(1, &endpoint).await;
     let (healthy, _) = member(2, &endpoint).await;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::common::{free_endpoint, host};
+use crate::common::{exclusive_zenoh, free_endpoint, host};
 use oprc_mesh::testing::ForeignClient;
 use oprc_mesh::{Mesh, MeshConfig};
 use oprc_types::events::document;
@@ -15,6 +15,7 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zenoh_client_receives_events_while_subscribed() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = free_endpoint();
     let listen = MeshConfig {
         listen: vec![endpoint.clone()],
@@ -54,6 +55,7 @@ async fn zenoh_client_receives_events_while_subscribed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn process_without_network_has_no_subscribers() {
+    let _zenoh = exclusive_zenoh().await;
     let mesh = Mesh::open(MeshConfig {
         node: Some(NodeId(1)),
         ..MeshConfig::default()

@@ -4,7 +4,9 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::common::{eventually, free_endpoint, host, name_of, until_alive, until_received};
+use crate::common::{
+    eventually, exclusive_zenoh, free_endpoint, host, name_of, until_alive, until_received,
+};
 use bytes::Bytes;
 use futures::future::join_all;
 use oprc_mesh::{Mesh, MeshConfig, MeshSecret, PeerNetwork as _, Priority, Router};
@@ -44,6 +46,7 @@ async fn assert_refused(outsider: MeshConfig, endpoint: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_secret_is_refused() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = quic_endpoint();
     let (one, _) = host(ONE, member(&[&endpoint], &[])).await;
     let outsider = MeshConfig {
@@ -57,6 +60,7 @@ async fn other_secret_is_refused() {
 /// All of 127.0.0.0/8 reaches a wildcard listener, but only 127.0.0.1 is an address of an interface.
 #[tokio::test(flavor = "multi_thread")]
 async fn listener_is_accepted_only_by_its_addresses_and_names() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = quic_endpoint();
     let at = |address| endpoint.replace("127.0.0.1", address);
     let config = MeshConfig {
@@ -73,6 +77,7 @@ async fn listener_is_accepted_only_by_its_addresses_and_names() {
 /// A host forwards nothing, so two and three reach each other only by the endpoints that they have announced.
 #[tokio::test(flavor = "multi_thread")]
 async fn gossip_forms_a_full_mesh() {
+    let _zenoh = exclusive_zenoh().await;
     let first = quic_endpoint();
     let by_name = quic_endpoint().replace("127.0.0.1", "localhost");
     let (one, _) = host(ONE, member(&[&first], &[])).await;
@@ -95,6 +100,7 @@ async fn gossip_forms_a_full_mesh() {
 async fn large_messages_and_calls_pass_in_both_directions() {
     const ROUNDS: u8 = 8;
     const CALLERS: usize = 64;
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = quic_endpoint();
     let (one, at_one) = host(ONE, member(&[&endpoint], &[])).await;
     let (two, at_two) = host(TWO, member(&[], &[&endpoint])).await;
@@ -118,6 +124,7 @@ async fn large_messages_and_calls_pass_in_both_directions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn last_message_of_a_stopping_host_arrives() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = quic_endpoint();
     let (one, _) = host(ONE, member(&[&endpoint], &[])).await;
     let (two, at_two) = host(TWO, member(&[], &[&endpoint])).await;
@@ -134,6 +141,7 @@ async fn last_message_of_a_stopping_host_arrives() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_endpoint_is_rejected_with_advice() {
+    let _zenoh = exclusive_zenoh().await;
     let opened = Mesh::open(member(&[], &["tls/127.0.0.1:1"])).await;
     let error = opened.err().unwrap().to_string();
     assert!(error.contains("use quic/"), "{error}");
@@ -187,6 +195,7 @@ fn settings(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_processes_with_a_trusted_certificate_can_connect() {
+    let _zenoh = exclusive_zenoh().await;
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let ours = authority(folder, "ours");

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::{
-    TcpProxy, eventually, free_endpoint, host, name_of, until_alive, until_received,
+    TcpProxy, eventually, exclusive_zenoh, free_endpoint, host, name_of, until_alive,
+    until_received,
 };
 use futures::future::BoxFuture;
 use oprc_mesh::{Mesh, MeshConfig, OperationHandler, PeerNetwork as _, Priority, Router};
@@ -25,12 +26,14 @@ async fn answers(caller: &Mesh, node: NodeId) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hosts_that_disagree_about_their_link_reconnect() {
+    let _zenoh = exclusive_zenoh().await;
     split_link_and_wait(0).await;
 }
 
 /// Host two drops the frames of host one until their sequence numbers have caught up. Then its pings succeed again.
 #[tokio::test(flavor = "multi_thread")]
 async fn link_that_works_in_one_direction_is_repaired() {
+    let _zenoh = exclusive_zenoh().await;
     split_link_and_wait(200).await;
 }
 
@@ -94,6 +97,7 @@ async fn split_link_and_wait(datagrams: usize) {
 /// In the tests above, the pings of host two often notice the split first. This peer sends none.
 #[tokio::test(flavor = "multi_thread")]
 async fn link_to_a_session_that_has_lost_its_token_is_opened_again() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoint = free_endpoint();
     let config = MeshConfig {
         listen: vec![endpoint.clone()],
@@ -142,6 +146,7 @@ impl OperationHandler for SlowHost {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_catalog_reaches_a_gateway() {
+    let _zenoh = exclusive_zenoh().await;
     let endpoints = vec![free_endpoint()];
     let slow = Mesh::open(MeshConfig {
         node: Some(ONE),
@@ -165,6 +170,7 @@ async fn slow_catalog_reaches_a_gateway() {
 /// The only endpoint that the processes were given belongs to a router that has gone.
 #[tokio::test(flavor = "multi_thread")]
 async fn processes_find_the_hosts_that_they_have_known() {
+    let _zenoh = exclusive_zenoh().await;
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("peers");
     let joining = MeshConfig {

@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 
 use crate::common::{
-    Datagrams, TcpProxy, eventually, free_endpoint, host, name_of, until_alive, until_received,
+    Datagrams, TcpProxy, eventually, exclusive_zenoh, free_endpoint, host, name_of, until_alive,
+    until_received,
 };
 use bytes::Bytes;
 use oprc_mesh::{Mesh, MeshConfig, PeerNetwork as _, Priority, Router};
@@ -33,6 +34,7 @@ fn config(endpoint: &str) -> MeshConfig {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn router_connects_hosts_and_gateways() {
+    let _zenoh = exclusive_zenoh().await;
     let (router, endpoint) = router().await;
     let (one, at_one) = host(ONE, config(&endpoint)).await;
     let (two, at_two) = host(TWO, config(&endpoint)).await;
@@ -72,6 +74,7 @@ async fn router_connects_hosts_and_gateways() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connected_routers_form_one_mesh() {
+    let _zenoh = exclusive_zenoh().await;
     let (router, endpoint) = router().await;
     let other_endpoint = free_endpoint();
     let other_config = MeshConfig {
@@ -92,6 +95,7 @@ async fn connected_routers_form_one_mesh() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn direct_connection_is_preferred_and_survives_the_router() {
+    let _zenoh = exclusive_zenoh().await;
     let (router, endpoint) = router().await;
     let proxy = TcpProxy::to(&endpoint).await;
     // both connect only to the router, and learn of each other from it; one of them accepts connections
@@ -142,6 +146,7 @@ async fn until_direct(one: &Mesh, at_two: &Datagrams, proxy: &TcpProxy) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clusters_on_one_router_are_separate() {
+    let _zenoh = exclusive_zenoh().await;
     let (router, endpoint) = router().await;
     let cluster = |name: &str| MeshConfig {
         cluster: name.into(),

@@ -1,6 +1,6 @@
 //! Only processes with the mesh secret can connect, whichever side opens the connection.
 
-use crate::common::{free_endpoint, host, name_of, until_alive, until_received};
+use crate::common::{exclusive_zenoh, free_endpoint, host, name_of, until_alive, until_received};
 use oprc_mesh::testing::{ForeignClient, LinkOptions};
 use oprc_mesh::{Mesh, MeshConfig, MeshSecret, PeerNetwork as _, Priority, Router};
 use oprc_types::id::NodeId;
@@ -41,6 +41,7 @@ fn client(credentials: Option<(&str, &str)>) -> LinkOptions {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_processes_with_the_secret_can_connect() {
+    let _zenoh = exclusive_zenoh().await;
     let (router, endpoint) = router(Some(OURS)).await;
     // they are the first, and retry all the time
     let without_secret = Mesh::open(config(&endpoint, None)).await.unwrap();
@@ -85,6 +86,7 @@ async fn only_processes_with_the_secret_can_connect() {
 /// Zenoh accepts a limited number of handshakes at a time, and a stranger needs no secret to begin one.
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_connections_keep_no_member_out() {
+    let _zenoh = exclusive_zenoh().await;
     let (router, endpoint) = router(Some(OURS)).await;
     let address = endpoint.strip_prefix("tcp/").unwrap();
     let mut silent = Vec::new();
@@ -102,6 +104,7 @@ async fn silent_connections_keep_no_member_out() {
 /// A host with a secret connects to the configured router, but not to processes without a secret.
 #[tokio::test(flavor = "multi_thread")]
 async fn host_with_secret_connects_only_to_others_with_the_secret() {
+    let _zenoh = exclusive_zenoh().await;
     let (router, endpoint) = router(None).await;
     let (member, _) = host(ONE, config(&endpoint, Some(OURS))).await;
     let (two, _) = host(TWO, config(&endpoint, None)).await;

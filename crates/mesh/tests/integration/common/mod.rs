@@ -17,6 +17,15 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
 
+/// Waits until no other test uses Zenoh. A test with real sessions keeps the guard to its end.
+///
+/// All sessions of a process share Zenoh's threads, so a test that stalls a link could stall those
+/// of other tests.
+pub(crate) async fn exclusive_zenoh() -> tokio::sync::MutexGuard<'static, ()> {
+    static ZENOH: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    ZENOH.lock().await
+}
+
 /// The datagrams that a host received, in the order of arrival.
 #[derive(Default)]
 pub(crate) struct Datagrams(Mutex<Vec<Datagram>>);

@@ -116,7 +116,9 @@ mod tests {
     #[test]
     fn at_most_twenty_commands_stand_under_headings() {
         assert!(visible(&Cli::command()).count() <= 20);
-        let help = with_headings(Cli::command()).render_help().to_string();
+        let help = with_headings(Cli::command().term_width(100))
+            .render_help()
+            .to_string();
         for (first, heading) in HEADINGS {
             assert!(
                 help.contains(&format!("\n{heading}:\n  {first} ")),

@@ -253,8 +253,8 @@ mod tests {
 
     #[test]
     fn short_help_of_up_fits_a_terminal() {
-        let mut root = Cli::command();
-        let up = root.find_subcommand_mut("up").unwrap();
+        let root = Cli::command();
+        let mut up = root.find_subcommand("up").unwrap().clone().term_width(100);
         let short = up.render_help().to_string();
         let long = up.render_long_help().to_string();
         assert!(short.lines().count() <= 30, "{short}");

@@ -157,6 +157,10 @@ pub(crate) fn table_without_header<const N: usize>(
 /// Pads every line to the widest one of its column, so it needs memory for the width times the height.
 fn padded_table<const N: usize>(rows: Vec<[String; N]>) -> String {
     let mut table = Table::new();
+    // Unit tests inherit the terminal of `cargo test`, and must not depend on its width.
+    if cfg!(test) {
+        table.force_no_tty();
+    }
     table
         .load_preset(presets::NOTHING)
         .set_content_arrangement(ContentArrangement::Dynamic)

@@ -1,0 +1,76 @@
+# Checks each pull request. The runs for the main branch fill the caches that pull requests read.
+name: checks
+
+on:
+  pull_request:
+  push:
+    branches: [main]
+
+permissions:
+  contents: read
+
+concurrency:
+  group: checks-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  # The image has neither Node.js nor a browser, and scripts/setup does not run.
+  plain-cargo:
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1.95-bookworm
+      options: --init
+    timeout-minutes: 120
+    env:
+      CARGO_INCREMENTAL: "0"
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Install the build tools
+        run: |
+          apt-get update
+          apt-get install --yes --no-install-recommends libclang-dev
+          rustup target add wasm32-wasip2
+      - uses: actions/cache@v5
+        with:
+          key: plain-cargo-${{ hashFiles('Cargo.*', '.github/workflows/checks.yml') }}
+          path: |
+            /usr/local/cargo/registry
+            target/debug
+      - run: cargo test --workspace --locked
+
+  all:
+    runs-on: ubuntu-24.04
+    # Tests create network and user namespaces, which an ordinary container forbids.
+    container:
+      image: rust:1.95-bookworm
+      options: --init --privileged
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      # The scripts install some of their tools with it.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Prepare the container
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          rustup component add clippy rustfmt
+      - uses: actions/cache@v5
+        with:
+          key: all-${{ hashFiles('Cargo.*', '.github/workflows/checks.yml') }}
+          path: |
+            /usr/local/cargo/registry
+            /usr/local/cargo/build/oprc/debug
+            ~/.cache/oprc
+      - run: make ci

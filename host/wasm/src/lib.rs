@@ -8,18 +8,24 @@
 //! Nothing here commits. The writes of a call are in its `ObjectAccess`, which the caller gets back. Each limit has its own
 //! error code: `cpu-limit`, `wall-limit`, `deadline`, `memory-limit`, `payload-too-large`.
 //!
-//! | folder | content |
+//! Each module uses only those in the rows below it.
+//!
+//! | module | content |
 //! | --- | --- |
+//! | `serve` | runs a class's own HTTP handler |
 //! | `runtime` | loads components, keeps them in memory, and runs their calls: begin here |
-//! | `compiler` | components and their machine code on disk, and the child process between them |
-//! | `exports`, `imports` | what the host calls in a guest, and what a guest may call in the host |
+//! | `exports` | what the host calls in a guest |
+//! | `imports` | what a guest may call in the host |
 //! | `instance` | the state of one instance during a call |
-//! | `call` | what the host passes to a call: [`CallContext`] and [`ObjectAccess`] |
+//! | `compiler` | components and their machine code on disk, and the child process between them |
+//! | `http` | the HTTP requests that a guest sends |
+//! | `engine_config` | the settings of Wasmtime's engines |
 //! | `limits` | slots, memory and processor time, for one call and for all classes |
-//! | `value` | converts between JSON and WIT values |
-//! | `http`, `serve` | the HTTP requests that a guest sends, and those that it answers |
+//! | `call` | what the host passes to a call: [`CallContext`] and [`ObjectAccess`] |
 //! | `journal` | records what a durable turn sees, for its replay |
+//! | `value` | converts between JSON and WIT values |
 //! | `configuration`, `logs` | the settings and secrets of a class, and its output |
+//! | `backtrace`, `error` | the backtraces of guests, and the errors of the runtime |
 
 // for `tests/support.rs`, which other crates include too
 #[cfg(test)]

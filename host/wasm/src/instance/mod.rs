@@ -2,6 +2,7 @@
 
 mod event_loop;
 mod idle;
+mod panic_report;
 mod run;
 mod stdio;
 mod store_data;

@@ -16,7 +16,7 @@ use tokio::io::AsyncWrite;
 use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
 use wasmtime_wasi::p2::{OutputStream, Pollable, StreamError, StreamResult};
 
-use super::trap::PanicReport;
+use super::panic_report::PanicReport;
 use crate::call::{CallContext, ObjectAccess};
 use crate::error::misuse;
 use crate::logs::{GuestLogger, LogSource};

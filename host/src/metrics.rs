@@ -1,4 +1,4 @@
-//! Counters for the turns and messages of this host. [`crate::metrics_exporter`] exports them.
+//! Counters for the turns and messages of this host. [`crate::server::metrics_exporter`] exports them.
 
 use oprc_odgm::{Rejection, SettleAction};
 use oprc_telemetry::metrics::{CallMetrics, Counter};

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::values::add_values;
 use crate::components::class_registry::find_class;
-use crate::turn::TurnExecutor;
+use crate::executor::TurnExecutor;
 use crate::turn::object_location::no_replica;
 
 /// When a reader retries after the host closed its request because it drains. By then another host leads the partition.

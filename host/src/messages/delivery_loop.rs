@@ -37,11 +37,11 @@ use super::delivery_tasks::DeliveryTasks;
 use super::delivery_window::{DeliveryEnd, DeliveryWindow};
 use super::lost_runs::{self, ISOLATED_FROM, Isolation, LOST_RUNS_MAX};
 use super::purged_receivers::is_for_purged_class;
+use crate::durable::registry::UnfinishedTurn;
+use crate::executor::TurnExecutor;
 use crate::invocations::{InvocationKey, RunningInvocations};
 use crate::metrics::AttemptResult;
-use crate::turn::TurnExecutor;
-use crate::turn::durable::registry::UnfinishedTurn;
-use crate::turn::problems::still_locked;
+use crate::problems::still_locked;
 use crate::turn::retry_policy::{backoff, settle};
 
 /// Messages of one partition that run at the same time. Half of them can be of one class.

@@ -7,7 +7,7 @@ use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{JobKind, Precondition, WriteMode, WriteObject};
 
 use super::purged_receivers::check_receiver;
-use crate::turn::TurnExecutor;
+use crate::executor::TurnExecutor;
 use crate::turn::request::TurnRequest;
 use crate::turn::retry_policy::attempt_deadline;
 

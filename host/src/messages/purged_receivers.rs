@@ -5,7 +5,7 @@ use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
 use tokio::time::Instant;
 
-use crate::turn::TurnExecutor;
+use crate::executor::TurnExecutor;
 
 /// Records with their positions, and whether more follow.
 type Page<K, T> = (Vec<(K, T)>, bool);

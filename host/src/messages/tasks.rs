@@ -15,11 +15,12 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::components::class_registry::LoadedClass;
+use crate::executor::TurnExecutor;
+use crate::executor::output_starts::OutputStarts;
+use crate::guest::runner::run_task;
 use crate::invocations::cancelled;
-use crate::output_starts::OutputStarts;
-use crate::turn::guest_run::run_task;
+use crate::turn::replies;
 use crate::turn::request::MethodCall;
-use crate::turn::{TurnExecutor, replies};
 
 /// The time between two commits of a task's output, unless the second one is full or the last.
 const BATCH_INTERVAL: Duration = Duration::from_millis(40);

@@ -12,11 +12,11 @@ use oprc_types::wire::{
 };
 use tokio::time::Instant;
 
+use crate::atomic::grid_drain::drain_grid;
 use crate::components::class_registry::find_class;
 use crate::components::deploy;
 use crate::components::deploy::DeployContext;
-use crate::turn::TurnExecutor;
-use crate::turn::atomic::grid_drain::drain_grid;
+use crate::executor::TurnExecutor;
 
 /// How long a purge waits for the partitions of a grid.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
@@ -200,7 +200,7 @@ async fn remove_and_drain(
     let partitions = partitions.collect();
     drop(view);
     let until = (deadline - RESPONSE_MARGIN).min(Instant::now() + DRAIN_MAX);
-    drain_grid(turns, partitions, until)
+    drain_grid(&turns.transactions, partitions, until)
         .await
         .map_err(|problem| not_drained(class, &problem.to_string()))?;
     Ok(revision)

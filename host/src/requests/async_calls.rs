@@ -22,9 +22,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::checks::known_class;
 use crate::components::class_registry::{LoadedClass, find_class};
+use crate::executor::TurnExecutor;
+use crate::guest::runner::check_kind;
 use crate::invocations::{InvocationKey, RunningInvocations, cancelled};
-use crate::turn::TurnExecutor;
-use crate::turn::guest_run::check_kind;
 use crate::turn::idempotency::{IdempotencyKey, TurnOutcome, client_retention_ms, key_mismatch};
 
 /// The `Retry-After` of an invocation that a full queue rejects.

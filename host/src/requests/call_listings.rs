@@ -13,10 +13,10 @@ use prost::Message as _;
 use tokio::time::Instant;
 
 use super::checks::{known_class, led_partition, page_limit};
+use crate::executor::TurnExecutor;
 use crate::invocations::{InvocationKey, RunningInvocations};
+use crate::mailbox::Mailboxes;
 use crate::messages::purged_receivers::visible_page;
-use crate::turn::TurnExecutor;
-use crate::turn::mailbox::Mailboxes;
 
 /// Lists a page of calls.
 ///

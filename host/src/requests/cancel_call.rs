@@ -8,8 +8,8 @@ use oprc_types::wire::{CancelCall, CancelledCall, CancelledState};
 use tokio::time::Instant;
 
 use super::checks::known_class;
-use crate::turn::TurnExecutor;
-use crate::turn::durable::registry::LockKey;
+use crate::durable::registry::LockKey;
+use crate::executor::TurnExecutor;
 use crate::turn::idempotency::{TurnOutcome, key_mismatch};
 
 /// Makes sure that a call never takes effect, unless it has before. Then returns its outcome.

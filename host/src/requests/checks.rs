@@ -10,7 +10,7 @@ use oprc_types::wire::Consistency;
 use tokio::time::Instant;
 
 use crate::components::class_registry::find_class;
-use crate::turn::TurnExecutor;
+use crate::executor::TurnExecutor;
 use crate::turn::object_location::check_class;
 
 /// Parses the name of a class, and waits until this host knows the `revision` that the caller has seen.

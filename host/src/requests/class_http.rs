@@ -17,9 +17,9 @@ use super::checks::known_class;
 use super::response_streams::{ResponseStreams, RunningHandler, new_stream};
 use super::uploads::{UploadGuard, Uploads};
 use crate::components::class_registry::LoadedClass;
+use crate::executor::TurnExecutor;
+use crate::guest::runner::{call_context, run_http_handler};
 use crate::metrics::CallSource;
-use crate::turn::TurnExecutor;
-use crate::turn::guest_run::{call_context, run_http_handler};
 use crate::turn::object_location::check_class;
 use crate::turn::request::{MethodCall, TurnSource};
 

@@ -13,8 +13,8 @@ use oprc_types::wire::{
 use tokio::time::Instant;
 
 use super::checks::{led_partition, page_limit};
+use crate::executor::TurnExecutor;
 use crate::messages::purged_receivers::{is_for_purged_class, visible_page};
-use crate::turn::TurnExecutor;
 
 /// Dead letters that one log entry changes.
 const LETTERS_PER_ENTRY: usize = 100;

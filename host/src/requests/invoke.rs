@@ -7,10 +7,9 @@ use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Consistency, Invoke, Invoked};
 use tokio::time::Instant;
 
+use crate::executor::{TurnExecutor, run_read_only};
+use crate::guest::runner::run_function;
 use crate::metrics::CallSource;
-use crate::turn::TurnExecutor;
-use crate::turn::executor::run_read_only;
-use crate::turn::guest_run::run_function;
 use crate::turn::object_location::check_class;
 use crate::turn::request::{MethodCall, TurnRequest, TurnSource};
 use crate::turn::span_attributes::{describe, run_name};

@@ -16,7 +16,7 @@ use oprc_types::wire::{
 use tokio::time::Instant;
 
 use super::checks::{class_number, known_class, led_partition, page_limit};
-use crate::turn::TurnExecutor;
+use crate::executor::TurnExecutor;
 use crate::workflows::journal::{Journal, Step};
 
 /// How much of a value or a failure a timeline shows. The journal itself can have megabytes.

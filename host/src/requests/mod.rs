@@ -1,4 +1,4 @@
-//! Requests for classes and objects, as they come over the mesh: checked here, then run by [`crate::turn`] or read from a
+//! Requests for classes and objects, as they come over the mesh: checked here, then run by [`crate::executor`] or read from a
 //! snapshot.
 
 pub(crate) mod administration;

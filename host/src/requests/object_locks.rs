@@ -13,10 +13,10 @@ use tokio::time::Instant;
 
 use super::checks::{led_partition, page_limit};
 use crate::components::class_registry::find_class;
-use crate::turn::TurnExecutor;
-use crate::turn::durable::operator_actions;
-use crate::turn::durable::recovery::StoredTurn;
-use crate::turn::durable::registry::LockKey;
+use crate::durable::registry::LockKey;
+use crate::executor::TurnExecutor;
+use crate::recovery::StoredTurn;
+use crate::recovery::operator_actions;
 
 /// Lists the turns that hold objects of a class in one partition, or the one that holds the given object.
 ///

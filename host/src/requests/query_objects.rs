@@ -11,8 +11,8 @@ use oprc_types::wire::{QueryCount, QueryObjects, QueryPage};
 use tokio::time::{Instant, timeout_at};
 
 use super::checks::{class_number, known_class, page_limit};
-use crate::turn::TurnExecutor;
-use crate::turn::read_consistency::confirm_read;
+use crate::executor::TurnExecutor;
+use crate::grid::read_consistency::confirm_read;
 
 /// What a query has read from one log.
 struct LogRead<T> {

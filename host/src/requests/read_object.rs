@@ -12,9 +12,9 @@ use oprc_types::wire::{
 use tokio::time::Instant;
 
 use super::checks::{class_number, known_class, page_limit};
-use crate::turn::TurnExecutor;
+use crate::executor::TurnExecutor;
+use crate::grid::read_consistency::{confirm_object_read, confirm_read};
 use crate::turn::object_location::check_class;
-use crate::turn::read_consistency::{confirm_object_read, confirm_read};
 
 /// How a read is to be done.
 #[derive(Debug, Clone, Copy)]

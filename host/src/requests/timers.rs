@@ -10,7 +10,7 @@ use oprc_types::wire::{CancelTimer, Consistency, Empty, ListTimers, Timer, Timer
 use tokio::time::Instant;
 
 use super::checks::{known_class, page_limit};
-use crate::turn::TurnExecutor;
+use crate::executor::TurnExecutor;
 
 /// Lists a page of an object's timers, and of the schedules that call it.
 ///

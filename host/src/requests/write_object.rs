@@ -7,8 +7,8 @@ use oprc_types::wire::{WriteObject, Written};
 use tokio::time::Instant;
 
 use super::checks::known_class;
-use crate::turn::TurnExecutor;
-use crate::turn::external_write::{check_before_queue, check_fields};
+use crate::commit::external_write::{check_before_queue, check_fields};
+use crate::executor::TurnExecutor;
 use crate::turn::request::TurnRequest;
 use crate::turn::span_attributes::describe;
 

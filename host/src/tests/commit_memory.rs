@@ -18,11 +18,11 @@ use tokio::time::Instant;
 
 use super::object_locks::partition_of;
 use super::test_host::{TestHost, deploy_revision, deploy_with, new_revision, soon};
+use crate::executor::TurnExecutor;
+use crate::executor::participant::run_step;
 use crate::requests::invoke::invoke;
 use crate::requests::write_object::write_object;
 use crate::tests::guest;
-use crate::turn::TurnExecutor;
-use crate::turn::atomic::participant::run_step;
 
 /// The triggers turn a new value of this size into 7.8 MiB of messages, just below `write_kib`.
 const VALUE_BYTES: usize = 96_000;

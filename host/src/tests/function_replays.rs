@@ -20,9 +20,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::test_host::{TestHost, deploy_revision, new_revision, soon};
+use crate::guest::runner::run_function;
 use crate::requests::invoke::invoke;
 use crate::tests::guest;
-use crate::turn::guest_run::run_function;
 use crate::turn::request::{Delivery, MethodCall, TurnSource};
 
 /// Answers all calls, and keeps their ids.

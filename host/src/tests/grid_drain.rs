@@ -9,8 +9,8 @@ use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::DrainPartition;
 
 use super::test_host::{TestHost, soon};
-use crate::turn::atomic::grid_drain::drain_partition;
-use crate::turn::commit::empty_commit;
+use crate::atomic::grid_drain::drain_partition;
+use crate::commit::proposal::empty_commit;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drained_partition_rejects_commits_until_the_next_deployment() {
@@ -28,7 +28,9 @@ async fn drained_partition_rejects_commits_until_the_next_deployment() {
         class: location.class,
         revision: removed_at,
     };
-    drain_partition(&host.turns, request, soon()).await.unwrap();
+    drain_partition(&host.turns.transactions, request, soon())
+        .await
+        .unwrap();
     let commit = |revision| {
         partition.commit(Commit {
             term: partition.leader_term().unwrap(),

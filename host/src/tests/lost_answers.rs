@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::silent_callees::deploy_caller;
 use super::test_host::{TestHost, soon};
-use crate::turn::atomic::participant;
+use crate::executor::participant;
 
 struct FailingHost(Problem);
 

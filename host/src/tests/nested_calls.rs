@@ -14,9 +14,9 @@ use oprc_types::wire::{Answer, Invoke, Invoked, Op};
 use tokio::time::{Instant, sleep};
 
 use super::test_host::{TestHost, soon};
+use crate::executor::TurnExecutor;
 use crate::requests::invoke::invoke;
 use crate::tests::guest;
-use crate::turn::TurnExecutor;
 
 /// Serves only calls.
 pub(super) struct CallHandler(pub(super) Arc<TurnExecutor>);

@@ -17,10 +17,10 @@ use tokio::time::{Instant, sleep};
 use super::nested_calls::CallHandler;
 use super::object_locks::{StoredChange, StoredTurn, call, deployed, hold, partition_of};
 use super::test_host::{COMPONENT, TestHost, deploy, soon};
+use crate::atomic::two_phase::prepared_objects;
+use crate::durable::registry::{LockKey, RecoveryState};
 use crate::requests::invoke::invoke;
 use crate::tests::guest;
-use crate::turn::atomic::two_phase::prepared_objects;
-use crate::turn::durable::registry::{LockKey, RecoveryState};
 use crate::turn::request::TurnRequest;
 
 /// Its method `other` returns the environment.

@@ -11,9 +11,9 @@ use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{FieldWrite, Precondition, Tag, WriteMode, WriteObject, Written};
 
 use super::test_host::{TestHost, soon};
+use crate::commit::proposal::empty_commit;
+use crate::mailbox::QueuedCall;
 use crate::requests::write_object::write_object;
-use crate::turn::commit::empty_commit;
-use crate::turn::mailbox::QueuedCall;
 
 const WRITES: usize = 400;
 

@@ -18,6 +18,7 @@ use oprc_wasm::{BucketWrite, CallContext, Callee, KeyRange, ObjectAccess as _, O
 
 use super::object_locks::partition_of;
 use super::test_host::{TestHost, deploy, soon};
+use crate::guest::function_access::FunctionAccess;
 use crate::invocations::RunningInvocations;
 use crate::requests::call_listings;
 use crate::requests::class_http::handle_http;
@@ -26,7 +27,6 @@ use crate::requests::read_object::{list_objects, read_field};
 use crate::requests::response_streams::ResponseStreams;
 use crate::requests::write_object::write_object;
 use crate::turn::request::TurnRequest;
-use crate::turn::transaction::function_access::FunctionAccess;
 
 fn name() -> ClassName {
     ClassName::parse("C").unwrap()

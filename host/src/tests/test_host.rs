@@ -19,11 +19,11 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
+use crate::atomic::recovery::watch_branches;
 use crate::components::class_registry::ClassRegistry;
 use crate::components::fetch::ComponentFetcher;
-use crate::turn::TurnExecutor;
-use crate::turn::atomic::recovery::watch_branches;
-use crate::turn::durable::recovery;
+use crate::executor::TurnExecutor;
+use crate::recovery;
 
 /// Two methods that write nothing. `value` is listed as read-only.
 pub(super) const COMPONENT: &str = r#"(component
@@ -111,7 +111,7 @@ impl TestHost {
             tasks,
         ));
         tokio::spawn(recovery::run(odgm.clone(), turns.clone(), stop.clone()));
-        let watch = watch_branches(turns.clone());
+        let watch = watch_branches(turns.transactions.clone());
         tokio::spawn(stop.clone().run_until_cancelled_owned(watch));
         Self {
             odgm,

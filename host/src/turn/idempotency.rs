@@ -19,8 +19,8 @@ use prost::Message as _;
 use sha2::Digest as _;
 use tokio::time::Instant;
 
-use super::mailbox::MailboxTicket;
 use super::snapshot::TurnSnapshot;
+use crate::mailbox::MailboxTicket;
 
 /// Identifies a call that takes effect once.
 pub(crate) struct IdempotencyKey<'a> {
@@ -93,7 +93,7 @@ impl<'a> IdempotencyKey<'a> {
     }
 
     /// The invocation id.
-    pub(super) fn invocation(&self) -> &'a str {
+    pub(crate) fn invocation(&self) -> &'a str {
         self.invocation
     }
 
@@ -103,7 +103,7 @@ impl<'a> IdempotencyKey<'a> {
     }
 
     /// Whether the outcome is stored also if the call wrote nothing or failed.
-    pub(super) fn stores_every_outcome(&self) -> bool {
+    pub(crate) fn stores_every_outcome(&self) -> bool {
         self.origin != KeyOrigin::Gateway
     }
 
@@ -133,7 +133,7 @@ impl<'a> IdempotencyKey<'a> {
     ///
     /// # Errors
     /// `idempotency-mismatch` if it belongs to another call under the same key.
-    pub(super) fn check(&self, stored: &StoredOutcome) -> Result<(), Problem> {
+    pub(crate) fn check(&self, stored: &StoredOutcome) -> Result<(), Problem> {
         if stored.outcome.fingerprint == self.fingerprint {
             return Ok(());
         }
@@ -142,7 +142,7 @@ impl<'a> IdempotencyKey<'a> {
 }
 
 /// The kind of outcome that the turn of a call will store. `None` if the call has no invocation id.
-pub(super) fn planned_outcome(invoke: &Invoke, limits: &ClassLimits) -> Option<PlannedOutcome> {
+pub(crate) fn planned_outcome(invoke: &Invoke, limits: &ClassLimits) -> Option<PlannedOutcome> {
     // The ids of gateways are in the same space as those of nested calls.
     let retention_ms = if invoke.keyed {
         client_retention_ms(limits)
@@ -198,12 +198,12 @@ fn bounded(result: StoredResult) -> StoredResult {
 }
 
 /// SHA-256 over the parts, each preceded by its length.
-pub(super) fn fingerprint(parts: &[&[u8]]) -> Bytes {
+pub(crate) fn fingerprint(parts: &[&[u8]]) -> Bytes {
     Bytes::copy_from_slice(&hash_parts(parts).finalize())
 }
 
 /// What is known of a call before an attempt.
-pub(super) enum DuplicateCheck {
+pub(crate) enum DuplicateCheck {
     /// Nothing: the attempt may begin.
     New,
     /// The call took effect.
@@ -218,7 +218,7 @@ pub(super) enum DuplicateCheck {
 /// # Errors
 /// `idempotency-mismatch`; the stored failure of the call; what ends the wait for a commit in
 /// flight.
-pub(super) async fn check_duplicate(
+pub(crate) async fn check_duplicate(
     snapshot: &TurnSnapshot,
     ticket: &mut MailboxTicket,
     key: Option<&IdempotencyKey<'_>>,
@@ -279,11 +279,11 @@ fn as_replayed(mut problem: Problem) -> Problem {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct TurnOutcome {
     /// The result of a method or of a write. Versions in it are not set: `tag` has them.
-    pub(super) reply: StoredResult,
+    pub(crate) reply: StoredResult,
     /// The object after the turn. `None` if it does not exist.
-    pub(super) tag: Option<Tag>,
+    pub(crate) tag: Option<Tag>,
     /// The call took effect in an earlier attempt, and this is its stored outcome.
-    pub(super) replayed: bool,
+    pub(crate) replayed: bool,
 }
 
 impl TurnOutcome {

@@ -31,6 +31,7 @@ pub(crate) struct ObjectLocation {
 }
 
 /// Finds partitions of this host.
+#[derive(Clone)]
 pub(crate) struct ObjectLocator {
     odgm: Arc<Odgm>,
     mesh: Mesh,
@@ -46,7 +47,7 @@ impl ObjectLocation {
     ///
     /// # Errors
     /// `not-leader`, `no-quorum`, `unavailable`.
-    pub(super) async fn while_serving<T>(
+    pub(crate) async fn while_serving<T>(
         &self,
         wait: impl Future<Output = T>,
     ) -> Result<T, Problem> {
@@ -76,7 +77,7 @@ impl ObjectLocator {
     }
 
     /// Whether the partition of a Raft group was deleted with its class.
-    pub(super) fn is_group_deleted(&self, group: u64) -> bool {
+    pub(crate) fn is_group_deleted(&self, group: u64) -> bool {
         self.odgm.catalog().is_group_deleted(group)
     }
 
@@ -96,7 +97,7 @@ impl ObjectLocator {
     ///
     /// # Errors
     /// Those of [`Self::locate`].
-    pub(super) fn find(
+    pub(crate) fn find(
         &self,
         name: &ClassName,
         object: &ObjectId,
@@ -149,7 +150,7 @@ impl ObjectLocator {
     }
 
     /// The location of an object that lives in `partition`. It has the revision of `class`.
-    pub(super) fn location(
+    pub(crate) fn location(
         &self,
         catalog: &CatalogView,
         class: &Class,

@@ -12,14 +12,14 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::wire::Consistency;
 use tokio::time::{Instant, timeout_at};
 
-use super::commit_pipeline::SpeculativeState;
-use super::mailbox::MailboxTicket;
-use super::problems::not_committed;
 use super::snapshot::TurnSnapshot;
+use crate::mailbox::MailboxTicket;
+use crate::mailbox::commit_pipeline::SpeculativeState;
+use crate::problems::not_committed;
 
 /// What a running turn must pass before a call or request of it leaves, and before it reads its own object from outside.
 #[derive(Clone)]
-pub(super) struct OutputGate {
+pub(crate) struct OutputGate {
     partition: Arc<Partition>,
     term: u64,
     speculative: Option<SpeculativeState>,
@@ -27,7 +27,7 @@ pub(super) struct OutputGate {
 
 impl OutputGate {
     /// The gate of a turn with this snapshot.
-    pub(super) fn of(snapshot: &TurnSnapshot) -> Self {
+    pub(crate) fn of(snapshot: &TurnSnapshot) -> Self {
         Self {
             partition: snapshot.location.partition.clone(),
             term: snapshot.term,
@@ -36,7 +36,7 @@ impl OutputGate {
     }
 
     /// Whether a commit that the turn builds on is known to have failed.
-    pub(super) fn is_aborted(&self) -> bool {
+    pub(crate) fn is_aborted(&self) -> bool {
         self.speculative
             .as_ref()
             .is_some_and(SpeculativeState::is_aborted)
@@ -48,7 +48,7 @@ impl OutputGate {
     /// # Errors
     /// `unavailable` if that state was not committed, and what [`Partition::confirm_leadership`] fails with: the turn must run again.
     /// `call-timeout` if `until` passes first.
-    pub(super) async fn pass(self, until: Instant) -> Result<(), Problem> {
+    pub(crate) async fn pass(self, until: Instant) -> Result<(), Problem> {
         let passed = timeout_at(until, async {
             if let Some(state) = &self.speculative
                 && !state.last.succeeded().await
@@ -80,7 +80,7 @@ impl OutputGate {
 ///
 /// # Errors
 /// What [`Partition::confirm_leadership`] fails with. Nothing was committed.
-pub(super) async fn is_current(
+pub(crate) async fn is_current(
     snapshot: &TurnSnapshot,
     ticket: &mut MailboxTicket,
     consistency: Consistency,

@@ -15,25 +15,25 @@ use oprc_wasm::value::is_json;
 use tokio::time::Instant;
 
 use super::idempotency::IdempotencyKey;
-use super::mailbox::{MailboxCall, QueuedCall};
-use super::turn_queue::QueuePosition;
+use crate::mailbox::turn_queue::QueuePosition;
+use crate::mailbox::{MailboxCall, QueuedCall};
 
 /// A turn to be run on an object.
 pub(crate) struct TurnRequest<'a> {
-    pub(super) class: &'a ClassName,
-    pub(super) object: &'a ObjectId,
-    pub(super) body: TurnBody<'a>,
+    pub(crate) class: &'a ClassName,
+    pub(crate) object: &'a ObjectId,
+    pub(crate) body: TurnBody<'a>,
     /// `None` if the turn needs no stored outcome to take effect once.
-    pub(super) key: Option<IdempotencyKey<'a>>,
+    pub(crate) key: Option<IdempotencyKey<'a>>,
     /// That of the outermost turn that waits for this one. A run that is retried keeps it.
-    pub(super) age: TurnAge,
-    pub(super) source: TurnSource,
+    pub(crate) age: TurnAge,
+    pub(crate) source: TurnSource,
     /// See [`Invoke::class_id`].
-    pub(super) class_id: u64,
+    pub(crate) class_id: u64,
     /// How the result is confirmed if the turn commits nothing.
-    pub(super) consistency: Consistency,
+    pub(crate) consistency: Consistency,
     /// When the caller stops waiting.
-    pub(super) deadline: Instant,
+    pub(crate) deadline: Instant,
 }
 
 /// What runs in a turn.
@@ -41,7 +41,7 @@ pub(crate) struct TurnRequest<'a> {
 pub(crate) enum TurnBody<'a> {
     /// A guest's method.
     Method(MethodCall<'a>),
-    /// A write of fields from outside. It needs no guest: see [`super::external_write`].
+    /// A write of fields from outside. It needs no guest: see [`crate::commit::external_write`].
     Write(&'a WriteObject),
     /// The deletion of a field whose time is over. It needs no guest either.
     FieldExpiry(&'a FieldKey),
@@ -123,7 +123,7 @@ impl MethodCall<'_> {
     ///
     /// # Errors
     /// `denied`, `suspended`
-    pub(super) fn check_allowed(
+    pub(crate) fn check_allowed(
         &self,
         catalog: &CatalogView,
         class: &ClassName,
@@ -148,7 +148,7 @@ impl<'a> TurnRequest<'a> {
     }
 
     /// A call within the transaction of an atomic method, whose commit makes it take effect once.
-    pub(super) fn in_transaction(
+    pub(crate) fn in_transaction(
         class: &'a ClassName,
         object: &'a ObjectId,
         call: MethodCall<'a>,
@@ -210,7 +210,7 @@ impl<'a> TurnRequest<'a> {
     }
 
     /// Whether a method runs for a message or an asynchronous call.
-    pub(super) fn is_message(&self) -> bool {
+    pub(crate) fn is_message(&self) -> bool {
         matches!(self.body, TurnBody::Method(call) if call.source.delivery().is_some())
     }
 
@@ -218,7 +218,7 @@ impl<'a> TurnRequest<'a> {
     ///
     /// # Errors
     /// `denied`, `suspended`
-    pub(super) fn check_allowed(&self, catalog: &CatalogView) -> Result<(), Problem> {
+    pub(crate) fn check_allowed(&self, catalog: &CatalogView) -> Result<(), Problem> {
         if let TurnBody::Method(call) = self.body {
             call.check_allowed(catalog, self.class, Some(self.object))?;
         }
@@ -226,7 +226,7 @@ impl<'a> TurnRequest<'a> {
     }
 
     /// How the turn queues up in the mailbox of its object.
-    pub(super) fn queued_call(&self) -> QueuedCall {
+    pub(crate) fn queued_call(&self) -> QueuedCall {
         let mut queued = QueuedCall {
             age: self.age,
             ..QueuedCall::default()
@@ -274,7 +274,7 @@ impl TurnSource {
     }
 
     /// The message that is delivered. `None` if a caller waits.
-    pub(super) fn delivery(self) -> Option<Delivery> {
+    pub(crate) fn delivery(self) -> Option<Delivery> {
         match self {
             Self::Caller => None,
             Self::Message { delivery, .. } | Self::AsyncInvocation { delivery, .. } => {
@@ -284,18 +284,18 @@ impl TurnSource {
     }
 
     /// Whether the call delivers a message whose sender gets a reply.
-    pub(super) fn has_reply(self) -> bool {
+    pub(crate) fn has_reply(self) -> bool {
         self.delivery().is_some_and(|delivery| delivery.has_reply)
     }
 
     /// The kind of the message that is delivered.
-    pub(super) fn kind(self) -> Option<MessageKind> {
+    pub(crate) fn kind(self) -> Option<MessageKind> {
         self.delivery().map(|delivery| delivery.kind)
     }
 
     /// The number of this attempt to deliver a message. No two attempts have the same one, also if the message was a dead
     /// letter in between. `None` if the call delivers no message.
-    pub(super) fn attempt_number(self) -> Option<u64> {
+    pub(crate) fn attempt_number(self) -> Option<u64> {
         match self {
             Self::Caller => None,
             Self::Message { delivery, .. } => Some(u64::from(delivery.attempts)),
@@ -306,7 +306,7 @@ impl TurnSource {
     }
 
     /// The triggers that led to this call; see [`check_trigger_depth`].
-    pub(super) fn trigger_depth(self) -> u32 {
+    pub(crate) fn trigger_depth(self) -> u32 {
         match self {
             Self::Message { trigger_depth, .. } => trigger_depth,
             Self::Caller | Self::AsyncInvocation { .. } => 0,
@@ -325,7 +325,7 @@ fn new_age(invocation: &str) -> TurnAge {
 }
 
 /// The form of the arguments that a guest passes to a call or message.
-pub(super) fn payload_form(payload: &[u8]) -> PayloadForm {
+pub(crate) fn payload_form(payload: &[u8]) -> PayloadForm {
     if payload.is_empty() || std::str::from_utf8(payload).is_ok_and(is_json) {
         PayloadForm::Json
     } else {

@@ -19,9 +19,9 @@ use oprc_types::wire::TurnEffects;
 use oprc_wasm::is_slow_request;
 use tokio::time::Instant;
 
-use super::problems::is_transient;
 use super::replies;
 use super::request::{Delivery, TurnSource};
+use crate::problems::is_transient;
 
 /// An attempt to run a message may wait this long, such as in the mailbox. The run itself has the class's `wall_ms`.
 const WAIT_MAX: Duration = Duration::from_mins(1);
@@ -40,17 +40,17 @@ const CALL_TIMEOUT_PAUSE_MS: u64 = 1_000;
 /// Replays of a turn that may each exceed `wall_ms`. Its object is locked meanwhile, so it gets fewer attempts than a message.
 const REPLAY_ATTEMPTS: u32 = 3;
 /// A durable turn whose host was lost during this many replays in a row is stuck.
-pub(super) const LOST_REPLAYS_MAX: u32 = 5;
+pub(crate) const LOST_REPLAYS_MAX: u32 = 5;
 /// Stored outcomes answer the nested calls of a repeated run, so it must end before they expire. The margin covers a run of
 /// 80 s, and twice that for the difference between the clocks of partitions.
 const DEADLINE_MS: u64 = NESTED_CALL_RETENTION_MS - 4 * 60_000;
 
 /// How often the host repeats work that no caller repeats, and what follows.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct RetryPolicy {
+pub(crate) struct RetryPolicy {
     attempts: u32,
     /// Work that may have had effects waits for an operator instead of becoming a dead letter (`on_stuck = "hold"`).
-    pub(super) pauses: bool,
+    pub(crate) pauses: bool,
 }
 
 impl RetryPolicy {
@@ -67,7 +67,7 @@ impl RetryPolicy {
     }
 
     /// The policy for the unfinished turns of a class.
-    pub(super) fn of_replays(settings: &ClassSettings) -> Self {
+    pub(crate) fn of_replays(settings: &ClassSettings) -> Self {
         Self {
             attempts: REPLAY_ATTEMPTS,
             pauses: settings.on_stuck() == StuckTurnPolicy::Hold,
@@ -75,13 +75,13 @@ impl RetryPolicy {
     }
 
     /// Whether the attempt after `failed` earlier ones is the last.
-    pub(super) fn is_last_attempt(self, failed: u32) -> bool {
+    pub(crate) fn is_last_attempt(self, failed: u32) -> bool {
         failed + 1 >= self.attempts
     }
 }
 
 /// Whether work that made nested calls at `since_ms` can no longer repeat them safely. Both times are the partition's.
-pub(super) fn is_past_deadline(since_ms: u64, now_ms: u64) -> bool {
+pub(crate) fn is_past_deadline(since_ms: u64, now_ms: u64) -> bool {
     now_ms > since_ms + DEADLINE_MS
 }
 
@@ -91,7 +91,7 @@ pub(crate) fn backoff(earlier: u32) -> Duration {
 }
 
 /// Like [`backoff`], between the replays of a turn.
-pub(super) fn replay_backoff(earlier: u32) -> Duration {
+pub(crate) fn replay_backoff(earlier: u32) -> Duration {
     backoff(earlier).min(REPLAY_BACKOFF_MAX)
 }
 
@@ -101,7 +101,7 @@ pub(super) fn replay_backoff(earlier: u32) -> Duration {
 /// A crash during this pause does not count for the turn. So a host that keeps dying for another reason uses up no replays, and
 /// the turns that were lost together with a fatal one run at other times than it. A mutex would also keep them apart, but
 /// replays can wait for each other.
-pub(super) fn crash_backoff(lost: u32, seed: u64) -> Duration {
+pub(crate) fn crash_backoff(lost: u32, seed: u64) -> Duration {
     let Some(step) = lost.min(LOST_REPLAYS_MAX).checked_sub(2) else {
         return Duration::ZERO;
     };

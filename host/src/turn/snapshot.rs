@@ -7,26 +7,26 @@ use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::limits::{KIB, PAGE_BYTES_MAX, WRITE_KIB};
 use oprc_types::wire::{Field, Tag};
 
-use super::commit_pipeline::SpeculativeState;
 use super::object_location::ObjectLocation;
-use super::transaction::write_buffer::Lookup;
+use crate::changes::write_buffer::Lookup;
+use crate::mailbox::commit_pipeline::SpeculativeState;
 
 /// An object as an attempt of a turn, or a read-only method, found it.
 pub(crate) struct TurnSnapshot {
-    pub(super) class: ClassName,
-    pub(super) object: ObjectId,
+    pub(crate) class: ClassName,
+    pub(crate) object: ObjectId,
     /// The partition, and the class revision that is run.
-    pub(super) location: ObjectLocation,
+    pub(crate) location: ObjectLocation,
     /// The term in which this host led the partition before anything was read. A commit in another term is rejected.
-    pub(super) term: u64,
+    pub(crate) term: u64,
     /// Reads the committed state below `speculative`.
     reader: Reader,
     /// `None` if the object does not exist.
-    pub(super) head: Option<Head>,
+    pub(crate) head: Option<Head>,
     /// Commits in flight that the attempt builds on. `None` if it starts from the committed state.
-    pub(super) speculative: Option<SpeculativeState>,
+    pub(crate) speculative: Option<SpeculativeState>,
     /// Fields whose time is over at this time are absent, in milliseconds since the Unix epoch. It is the same for the whole turn.
-    pub(super) start_ms: u64,
+    pub(crate) start_ms: u64,
     /// Keeps the leader ready to commit, however long the attempt takes.
     _awake: AwakeGuard,
 }
@@ -39,7 +39,7 @@ impl TurnSnapshot {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub(super) fn for_turn(
+    pub(crate) fn for_turn(
         class: &ClassName,
         object: &ObjectId,
         location: ObjectLocation,
@@ -55,7 +55,7 @@ impl TurnSnapshot {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub(super) fn new(
+    pub(crate) fn new(
         class: &ClassName,
         object: &ObjectId,
         location: ObjectLocation,
@@ -81,36 +81,36 @@ impl TurnSnapshot {
     }
 
     /// The rejection of a turn that the host itself finds to be out of date.
-    pub(super) fn outdated(&self) -> Rejection {
+    pub(crate) fn outdated(&self) -> Rejection {
         Rejection::Base {
             current: self.base(),
         }
     }
 
     /// The partition's time, in milliseconds since the Unix epoch.
-    pub(super) fn now_ms(&self) -> u64 {
+    pub(crate) fn now_ms(&self) -> u64 {
         self.location.partition.now_ms()
     }
 
     /// The object's version. `None` if it does not exist.
-    pub(super) fn tag(&self) -> Option<Tag> {
+    pub(crate) fn tag(&self) -> Option<Tag> {
         self.head.map(|head| head.tag)
     }
 
     /// The same as a fence of a commit: (0, 0) if the object does not exist.
-    pub(super) fn base(&self) -> Tag {
+    pub(crate) fn base(&self) -> Tag {
         self.tag().unwrap_or_default()
     }
 
     /// Whether the commits that the attempt builds on were proposed in an earlier term. They may be void in this one.
-    pub(super) fn is_of_earlier_term(&self) -> bool {
+    pub(crate) fn is_of_earlier_term(&self) -> bool {
         self.speculative
             .as_ref()
             .is_some_and(|state| state.term != self.term)
     }
 
     /// Whether a commit that the attempt builds on is known to have failed.
-    pub(super) fn is_aborted(&self) -> bool {
+    pub(crate) fn is_aborted(&self) -> bool {
         self.speculative
             .as_ref()
             .is_some_and(SpeculativeState::is_aborted)
@@ -118,7 +118,7 @@ impl TurnSnapshot {
 
     /// The size of the old values that a direct write reads to check its deletions. The thread serves no other request
     /// meanwhile.
-    pub(super) fn old_values_bytes_max(&self) -> usize {
+    pub(crate) fn old_values_bytes_max(&self) -> usize {
         2 * KIB * self.location.limits.write_kib.max(WRITE_KIB.default) as usize
     }
 
@@ -126,7 +126,7 @@ impl TurnSnapshot {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub(super) fn field(&self, key: &FieldKey) -> Result<Option<Bytes>, Problem> {
+    pub(crate) fn field(&self, key: &FieldKey) -> Result<Option<Bytes>, Problem> {
         // commits in flight first: one that is applied in between is seen there or in the committed state
         if let Some(state) = &self.speculative
             && let Lookup::Buffered(value) = state.pipeline.field(key)
@@ -146,7 +146,7 @@ impl TurnSnapshot {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub(super) fn field_time(&self, key: &str) -> Result<Option<u64>, Problem> {
+    pub(crate) fn field_time(&self, key: &str) -> Result<Option<u64>, Problem> {
         let Some(head) = &self.head else {
             return Ok(None);
         };
@@ -159,7 +159,7 @@ impl TurnSnapshot {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub(super) fn field_times(&self) -> Result<Vec<(String, u64)>, Problem> {
+    pub(crate) fn field_times(&self) -> Result<Vec<(String, u64)>, Problem> {
         let Some(head) = &self.head else {
             return Ok(Vec::new());
         };
@@ -172,7 +172,7 @@ impl TurnSnapshot {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub(super) fn is_expired(&self, key: &str) -> Result<bool, Problem> {
+    pub(crate) fn is_expired(&self, key: &str) -> Result<bool, Problem> {
         Ok(self
             .field_time(key)?
             .is_some_and(|at_ms| at_ms <= self.start_ms))
@@ -182,7 +182,7 @@ impl TurnSnapshot {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub(super) fn live_field(&self, key: &FieldKey) -> Result<Option<Bytes>, Problem> {
+    pub(crate) fn live_field(&self, key: &FieldKey) -> Result<Option<Bytes>, Problem> {
         match self.field(key)? {
             Some(_) if self.is_expired(key.as_str())? => Ok(None),
             value => Ok(value),
@@ -193,7 +193,7 @@ impl TurnSnapshot {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub(super) fn live_fields(
+    pub(crate) fn live_fields(
         &self,
         prefix: &str,
         after: &str,
@@ -212,7 +212,7 @@ impl TurnSnapshot {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub(super) fn fields(
+    pub(crate) fn fields(
         &self,
         prefix: &str,
         after: &str,
@@ -250,7 +250,7 @@ impl TurnSnapshot {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub(super) fn timer_totals(&self) -> Result<TimerTotals, Problem> {
+    pub(crate) fn timer_totals(&self) -> Result<TimerTotals, Problem> {
         Ok(self
             .reader
             .timer_totals(self.location.class, self.object.as_str())?)
@@ -260,7 +260,7 @@ impl TurnSnapshot {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub(super) fn timer_due_ms(&self, name: &str) -> Result<Option<u64>, Problem> {
+    pub(crate) fn timer_due_ms(&self, name: &str) -> Result<Option<u64>, Problem> {
         Ok(self
             .reader
             .timer_due_ms(self.location.class, &self.object, name)?)
@@ -271,7 +271,7 @@ impl TurnSnapshot {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub(super) fn has_timer(&self, name: &str) -> Result<bool, Problem> {
+    pub(crate) fn has_timer(&self, name: &str) -> Result<bool, Problem> {
         Ok(self.timer_due_ms(name)?.is_some())
     }
 }

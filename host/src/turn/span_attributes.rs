@@ -35,7 +35,7 @@ pub(crate) fn partition(group: u64) -> KeyValue {
 }
 
 /// Stores the current span in messages, so that their delivery belongs to its trace.
-pub(super) fn mark_messages(messages: &mut [OutgoingMessage]) {
+pub(crate) fn mark_messages(messages: &mut [OutgoingMessage]) {
     let sender = Span::current().traceparent().unwrap_or_default();
     for outgoing in messages {
         let message = &mut outgoing.message;

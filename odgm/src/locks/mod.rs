@@ -7,7 +7,7 @@
 //! A commit with [`LockChange::Begin`] holds the object before the first effect leaves the turn. From then on
 //! `apply` rejects every other commit to the object, until the turn's own commit ends the lock. The partition's
 //! next leader runs a durable turn again with the same inputs: the stored ones, and the object, which cannot
-//! change meanwhile. The host decides what the inputs are (`host/src/turn/durable`); here they are bytes.
+//! change meanwhile. The host decides what the inputs are (`host/src/durable`); here they are bytes.
 //!
 //! `apply` has the fence and the changes of locks, and `stored` reads and writes the database.
 //! `storage/group/lock_index.rs` keeps in memory what each commit asks, and the host calls

@@ -38,7 +38,7 @@ impl World {
         events
     }
 
-    /// See `host/src/turn/wait_die.rs`.
+    /// See `host/src/mailbox/wait_die.rs`.
     fn must_yield(&self, transaction: TransactionId, holder: &Holder) -> bool {
         let is_older = holder.transaction.call < transaction.call;
         holder.is_calling && is_older && !self.is_removed(Rule::YoungerYields)

@@ -98,7 +98,7 @@ impl World {
     }
 
     /// How a run stops waiting for a call that has no outcome. `None` if it waits until the call has one. See
-    /// `host/src/turn/wait_die.rs`.
+    /// `host/src/mailbox/wait_die.rs`.
     fn end_of_wait(&self, key: RunKey, run: &Run, awaited: &AwaitedCall) -> Option<Event> {
         if awaited.is_given_back {
             return Some(Event::Yield(key));

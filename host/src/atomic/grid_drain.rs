@@ -1,0 +1,93 @@
+//! Drains the own grid of a removed class, so that a purge can delete it.
+//!
+//! Branches take a deleted coordinator for "rolled back". So each partition must first reject new decisions, and finish the stored
+//! ones. It also delivers its messages to other classes.
+
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use oprc_odgm::{Commit, CommitReply, Partition, Rejection};
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::ObjectId;
+use oprc_types::wire::{DrainPartition, Transaction, TransactionStep};
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::coordinator::NO_CLASS;
+use super::transaction_scope::{Transactions, step_op};
+use crate::commit::proposal::empty_commit;
+
+/// Partitions that are drained at the same time.
+const CONCURRENT_MAX: usize = 16;
+/// Pause before a partition is checked again.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Has the leaders of these partitions drain them.
+///
+/// # Errors
+/// Why one of them is not drained at `until`.
+pub(crate) async fn drain_grid(
+    host: &Transactions,
+    partitions: Vec<DrainPartition>,
+    until: Instant,
+) -> Result<(), Problem> {
+    let drain = |partition: DrainPartition| async move {
+        let op = step_op(&Transaction::default(), TransactionStep::Drain(partition));
+        let drained = host.objects.send_to_group(partition.group, op, until).await;
+        drained.map(drop)
+    };
+    stream::iter(partitions)
+        .map(Ok)
+        .try_for_each_concurrent(CONCURRENT_MAX, drain)
+        .await
+}
+
+/// Returns when a partition stores no decision, and can get none until its class is deployed again.
+///
+/// # Errors
+/// `deadline` if a decision or a message is left; those of [`Partition::commit`].
+pub(crate) async fn drain_partition(
+    host: &Transactions,
+    request: DrainPartition,
+    deadline: Instant,
+) -> Result<(), Problem> {
+    let partition = host.locator.partition(request.group)?;
+    fence(&partition, request).await?;
+    // This replica has applied all decisions, so the result holds even if it no longer leads.
+    while has_decision(&partition) || partition.has_messages_for_other_grids()? {
+        if Instant::now() >= deadline {
+            let detail = "a transaction or a message waits for another partition";
+            return Err(Problem::new(Code::Deadline, detail));
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        partition.leader_term()?; // the next leader continues
+    }
+    Ok(())
+}
+
+/// Commits nothing with the revision of the removal. The revision fence then rejects the methods that still run, also on later
+/// leaders whose catalog lags.
+async fn fence(partition: &Partition, request: DrainPartition) -> Result<(), Problem> {
+    // No turn holds an object with a random id.
+    let object = ObjectId::parse(&Uuid::new_v4().simple().to_string())?;
+    let commit = Commit {
+        term: partition.leader_term()?,
+        revision: request.revision,
+        ..empty_commit(request.class, &object, String::new())
+    };
+    // Not `submit`: a purge is the remedy for a full disk.
+    let pending = partition.submit_prepared(commit, Vec::new()).await?;
+    match pending.reply().await? {
+        CommitReply::Committed(_) | CommitReply::Rejected(Rejection::Revision { .. }) => Ok(()),
+        CommitReply::Rejected(_) | CommitReply::Duplicate(_) => {
+            let detail = "the leader of the partition has changed";
+            Err(Problem::not_run(Code::Unavailable, detail))
+        }
+    }
+}
+
+fn has_decision(partition: &Partition) -> bool {
+    // Object locks are ordered by class, so decisions come first.
+    let first = partition.locked_ids(None, 1);
+    first.iter().any(|(class, _)| *class == NO_CLASS)
+}

@@ -1,0 +1,317 @@
+//! The body of a turn that writes fields from outside: a pure function of the request and the object.
+
+use bytes::Bytes;
+use oprc_odgm::{Change, field_timer};
+use oprc_types::catalog::{Class, ClassLimits, STATE_VERSION_FIELD, stored_state_version};
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::FieldKey;
+use oprc_types::limits::KIB;
+use oprc_types::wire::{FieldWrite, Precondition, Tag, WriteMode, WriteObject};
+use prost::Message as _;
+
+use super::write_set::{WriteSet, WriteSetBuilder, consume};
+use crate::changes::buffered_changes::FieldExpirations;
+use crate::changes::write_buffer::{ObjectChange, check_value, writes_bytes};
+use crate::turn::request::TurnSource;
+use crate::turn::snapshot::TurnSnapshot;
+
+/// Size of a request that its values may keep in memory, in addition to twice their own size.
+const REQUEST_OVERHEAD_BYTES_MAX: usize = KIB;
+
+/// The times that a write sets. A value whose time is over already is not written: its field is deleted.
+///
+/// # Errors
+/// `invalid` for a key, `write-limit`.
+fn expirations(
+    write: &WriteObject,
+    snapshot: &TurnSnapshot,
+    change: &mut ObjectChange,
+) -> Result<FieldExpirations, Problem> {
+    let mut expirations = FieldExpirations::default();
+    for field in &mut change.writes {
+        let Some(&at_ms) = write.expires_at_ms.get(&field.key) else {
+            continue;
+        };
+        let at_ms = Some(at_ms).filter(|at_ms| *at_ms > snapshot.start_ms);
+        field.value = field.value.take().filter(|_| at_ms.is_some());
+        let key = FieldKey::parse(&field.key)?;
+        expirations.set(key, at_ms, &snapshot.location.limits)?;
+    }
+    if change.change == Change::Replace {
+        change.writes.retain(|field| field.value.is_some());
+    }
+    Ok(expirations)
+}
+
+/// Rejects a write after which the state version of the object would not describe its values. The next turn would then skip the
+/// upgrade, or apply it to values that have the new shape already.
+///
+/// # Errors
+/// `conflict` if the write must name a version and does not, or names one that the class or the other fields do not have.
+fn check_state_version(
+    class: &Class,
+    snapshot: &TurnSnapshot,
+    change: &ObjectChange,
+) -> Result<(), Problem> {
+    let current = class.state_version().max(1);
+    let named = change
+        .writes
+        .iter()
+        .find(|write| write.key == STATE_VERSION_FIELD);
+    let named = named
+        .map(|write| stored_state_version(write.value.as_deref()))
+        .transpose()?;
+    if named.is_none() && (current == 1 || change.writes.iter().all(|write| write.value.is_none()))
+    {
+        return Ok(());
+    }
+    // The version of the fields that remain.
+    let mut kept = None;
+    if change.change == Change::Merge && snapshot.head.is_some() {
+        let stored = snapshot.field(&FieldKey::parse(STATE_VERSION_FIELD)?)?;
+        kept = stored_state_version(stored.as_deref()).ok();
+    }
+    let (detail, hint) = match (named, kept) {
+        (Some(named), _) if named > current => (
+            format!("the write has the state version {named}, and the class only {current}"),
+            "deploy the code for this version first".to_owned(),
+        ),
+        (_, Some(kept)) if kept != named.unwrap_or(current) => (
+            format!(
+                "the object has the state version {kept}, and the write {}",
+                named.unwrap_or(current)
+            ),
+            "run `oprc class upgrade` first, or replace the whole object".to_owned(),
+        ),
+        (None, None) => (
+            format!(
+                "the class has the state version {current}, and the write does not say which one its values have"
+            ),
+            format!("also write the field {STATE_VERSION_FIELD}"),
+        ),
+        _ => return Ok(()),
+    };
+    Err(Problem::new(Code::Conflict, detail).hint(hint))
+}
+
+/// Frees what a commit would keep of its request, which can consist of deletions of absent fields. The cache of the log counts
+/// only the size of the commit. The list has capacity for all fields of the request, and a slice would keep the whole request.
+fn detach(writes: &mut Vec<FieldWrite>, request_bytes: usize) {
+    writes.shrink_to_fit();
+    let values = writes.iter().filter_map(|write| write.value.as_ref());
+    let value_bytes: usize = values.map(Bytes::len).sum();
+    if request_bytes > 2 * value_bytes + REQUEST_OVERHEAD_BYTES_MAX {
+        for write in writes {
+            write.value = write.value.as_deref().map(Bytes::copy_from_slice);
+        }
+    }
+}
+
+/// Checks keys and the size of each value. This needs no object.
+///
+/// # Errors
+/// `invalid` for a key, `payload-too-large` for a value.
+pub(crate) fn check_fields(fields: &[FieldWrite]) -> Result<(), Problem> {
+    for field in fields {
+        FieldKey::parse(&field.key)?;
+        check_value(&field.key, field.value.as_deref().unwrap_or_default())?;
+    }
+    Ok(())
+}
+
+/// Rejects a write that is too large for each version of its class, so that it does not wait for its object.
+///
+/// A write with a key is left to its turn: it may repeat one that took effect under higher limits.
+///
+/// # Errors
+/// `write-limit`
+pub(crate) fn check_before_queue(write: &WriteObject, class: &Class) -> Result<(), Problem> {
+    let check = |class: &Class| check_size(&write.fields, &class.settings.limits);
+    if write.keyed || class.variants().any(|variant| check(variant).is_ok()) {
+        return Ok(());
+    }
+    check(class)
+}
+
+/// Checks the size of a whole write.
+///
+/// # Errors
+/// `write-limit`
+pub(crate) fn check_size(writes: &[FieldWrite], limits: &ClassLimits) -> Result<(), Problem> {
+    let bytes = writes_bytes(writes);
+    if writes.len() as u64 > limits.write_keys || bytes as u64 > limits.write_kib * 1024 {
+        let detail = format!(
+            "the write has {} fields and {bytes} bytes; the class allows {} fields and {} KiB at once",
+            writes.len(),
+            limits.write_keys,
+            limits.write_kib
+        );
+        return Err(Problem::new(Code::WriteLimit, detail));
+    }
+    Ok(())
+}
+
+fn check_precondition(
+    precondition: Option<&Precondition>,
+    tag: Option<Tag>,
+) -> Result<(), Problem> {
+    let Some(precondition) = precondition else {
+        return Ok(());
+    };
+    let reason = if precondition.absent && tag.is_some() {
+        "the object exists"
+    } else if precondition.present && tag.is_none() {
+        "the object does not exist"
+    } else if !precondition.tags.is_empty()
+        && !tag.is_some_and(|tag| precondition.tags.contains(&tag))
+    {
+        "the object is at another version"
+    } else {
+        return Ok(());
+    };
+    let etag = tag.map_or_else(
+        || "absent".to_owned(),
+        |tag| format!("\"{}.{}\"", tag.incarnation, tag.version),
+    );
+    Err(Problem::new(
+        Code::VersionMismatch,
+        format!("{reason}; its ETag is {etag}"),
+    ))
+}
+
+fn change(write: &WriteObject, snapshot: &TurnSnapshot) -> Result<Option<ObjectChange>, Problem> {
+    let absent = || Problem::new(Code::NotFound, "no such object");
+    let exists = snapshot.head.is_some();
+    let (change, writes) = match write.mode() {
+        WriteMode::Delete if exists => (Change::Delete, Vec::new()),
+        WriteMode::Delete => return Err(absent()),
+        WriteMode::Replace => {
+            let values = write.fields.iter().filter(|field| field.value.is_some());
+            (Change::Replace, values.cloned().collect())
+        }
+        mode @ (WriteMode::Merge | WriteMode::DeleteField) => {
+            let mut writes = Vec::with_capacity(write.fields.len());
+            let mut read_bytes = 0;
+            for field in &write.fields {
+                // The deletion of an absent field is harmless, so the check can end.
+                if field.value.is_some() || read_bytes > snapshot.old_values_bytes_max() {
+                    writes.push(field.clone());
+                } else if let Some(old) = snapshot.live_field(&FieldKey::parse(&field.key)?)? {
+                    read_bytes += old.len();
+                    writes.push(field.clone());
+                } else if mode == WriteMode::DeleteField {
+                    let detail = format!("the object has no field {}", field.key);
+                    return Err(Problem::new(Code::NotFound, detail));
+                }
+            }
+            if writes.is_empty() {
+                return if exists { Ok(None) } else { Err(absent()) };
+            }
+            (Change::Merge, writes)
+        }
+    };
+    Ok(Some(ObjectChange { change, writes }))
+}
+
+/// The write set of a write from outside. `None` if the object is already as the write wants it.
+///
+/// # Errors
+/// `version-mismatch` if the precondition fails; `not-found` if there is nothing to delete or to merge into; `write-limit`;
+/// those of [`check_state_version`] and [`WriteSetBuilder::of_write`].
+pub(crate) fn write_set_of_write(
+    builder: WriteSetBuilder<'_>,
+    write: &WriteObject,
+) -> Result<Option<WriteSet>, Problem> {
+    let snapshot = builder.snapshot;
+    check_precondition(write.precondition.as_ref(), snapshot.tag())?;
+    // before the reads, whose number it limits
+    check_size(&write.fields, &snapshot.location.limits)?;
+    let Some(mut change) = change(write, snapshot)? else {
+        return Ok(None);
+    };
+    detach(&mut change.writes, write.encoded_len());
+    check_state_version(builder.class, snapshot, &change)?;
+    let expirations = expirations(write, snapshot, &mut change)?;
+    builder.of_write(change, expirations).map(Some)
+}
+
+/// The write set that settles the message of a field's timer. It deletes the field, unless that has another time or none by now.
+///
+/// # Errors
+/// Those of [`WriteSetBuilder::of_write`].
+pub(crate) fn write_set_of_expiry(
+    builder: WriteSetBuilder<'_>,
+    field: &FieldKey,
+    source: TurnSource,
+) -> Result<WriteSet, Problem> {
+    let snapshot = builder.snapshot;
+    let key = field.as_str().to_owned();
+    let mut change = ObjectChange::none();
+    let mut expirations = FieldExpirations::default();
+    // The message shows that a time is over, whatever the clock of this host says. A newer time would have a timer.
+    if snapshot.field_time(&key)?.is_some() && !snapshot.has_timer(&field_timer(&key))? {
+        expirations.set(field.clone(), None, &snapshot.location.limits)?;
+        change.change = Change::Merge;
+        change.writes.push(FieldWrite { key, value: None });
+    }
+    let mut write_set = builder.of_write(change, expirations)?;
+    write_set.messages.settle = consume(source);
+    Ok(write_set)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TAG: Tag = Tag {
+        incarnation: 7,
+        version: 3,
+    };
+
+    #[test]
+    fn failed_precondition_names_the_objects_etag() {
+        let tags = |tags: &[Tag]| Precondition {
+            tags: tags.to_vec(),
+            ..Precondition::default()
+        };
+        let absent = Precondition {
+            absent: true,
+            ..Precondition::default()
+        };
+        let present = Precondition {
+            present: true,
+            ..Precondition::default()
+        };
+        let older = Tag { version: 2, ..TAG };
+        for (precondition, tag, holds) in [
+            (&tags(&[older, TAG]), Some(TAG), true),
+            (&tags(&[older]), Some(TAG), false),
+            (&tags(&[TAG]), None, false),
+            (&absent, None, true),
+            (&absent, Some(TAG), false),
+            (&present, Some(TAG), true),
+            (&present, None, false),
+        ] {
+            let checked = check_precondition(Some(precondition), tag);
+            assert_eq!(checked.is_ok(), holds, "{precondition:?} at {tag:?}");
+        }
+        let problem = check_precondition(Some(&tags(&[older])), Some(TAG)).unwrap_err();
+        assert!(problem.detail.contains("\"7.3\""), "{problem}");
+    }
+
+    #[test]
+    fn small_value_does_not_keep_a_large_request() {
+        for (excess, is_copied) in [(0, false), (1, true)] {
+            let request = Bytes::from(vec![7; 2 + REQUEST_OVERHEAD_BYTES_MAX + excess]);
+            let mut writes = vec![FieldWrite {
+                key: "k".into(),
+                value: Some(request.slice(..1)),
+            }];
+            writes.reserve(1_000);
+            detach(&mut writes, request.len());
+            assert_eq!(writes.capacity(), 1);
+            assert_eq!(writes[0].value, Some(Bytes::from_static(&[7])));
+            assert_eq!(request.is_unique(), is_copied);
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! Makes one commit of everything that a turn has changed, and proposes it to the partition.
+//!
+//! The [`write_set`] is built from the changes of a guest, or from an [`external_write`]. It
+//! includes the [`outgoing`] messages of the guest and of [`triggers`], and each [`expiry_timer`].
+//! [`proposal`] adds the fence, and follows the commit until it is decided.
+
+mod expiry_timer;
+pub(crate) mod external_write;
+mod outgoing;
+pub(crate) mod proposal;
+pub(crate) mod triggers;
+pub(crate) mod write_set;

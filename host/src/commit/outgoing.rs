@@ -1,0 +1,192 @@
+//! Turns the message of a guest into that of a commit.
+
+use oprc_odgm::{JobAddress, Message, MessageKind, OutgoingMessage, PageRange, ReplyAddress};
+use oprc_types::canary::CallTarget;
+use oprc_types::catalog::{CatalogView, Class, MethodKind};
+use oprc_types::error::{Code, Problem};
+use oprc_types::limits::WORKFLOW_BYTES_MAX;
+use oprc_types::wire::JobKind;
+use oprc_wasm::{GuestMessage, Purpose, ReplyTo};
+
+use crate::problems::check_limit;
+use crate::turn::request::payload_form;
+use crate::turn::snapshot::TurnSnapshot;
+
+/// A message of the object of `snapshot`, whose code is that of `sender`.
+///
+/// # Errors
+/// `invalid` if the class lacks the task or the method for the reply; `write-limit` for a signal.
+pub(super) fn outgoing(
+    catalog: &CatalogView,
+    sender: &Class,
+    snapshot: &TurnSnapshot,
+    message: GuestMessage,
+) -> Result<OutgoingMessage, Problem> {
+    let group = snapshot.location.partition.group();
+    let is_workflow =
+        |class: &Class| class.settings.kind_of(message.method.as_str()) == MethodKind::Workflow;
+    let receiver = catalog.class(message.class.as_str());
+    let call = match receiver.zip(message.object.as_ref()) {
+        Some((class, object)) if is_workflow(class.serving(CallTarget::Object(object))) => {
+            MessageKind::Workflow
+        }
+        _ => MessageKind::Plain,
+    };
+    let (kind, key, workflow, reply) = match message.purpose.clone() {
+        Purpose::Send => (call, None, None, None),
+        Purpose::Request(reply) => (call, None, None, Some(reply)),
+        Purpose::Task(key, reply) => (MessageKind::Task, key, None, reply),
+        Purpose::CancelTask(key) => (MessageKind::CancelTask, Some(key), None, None),
+        Purpose::Signal(name, to) => (MessageKind::Signal, Some(name.to_string()), to, None),
+        Purpose::CancelWorkflow(id) => (MessageKind::CancelWorkflow, None, id, None),
+    };
+    let mut outgoing = address(catalog, message, group);
+    let message = &mut outgoing.message;
+    message.from_class = snapshot.class.to_string();
+    message.from_object = snapshot.object.to_string();
+    message.set_kind(kind);
+    message.key = key.unwrap_or_default();
+    message.workflow = workflow.map(|id| id.to_string());
+    if let Some(reply) = reply {
+        message.reply_to = Some(Box::new(reply_address(catalog, snapshot, reply)?));
+    }
+    match kind {
+        MessageKind::Task if sender.settings.kind_of(&message.method) != MethodKind::Task => {
+            let detail = format!("class {} has no task `{}`", sender.name, message.method);
+            let hint = "mark the function as a task, or list it in `tasks` in the manifest";
+            return Err(Problem::new(Code::Invalid, detail).hint(hint));
+        }
+        MessageKind::Signal => check_signal(snapshot, message)?,
+        _ => {}
+    }
+    Ok(outgoing)
+}
+
+fn reply_address(
+    catalog: &CatalogView,
+    snapshot: &TurnSnapshot,
+    reply: ReplyTo,
+) -> Result<ReplyAddress, Problem> {
+    let (method, workflow, key) = match reply {
+        ReplyTo::Step { workflow, step } => (String::new(), Some(workflow), step),
+        ReplyTo::Method(method, key) => {
+            let (name, object) = (&snapshot.class, &snapshot.object);
+            let method = catalog
+                .exported_name(name, Some(object), &method)
+                .to_string();
+            let class = catalog
+                .class(name.as_str())
+                .map(|class| class.serving(CallTarget::Object(object)));
+            if class.is_some_and(|class| !class.generic && class.method_like(&method).is_none()) {
+                let detail = format!("class {name} has no method `{method}` for the reply");
+                return Err(Problem::new(Code::Invalid, detail));
+            }
+            (
+                method,
+                None,
+                key.map(|key| key.to_string()).unwrap_or_default(),
+            )
+        }
+    };
+    Ok(ReplyAddress {
+        group: snapshot.location.partition.group(),
+        method,
+        workflow,
+        key,
+    })
+}
+
+/// Checks that the workflows that get a signal have room for it. Commits in flight are not counted.
+fn check_signal(snapshot: &TurnSnapshot, signal: &Message) -> Result<(), Problem> {
+    let location = &snapshot.location;
+    let (class, kind, object) = (location.class, JobKind::Workflow, signal.object.as_str());
+    let receivers = if let Some(name) = &signal.workflow {
+        Vec::from_iter(location.partition.messages().job(JobAddress {
+            class,
+            kind,
+            object,
+            name,
+        })?)
+    } else {
+        let range = PageRange {
+            after: &[],
+            items: location.limits.write_keys as usize + 1,
+            bytes: usize::MAX,
+        };
+        let page = location
+            .partition
+            .messages()
+            .jobs(class, kind, Some(object), range)?;
+        page.items.into_iter().map(|(_, job)| job).collect()
+    };
+    if let Some(full) = receivers.iter().find(|job| job.bytes > WORKFLOW_BYTES_MAX) {
+        let detail = format!(
+            "the workflow {} has more than {WORKFLOW_BYTES_MAX} bytes of steps and signals",
+            full.name
+        );
+        let hint = "send a signal only to the workflow that waits for it, by its id";
+        return Err(Problem::new(Code::WriteLimit, detail).hint(hint));
+    }
+    let remedy = "signal fewer workflows";
+    let excess = |max| format!("the signal is for more than write_keys = {max} workflows");
+    check_limit(receivers.len(), location.limits.write_keys, excess, remedy)?;
+    let excess = |max| format!("the copies of the signal take more than write_kib = {max} KiB");
+    let kib = receivers.len() * signal.payload.len() / 1024;
+    check_limit(kib, location.limits.write_kib, excess, remedy)
+}
+
+/// Addresses a message to the partition of its receiver. A message to a function stays in the sender's partition. So
+/// does one to a class that is not deployed: it fails there until the class is.
+fn address(catalog: &CatalogView, message: GuestMessage, own_group: u64) -> OutgoingMessage {
+    let located = message.object.as_ref().and_then(|object| {
+        let class = catalog.class(message.class.as_str())?;
+        catalog.locate(class, &message.class, object)
+    });
+    let to_group = located.map_or(own_group, |info| info.group);
+
+    let due_ms = message.due_ms;
+    let key = message.key.map(|key| key.as_str().to_owned());
+    let message = Message {
+        class: message.class.as_str().to_owned(),
+        object: message
+            .object
+            .map_or_else(String::new, |object| object.as_str().to_owned()),
+        method: message.method.as_str().to_owned(),
+        form: payload_form(&message.payload) as i32,
+        payload: message.payload,
+        ..Message::default()
+    };
+    OutgoingMessage {
+        message,
+        to_group,
+        due_ms,
+        key,
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use oprc_types::id::{ClassName, MethodName, ObjectId};
+    use oprc_types::wire::PayloadForm;
+
+    #[test]
+    fn message_to_an_unknown_class_stays_in_the_senders_partition() {
+        let message = |text: &'static str| GuestMessage {
+            class: ClassName::parse("C").unwrap(),
+            object: ObjectId::parse("o").ok(),
+            method: MethodName::parse("m").unwrap(),
+            payload: text.into(),
+            due_ms: 0,
+            key: None,
+            purpose: Purpose::Send,
+        };
+        let catalog = CatalogView::default();
+        let outgoing = address(&catalog, message("{}"), 5);
+        assert_eq!(outgoing.to_group, 5);
+        assert_eq!(outgoing.message.form, PayloadForm::Json as i32);
+        let raw = address(&catalog, message("x"), 5);
+        assert_eq!(raw.message.form, PayloadForm::Raw as i32);
+    }
+}

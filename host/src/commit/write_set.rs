@@ -1,0 +1,424 @@
+//! What a turn wants to commit: the object's change, events, messages of the guest and of triggers, and what becomes of the
+//! message that the turn was run for. All of it is one commit.
+
+use bytes::Bytes;
+use oprc_odgm::{
+    Change, CommitOutcome, Head, LockChange, Message, MessageEffects, OutgoingMessage,
+    ReleasedCall, SettleAction, SettleMessage, StoredResult, Suspension, TimerTotals,
+    is_time_record, shortened_problem,
+};
+use oprc_types::catalog::{Class, ClassAccess, ClassUse};
+use oprc_types::error::{Code, Problem};
+use oprc_types::limits::{
+    OBJECT_TIMERS_BYTES_MAX, OBJECT_TIMERS_MAX, RELEASED_ARGUMENTS_BYTES_MAX,
+};
+use oprc_types::wire::{Emitted, TurnEffects};
+use oprc_wasm::{CallOutput, GuestMessage};
+
+use super::expiry_timer::FieldTimes;
+use super::outgoing::outgoing;
+use super::triggers;
+use super::triggers::{ReadBudget, TriggeringEvent, event_of, field_events};
+use crate::changes::buffered_changes::{BufferedChanges, FieldExpirations};
+use crate::changes::write_buffer::ObjectChange;
+use crate::problems::purged;
+use crate::turn::replies;
+use crate::turn::request::{MethodCall, TurnRequest, TurnSource};
+use crate::turn::retry_policy::{decide_retry, settle};
+use crate::turn::snapshot::TurnSnapshot;
+
+/// What a turn wants to commit.
+pub(crate) struct WriteSet {
+    pub(crate) change: ObjectChange,
+    pub(crate) events: Vec<Emitted>,
+    pub(crate) messages: MessageEffects,
+    /// The outcome to store for repetitions of the call.
+    pub(crate) outcome: Option<CommitOutcome>,
+    /// Ends the lock of the object.
+    pub(crate) hold: Option<LockChange>,
+}
+
+/// Makes the write sets of one turn. Each includes the messages that the triggers of the class send for it.
+#[derive(Clone, Copy)]
+pub(crate) struct WriteSetBuilder<'a> {
+    pub(crate) class: &'a Class,
+    pub(crate) snapshot: &'a TurnSnapshot,
+    source: TurnSource,
+}
+
+impl<'a> WriteSetBuilder<'a> {
+    pub(crate) fn new(class: &'a Class, snapshot: &'a TurnSnapshot, source: TurnSource) -> Self {
+        Self {
+            class,
+            snapshot,
+            source,
+        }
+    }
+
+    /// The write set of a method with this result. A method that failed commits none of its changes, but what its triggers
+    /// send, and that the message which it was run for has failed.
+    ///
+    /// # Errors
+    /// Those of [`Self::of_changes`]. Then the method has failed.
+    pub(crate) fn of_method(
+        self,
+        call: &MethodCall<'_>,
+        changes: BufferedChanges,
+        result: &Result<CallOutput, Problem>,
+    ) -> Result<WriteSet, Problem> {
+        let Err(problem) = result else {
+            return self.of_finished(call, changes, result);
+        };
+        let events = Vec::from_iter(event_of(self.class, call, result));
+        self.with_triggered(self.settling(problem), &events)
+    }
+
+    /// The write set of a method that has returned, or of the last turn of a workflow, whose changes stand even after an error.
+    ///
+    /// # Errors
+    /// Those of [`Self::of_changes`]; `payload-too-large` for the reply.
+    pub(crate) fn of_finished(
+        self,
+        call: &MethodCall<'_>,
+        changes: BufferedChanges,
+        result: &Result<CallOutput, Problem>,
+    ) -> Result<WriteSet, Problem> {
+        let events = Vec::from_iter(event_of(self.class, call, result));
+        let mut set = self.of_changes(changes, events, &mut ReadBudget::default())?;
+        if let Some(settle) = &mut set.messages.settle
+            && self.source.has_reply()
+        {
+            settle.outcome = Some(match result {
+                Ok(output) => replies::returned(output.payload.as_ref(), output.form)?,
+                Err(problem) => replies::failed(problem),
+            });
+        }
+        Ok(set)
+    }
+
+    /// The write set of a turn after which its workflow waits.
+    ///
+    /// # Errors
+    /// Those of [`Self::of_changes`].
+    pub(crate) fn of_suspended(
+        self,
+        changes: BufferedChanges,
+        suspension: Suspension,
+    ) -> Result<WriteSet, Problem> {
+        let mut set = self.of_changes(changes, Vec::new(), &mut ReadBudget::default())?;
+        if let Some(settle) = &mut set.messages.settle {
+            settle.set_action(SettleAction::Suspend);
+            settle.suspension = Some(Box::new(suspension));
+        }
+        Ok(set)
+    }
+
+    /// The write set of a failed method whose turn must end. If its triggers cannot send their messages, it ends without them.
+    pub(crate) fn of_failure(self, call: &MethodCall<'_>, problem: &Problem) -> WriteSet {
+        self.of_method(call, BufferedChanges::default(), &Err(problem.clone()))
+            .unwrap_or_else(|_| self.settling(problem))
+    }
+
+    /// The write set of what guests have changed in the object. `events` are those of the methods that ran.
+    ///
+    /// # Errors
+    /// `write-limit` for too many messages or times of fields, `denied` for a message that the class may not send.
+    pub(crate) fn of_changes(
+        self,
+        changes: BufferedChanges,
+        events: Vec<TriggeringEvent>,
+        budget: &mut ReadBudget,
+    ) -> Result<WriteSet, Problem> {
+        let mut set = WriteSet::unchanged();
+        if let Some(change) = changes.fields.into_change(self.snapshot.head.is_some()) {
+            set.change = change;
+        }
+        set.events = changes.events.items;
+        let (messages, cancelled) = changes.messages.into_changes();
+        set.messages.cancels = cancelled;
+        set.messages.settle = consume(self.source);
+        self.send(&mut set, messages, false)?;
+        let mut fired = self.apply_times(&mut set, changes.expirations, budget)?;
+        fired.extend(events);
+        self.with_triggered(set, &fired)
+    }
+
+    /// The write set of a write from outside, or of an expiry.
+    ///
+    /// # Errors
+    /// Those of [`Self::of_changes`].
+    pub(crate) fn of_write(
+        self,
+        change: ObjectChange,
+        expirations: FieldExpirations,
+    ) -> Result<WriteSet, Problem> {
+        let mut set = WriteSet::unchanged();
+        set.change = change;
+        let fired = self.apply_times(&mut set, expirations, &mut ReadBudget::default())?;
+        self.with_triggered(set, &fired)
+    }
+
+    /// Only settles the message that a failed method was run for, if there is one.
+    fn settling(self, problem: &Problem) -> WriteSet {
+        let now_ms = self.snapshot.now_ms();
+        let mut set = WriteSet::unchanged();
+        set.messages.settle = decide_retry(problem, self.source, &self.class.settings, now_ms);
+        set
+    }
+
+    /// Adds the expiry times of fields, and returns the events of all changed fields. Triggers see the deletion of an expired
+    /// value, but not the records that store the times.
+    fn apply_times(
+        self,
+        set: &mut WriteSet,
+        expirations: FieldExpirations,
+        budget: &mut ReadBudget,
+    ) -> Result<Vec<TriggeringEvent>, Problem> {
+        let times = FieldTimes::new(self.snapshot, expirations, &mut set.change)?;
+        let events = field_events(self.class, self.snapshot, &set.change, budget)?;
+        times.add_to(self.snapshot, &mut set.change, &mut set.messages)?;
+        Ok(events)
+    }
+
+    /// Adds the messages that triggers send for these events.
+    fn with_triggered(
+        self,
+        mut set: WriteSet,
+        events: &[TriggeringEvent],
+    ) -> Result<WriteSet, Problem> {
+        let TurnSnapshot { class, object, .. } = self.snapshot;
+        let version = version_after(self.snapshot.base().version, set.change.change);
+        let messages = triggers::messages(self.class, class, object, version, events)?;
+        self.send(&mut set, messages, true)?;
+        if !set.messages.sends.is_empty() {
+            check_timers(self.snapshot.timer_totals()?, &set.messages)?;
+        }
+        Ok(set)
+    }
+
+    /// Adds messages, if the rules of both the sender and each receiver allow them.
+    fn send(
+        self,
+        set: &mut WriteSet,
+        messages: Vec<GuestMessage>,
+        triggered: bool,
+    ) -> Result<(), Problem> {
+        if messages.is_empty() {
+            return Ok(());
+        }
+        let (from, location) = (&self.snapshot.class, &self.snapshot.location);
+        let (catalog, partition) = (location.catalog(), &location.partition);
+        let unlimited = ClassAccess::default();
+        let access = self.class.settings.access.as_ref().unwrap_or(&unlimited);
+        let depth = self.source.trigger_depth() + u32::from(triggered);
+        for mut message in messages {
+            // Access rules go by names, so a purged class must not get the rights of the next class with its name.
+            let named = catalog.class(from.as_str());
+            if message.class != *from && named.is_some_and(|named| named.id != self.class.id) {
+                return Err(purged());
+            }
+            let object = message.object.as_ref();
+            message.method = catalog.exported_name(&message.class, object, &message.method);
+            catalog.check_use(from, access, &message.class, ClassUse::Call)?;
+            catalog.check_public_for(from, access, &message.class, object, &message.method)?;
+            let mut outgoing = outgoing(&catalog, self.class, self.snapshot, message)?;
+            outgoing.message.depth = depth;
+            outgoing.message.triggered = triggered;
+            partition.bind_to_receiver(&mut outgoing.message, location.class);
+            set.messages.sends.push(outgoing);
+        }
+        Ok(())
+    }
+}
+
+impl WriteSet {
+    /// The write set of a turn that changes nothing.
+    pub(crate) fn unchanged() -> Self {
+        Self {
+            change: ObjectChange::none(),
+            events: Vec::new(),
+            messages: MessageEffects::default(),
+            outcome: None,
+            hold: None,
+        }
+    }
+
+    /// Stores `reply` for retries of the call, if that has a key and this commit decides it. A message that the commit does not
+    /// consume may run again.
+    pub(crate) fn store_outcome(
+        &mut self,
+        request: &TurnRequest<'_>,
+        snapshot: &TurnSnapshot,
+        reply: Result<&StoredResult, &Problem>,
+    ) {
+        let action = self.messages.settle.as_ref().map(SettleMessage::action);
+        if let Some(key) = &request.key
+            && (!request.is_message() || action == Some(SettleAction::Consumed))
+        {
+            let result = match reply {
+                Ok(reply) => reply.clone(),
+                Err(problem) => StoredResult::Failed(problem.clone()),
+            };
+            self.outcome = Some(key.outcome(result, &snapshot.location.limits));
+        }
+    }
+
+    /// Ends the lock with this id. After a `failure` with effects that stand, the message that the turn was run for is not
+    /// retried: a new attempt would repeat the effects.
+    pub(crate) fn unlock(&mut self, id: u64, failure: Option<&Problem>) {
+        self.hold = Some(LockChange::End(id));
+        if let (Some(settle), Some(problem)) = (&mut self.messages.settle, failure)
+            && let SettleAction::Retry | SettleAction::Postpone = settle.action()
+        {
+            settle.set_action(SettleAction::Dead);
+            let hint = "the message was not retried, because that would repeat its effects: check them first, or use a workflow";
+            settle.problem = Some(shortened_problem(problem).hint(hint));
+        }
+    }
+
+    /// Adds the dead letter of a durable turn that is given up with `problem`. It lists the turn's effects. If the turn's message
+    /// becomes a dead letter already, that one lists them.
+    pub(crate) fn add_dead_letter(
+        &mut self,
+        snapshot: &TurnSnapshot,
+        call: &MethodCall<'_>,
+        problem: &Problem,
+        effects: TurnEffects,
+    ) {
+        if let Some(settle) = &mut self.messages.settle
+            && settle.action() == SettleAction::Dead
+        {
+            settle.effects = Some(effects);
+            return;
+        }
+        let invoke = call.invoke;
+        let caller = invoke.chain.last().cloned().unwrap_or_default();
+        let call = Message {
+            id: invoke.invocation.to_string(),
+            from_class: caller.class,
+            from_object: caller.object.unwrap_or_default(),
+            class: snapshot.class.as_str().to_owned(),
+            class_number: Some(snapshot.location.class),
+            object: snapshot.object.as_str().to_owned(),
+            method: call.method.as_str().to_owned(),
+            payload: kept_arguments(&invoke.payload),
+            form: invoke.form,
+            sent_ms: invoke.age.map_or(snapshot.now_ms(), |age| age.begun_ms),
+            ..Message::default()
+        };
+        self.messages.released = Some(Box::new(ReleasedCall {
+            call,
+            problem: shortened_problem(problem),
+            effects,
+        }));
+    }
+
+    /// Size of the changed fields, events, messages and cancelled timers, in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        // A transaction settles at most one message and has at most one dead letter. Their sizes are limited.
+        let MessageEffects { sends, cancels, .. } = &self.messages;
+        let writes = self.change.writes.iter().map(prost::Message::encoded_len);
+        let events = self.events.iter().map(prost::Message::encoded_len);
+        let sends = sends.iter().map(OutgoingMessage::bytes);
+        let cancels = cancels.iter().map(String::len);
+        writes.chain(events).chain(sends).chain(cancels).sum()
+    }
+
+    /// Number of changed fields, events, messages and cancelled timers.
+    pub(crate) fn items(&self) -> usize {
+        let messages = self.messages.sends.len() + self.messages.cancels.len();
+        self.change.writes.len() + self.events.len() + messages
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.change.change == Change::Keep && self.events.is_empty() && self.messages.is_empty()
+    }
+
+    /// The object after this commit, if the next turn may build on it before it is applied: the head must be foreseen, and
+    /// everything that a turn sees must be in the pipeline. Timers are not.
+    pub(super) fn next_head(&self, head: Option<Head>) -> Option<Head> {
+        let mut head = head?;
+        // The log has the end of a lock before the next turn's commits.
+        let stays_locked = !matches!(self.hold, None | Some(LockChange::End(_)));
+        match self.change.change {
+            _ if self.changes_timers() || stays_locked => None,
+            Change::Merge => {
+                head.tag.version += 1;
+                Some(head)
+            }
+            Change::Keep => Some(head),
+            Change::Replace | Change::Delete | Change::Recreate => None,
+        }
+    }
+
+    /// Whether the commit sets or cancels timers of its object, or times of its fields. A deletion cancels all.
+    pub(crate) fn changes_timers(&self) -> bool {
+        let ObjectChange { change, writes } = &self.change;
+        *change == Change::Delete
+            || writes.iter().any(|write| is_time_record(&write.key))
+            || !self.messages.cancels.is_empty()
+            || self.messages.sends.iter().any(|sent| sent.key.is_some())
+    }
+}
+
+/// Settles the message that a successful turn was run for, if there is one.
+pub(super) fn consume(source: TurnSource) -> Option<SettleMessage> {
+    Some(settle(source.delivery()?.ready, SettleAction::Consumed))
+}
+
+/// Checks how many messages of the object would wait, and their size. New ones count even if they are due at once, because they may
+/// have to wait behind others.
+///
+/// # Errors
+/// `write-limit`
+fn check_timers(waiting: TimerTotals, new: &MessageEffects) -> Result<(), Problem> {
+    let count = waiting.timers.saturating_sub(new.cancels.len() as u64) + new.sends.len() as u64;
+    let bytes = waiting.bytes + new.sends.iter().map(OutgoingMessage::bytes).sum::<usize>() as u64;
+    if count <= OBJECT_TIMERS_MAX && bytes <= OBJECT_TIMERS_BYTES_MAX {
+        return Ok(());
+    }
+    let detail = format!(
+        "the object would have {count} messages with {bytes} bytes that are not due yet; {OBJECT_TIMERS_MAX} messages and \
+         {OBJECT_TIMERS_BYTES_MAX} bytes are allowed"
+    );
+    Err(Problem::new(Code::WriteLimit, detail)
+        .hint("cancel some, or let several objects send them"))
+}
+
+/// The object's version after a change. 0 if it no longer exists.
+fn version_after(before: u64, change: Change) -> u64 {
+    match change {
+        Change::Keep => before,
+        Change::Delete => 0,
+        Change::Recreate => 1,
+        Change::Merge | Change::Replace => before + 1,
+    }
+}
+
+/// The commit is written also on a full disk, and nothing runs with these arguments. So large ones are left out.
+fn kept_arguments(arguments: &Bytes) -> Bytes {
+    if arguments.len() <= RELEASED_ARGUMENTS_BYTES_MAX {
+        arguments.clone()
+    } else {
+        Bytes::new()
+    }
+}
+
+#[cfg(test)]
+#[path = "write_set_tests.rs"]
+mod tests;
+
+#[cfg(test)]
+mod dead_letter_tests {
+    use super::*;
+
+    #[test]
+    fn large_arguments_are_left_out() {
+        let kept = |bytes| kept_arguments(&vec![0; bytes].into()).len();
+        assert_eq!(
+            kept(RELEASED_ARGUMENTS_BYTES_MAX),
+            RELEASED_ARGUMENTS_BYTES_MAX
+        );
+        assert_eq!(kept(RELEASED_ARGUMENTS_BYTES_MAX + 1), 0);
+    }
+}

@@ -1,0 +1,17 @@
+//! Takes a turn from its request to its reply. Start with [`turn_executor`].
+//!
+//! ```text
+//! turn::request -> mailbox -> turn::snapshot -> guest -> run_outcome -> commit
+//! ```
+//!
+//! A read-only method skips the mailbox and the commit. A call within an atomic method runs in
+//! [`participant`], and leaves the commit to its transaction. A turn that had to abort for an older
+//! one is retried when [`reservation`] finds the busy object free.
+
+pub(crate) mod output_starts;
+pub(crate) mod participant;
+pub(crate) mod reservation;
+pub(crate) mod run_outcome;
+mod turn_executor;
+
+pub(crate) use turn_executor::{TurnExecutor, run_read_only};

@@ -1,0 +1,280 @@
+//! What follows from one run of a turn. This file only decides; [`super::turn_executor`] and the recovery act on the decision.
+
+use std::sync::Arc;
+
+use oprc_odgm::{Rejection, StoredResult};
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::wire::Written;
+use oprc_wasm::{CallOutput, InstanceLease};
+
+use crate::commit::write_set::{WriteSet, WriteSetBuilder};
+use crate::components::class_registry::LoadedClass;
+use crate::durable::registry::ReplayCause;
+use crate::durable::state_machine::{DurableTurn, TurnState};
+use crate::guest::external_access::RunMode;
+use crate::guest::method_access::MethodAccess;
+use crate::guest::runner::reply;
+use crate::guest::standing_effects::{after_commit, allow_retry, with_effects};
+use crate::problems::{checked, is_outcome, is_undecided, is_unfinished};
+use crate::turn::request::{MethodCall, TurnRequest};
+use crate::turn::retry_policy::RetryPolicy;
+use crate::turn::snapshot::TurnSnapshot;
+use crate::workflows::replay::TurnEnd;
+
+/// How a run of a turn has ended. Nothing of it is committed yet.
+#[allow(clippy::large_enum_variant, reason = "almost every run completes")]
+pub(crate) enum RunOutcome {
+    /// The run has a result or a failure for its caller.
+    Completed(CompletedRun),
+    /// The run started from a state that is out of date. The turn runs again from a new snapshot.
+    Retry { cause: Rejection, has_effects: bool },
+    /// The run must not wait for an object that it has called: see [`crate::mailbox::wait_die`]. Nothing that it did has taken effect.
+    /// The turn gives up its lock, if it has one, and is retried when that object is free.
+    Yield(Problem, Option<Arc<DurableTurn>>),
+    /// The object stays locked, and the recovery replays the turn.
+    Unfinished(Problem, ReplayCause),
+}
+
+/// A run that only needs its commit.
+pub(crate) struct CompletedRun {
+    /// The object as the run found it.
+    pub(crate) snapshot: TurnSnapshot,
+    /// What the caller gets once the turn is committed, or its snapshot is known to be current.
+    pub(super) reply: Result<StoredResult, Problem>,
+    /// `None` if there is nothing to commit.
+    pub(crate) write_set: Option<WriteSet>,
+    pub(crate) mode: RunMode,
+    /// The lease of the instance, to be released if the turn takes effect.
+    pub(super) lease: Option<InstanceLease>,
+}
+
+impl RunOutcome {
+    /// Whether something that the turn did outside its object may stand, or a replay will do so. Its caller must then not get
+    /// a problem that says that the call has not run.
+    pub(super) fn has_effects(&self) -> bool {
+        match self {
+            Self::Completed(run) => run
+                .mode
+                .turn()
+                .is_some_and(|turn| turn.state().has_effects()),
+            Self::Retry { has_effects, .. } => *has_effects,
+            Self::Yield(..) => false,
+            Self::Unfinished(..) => true,
+        }
+    }
+
+    /// The outcome of a method whose guest has ended with `result`.
+    pub(super) fn of_method(
+        class: &LoadedClass,
+        request: &TurnRequest<'_>,
+        call: &MethodCall<'_>,
+        run: MethodAccess,
+        mut result: Result<CallOutput, Problem>,
+    ) -> Self {
+        let effects = run.external.effects();
+        let mode = run.external.mode;
+        let turn = mode.turn();
+        let state = turn.map_or(TurnState::Unlocked, |turn| turn.end_run(&mut result));
+        let has_effects = state.has_effects();
+        if let TurnState::Rejected { cause, .. } = state {
+            return Self::Retry { cause, has_effects };
+        }
+
+        // Does the failure of a guest leave its turn unfinished?
+        let pauses = RetryPolicy::of_replays(&class.class.settings).pauses;
+        if let Err(problem) = &mut result
+            && pauses
+            && has_effects
+            && !state.is_replay()
+        {
+            problem.counts_as_attempt = false; // only a replay can pause, so a slow request does not end this turn
+        }
+        let cause = result
+            .as_ref()
+            .err()
+            .map(|problem| state.replay_cause(problem));
+        let is_stuck = cause == Some(ReplayCause::Stuck);
+        if !is_stuck {
+            result = checked(call.invoke, effects, result);
+        }
+        if let (Err(problem), Some(cause), Some(turn)) = (&result, cause, turn) {
+            if problem.kind() == Code::Yield {
+                if !has_effects {
+                    return Self::Yield(problem.clone(), Some(turn.clone()));
+                }
+                // A turn with effects cannot abort. Its next attempt waits for the replay.
+                let cause = Rejection::Locked;
+                return Self::Retry { cause, has_effects };
+            }
+            let stays_locked = match cause {
+                ReplayCause::Interrupted => is_unfinished(problem),
+                ReplayCause::Slow => true,
+                ReplayCause::Stuck => pauses,
+            };
+            if stays_locked && state.lock().is_some() {
+                return Self::Unfinished(problem.clone(), cause);
+            }
+        }
+
+        // What does it commit?
+        let standing = || {
+            turn.filter(|_| has_effects)
+                .map(|turn| turn.journal.effects().read())
+        };
+        // A replay has no record of its caller, so it counts as an external call.
+        let is_from_outside = call.invoke.is_from_outside || state.is_replay();
+        let explain = |problem| match standing() {
+            Some(effects) => with_effects(problem, &effects, is_from_outside),
+            None => problem,
+        };
+        result = result.map_err(explain);
+        let snapshot = run.snapshot;
+        let builder = WriteSetBuilder::new(&class.class, &snapshot, call.source);
+        let mut write_set = match builder.of_method(call, run.changes, &result) {
+            Ok(write_set) => (!write_set.is_empty()).then_some(write_set),
+            Err(problem) => {
+                let problem = explain(problem);
+                // The end of a lock must settle the message. Otherwise it runs again as a new turn, and repeats its effects.
+                let failed = state.lock().map(|_| builder.of_failure(call, &problem));
+                result = Err(problem);
+                failed
+            }
+        };
+        let reply = result.map(|output| StoredResult::Invoked(reply(class, output)));
+        let failure = reply.as_ref().err();
+        if let Some(lock) = state.lock() {
+            let write_set = write_set.get_or_insert_with(WriteSet::unchanged);
+            match failure.and_then(|problem| Some((problem, standing()?))) {
+                // The host has ended the turn, not its guest: it is stuck, its class was purged, or one of its messages is refused.
+                Some((problem, effects))
+                    if is_stuck || matches!(problem.kind(), Code::Conflict | Code::Denied) =>
+                {
+                    write_set.unlock(lock, failure);
+                    write_set.add_dead_letter(&snapshot, call, problem, effects);
+                }
+                Some((_, effects)) if !allow_retry(&effects) => write_set.unlock(lock, failure),
+                _ => write_set.unlock(lock, None),
+            }
+        }
+
+        // Does it store its outcome? A retry must get the same answer, and must not make other nested calls.
+        let has_called = effects.any() || mode.scope().is_some_and(|scope| scope.has_branches());
+        if let Some(key) = &request.key
+            && (key.stores_every_outcome() || has_called)
+            && failure.is_none_or(is_outcome)
+        {
+            write_set.get_or_insert_with(WriteSet::unchanged);
+        }
+        // The commit that consumes an asynchronous call stores its outcome, whatever that is.
+        if let Some(write_set) = &mut write_set
+            && (request.is_message() || !failure.is_some_and(is_undecided))
+        {
+            write_set.store_outcome(request, &snapshot, reply.as_ref());
+        }
+        Self::of_transaction(CompletedRun {
+            snapshot,
+            reply,
+            write_set,
+            mode,
+            lease: run.lease,
+        })
+    }
+
+    /// The outcome of a turn of a workflow. It has had no effects, so it is complete.
+    pub(super) fn of_workflow(
+        class: &LoadedClass,
+        request: &TurnRequest<'_>,
+        call: &MethodCall<'_>,
+        run: MethodAccess,
+        result: Result<CallOutput, Problem>,
+    ) -> Self {
+        let Some(workflow) = run.workflow else {
+            return Self::of_method(class, request, call, run, result);
+        };
+        let (snapshot, mut changes) = (run.snapshot, run.changes);
+        let builder = WriteSetBuilder::new(&class.class, &snapshot, call.source);
+        let planned = workflow
+            .finish(class.class.id, result)
+            .and_then(|(end, messages)| {
+                for message in messages {
+                    changes.messages.send(message, &snapshot.location.limits)?;
+                }
+                Ok(match end {
+                    TurnEnd::Suspended(suspension) => (
+                        builder.of_suspended(changes, suspension)?,
+                        Ok(CallOutput::NONE),
+                    ),
+                    TurnEnd::Finished(result) => {
+                        let result = result.map_err(after_commit);
+                        (builder.of_finished(call, changes, &result)?, result)
+                    }
+                })
+            });
+        let (mut write_set, result) =
+            planned.unwrap_or_else(|problem| (builder.of_failure(call, &problem), Err(problem)));
+        let reply = result.map(|output| StoredResult::Invoked(reply(class, output)));
+        write_set.store_outcome(request, &snapshot, reply.as_ref());
+        Self::Completed(CompletedRun {
+            snapshot,
+            reply,
+            write_set: (!write_set.is_empty()).then_some(write_set),
+            mode: RunMode::Plain,
+            lease: None,
+        })
+    }
+
+    /// Rolls back what an atomic method has called, if its run cannot commit that. Other runs are complete.
+    fn of_transaction(mut run: CompletedRun) -> Self {
+        let Some(scope) = run.mode.scope() else {
+            return Self::Completed(run);
+        };
+        let code = run.reply.as_ref().err().map(Problem::kind);
+        if scope.must_roll_back() && matches!(code, None | Some(Code::Unavailable)) {
+            scope.roll_back();
+            return Self::Retry {
+                cause: run.snapshot.outdated(),
+                has_effects: false,
+            };
+        }
+        if let Err(problem) = &mut run.reply {
+            match problem.kind() {
+                // These may come from what the run has read, so the commit must still check that this is current.
+                Code::FunctionError | Code::Trap | Code::Conflict => {}
+                _ => scope.roll_back(),
+            }
+            if problem.kind() == Code::Yield {
+                return Self::Yield(problem.clone(), None);
+            }
+            if !is_outcome(problem) {
+                problem.set_execution(Execution::NotRun);
+            }
+        }
+        Self::Completed(run)
+    }
+
+    /// The outcome of a turn without a guest: a write from outside, or the expiry of a field.
+    pub(super) fn of_write(
+        request: &TurnRequest<'_>,
+        snapshot: TurnSnapshot,
+        planned: Result<Option<WriteSet>, Problem>,
+    ) -> Self {
+        let written = Written {
+            created: snapshot.head.is_none(),
+            ..Written::default()
+        };
+        let (reply, mut write_set) = match planned {
+            Ok(write_set) => (Ok(StoredResult::Written(written)), write_set),
+            Err(problem) => (Err(problem), None),
+        };
+        if let Some(write_set) = &mut write_set {
+            write_set.store_outcome(request, &snapshot, reply.as_ref());
+        }
+        Self::Completed(CompletedRun {
+            snapshot,
+            reply,
+            write_set,
+            mode: RunMode::Plain,
+            lease: None,
+        })
+    }
+}

@@ -1,0 +1,750 @@
+//! Runs turns. [`TurnExecutor::run_attempts`] is the path of a call:
+//!
+//! ```text
+//! resolve -> queue -> snapshot -> permit and run -> commit -> reply
+//!              ^         |              |             |
+//!              +---------+--------------+-------------+   retry
+//! ```
+//!
+//! An attempt that cannot take effect is retried there and nowhere else: an earlier commit of the same call was in flight, the
+//! turn had to abort for an older one, or its commit was rejected.
+
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::poll_immediate;
+use oprc_mesh::Mesh;
+use oprc_odgm::{Odgm, Rejection};
+use oprc_telemetry::failpoint::failpoint;
+use oprc_telemetry::trace::Span;
+use oprc_types::canary::CallTarget;
+use oprc_types::catalog::{Class, MethodKind};
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::{ClassName, FieldKey, ObjectId};
+use oprc_types::wire::{AwaitObject, Invoked, Op, WriteObject};
+use oprc_wasm::{CallOutput, Callee};
+use tokio::time::{Instant, sleep, timeout_at};
+use tokio_util::task::TaskTracker;
+
+use super::output_starts::OutputStarts;
+use super::run_outcome::{CompletedRun, RunOutcome};
+use crate::atomic::transaction_scope::Transactions;
+use crate::commit::external_write::{write_set_of_expiry, write_set_of_write};
+use crate::commit::proposal::{CommitResult, Participants, commit_together};
+use crate::commit::write_set::{WriteSet, WriteSetBuilder};
+use crate::components::class_registry::{ClassRegistry, LoadedClass, find_class};
+use crate::durable::registry::{DurableTurns, LockKey};
+use crate::durable::state_machine::{DurableTurn, LazyTurn};
+use crate::grid::object_client::ObjectClient;
+use crate::grid::read_consistency::confirm_object_read;
+use crate::guest::external_access::RunMode;
+use crate::guest::method_access::MethodAccess;
+use crate::guest::runner::{GuestRunner, call_context, reply};
+use crate::mailbox::commit_pipeline::SpeculativeState;
+use crate::mailbox::wait_die::name_busy_object;
+use crate::mailbox::{MailboxTicket, Mailboxes};
+use crate::metrics::{CallSource, Metrics};
+use crate::problems::{
+    after_external_effects, already_settled, check_deadline, keeps_changing, purged, still_locked,
+    too_many_transactions,
+};
+use crate::turn::idempotency::{DuplicateCheck, TurnOutcome, check_duplicate};
+use crate::turn::object_location::{ObjectLocation, ObjectLocator, check_class};
+use crate::turn::output_gate::is_current;
+use crate::turn::request::{MethodCall, TurnBody, TurnRequest, TurnSource, readonly_changed};
+use crate::turn::snapshot::TurnSnapshot;
+use crate::turn::span_attributes::partition;
+use crate::workflows::replay::Replay;
+
+/// After this many attempts the caller has to retry.
+const ATTEMPTS_MAX: u32 = 16;
+/// The pause after a commit was rejected for its term, until this host notices that it leads in a later one.
+const TERM_PAUSE: Duration = Duration::from_millis(20);
+/// The longest pause before a turn is retried if no host can tell when the object is free.
+const PAUSE_MS_MAX: u64 = 64;
+/// How long a message waits for a locked object while it keeps a delivery slot. Its next delivery waits without one.
+const MESSAGE_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Runs turns on the objects that this host leads.
+pub(crate) struct TurnExecutor {
+    pub(crate) classes: Arc<ClassRegistry>,
+    pub(crate) locator: ObjectLocator,
+    pub(crate) guests: GuestRunner,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) mailboxes: Arc<Mailboxes>,
+    /// How turns lock their objects.
+    pub(crate) durable: Arc<DurableTurns>,
+    /// The transactions of atomic methods.
+    pub(crate) transactions: Arc<Transactions>,
+    pub(crate) output_starts: OutputStarts,
+}
+
+/// A turn with a ticket for its object's mailbox.
+pub(crate) struct QueuedTurn {
+    pub(crate) ticket: MailboxTicket,
+    pub(crate) location: ObjectLocation,
+    /// The class that `location` was resolved with, until the turn waits or uses it.
+    class: Option<LoadedClass>,
+    /// An attempt has had effects outside the object.
+    has_effects: bool,
+}
+
+/// The body of a turn, with the class that an attempt runs it at.
+enum ResolvedBody<'a> {
+    Method(LoadedClass, MethodCall<'a>),
+    Write(Arc<Class>, &'a WriteObject),
+    FieldExpiry(Arc<Class>, &'a FieldKey),
+}
+
+impl TurnExecutor {
+    pub(crate) fn new(
+        odgm: Arc<Odgm>,
+        mesh: Mesh,
+        classes: Arc<ClassRegistry>,
+        tasks: TaskTracker,
+    ) -> Self {
+        let metrics = Arc::<Metrics>::default();
+        let runtime = classes.runtime.clone();
+        let objects = ObjectClient::new(odgm.clone(), mesh.clone(), metrics.clone(), runtime);
+        let objects = Arc::new(objects);
+        let logs = Arc::default();
+        let mailboxes = Mailboxes::new();
+        let durable = Arc::new(DurableTurns::new(mailboxes.clone(), tasks, metrics.clone()));
+        let node = odgm.node_id();
+        let locator = ObjectLocator::new(odgm, mesh);
+        let transactions =
+            Transactions::new(node, locator.clone(), objects.clone(), durable.clone());
+        Self {
+            classes,
+            locator,
+            guests: GuestRunner { objects, logs },
+            output_starts: OutputStarts::default(),
+            metrics,
+            mailboxes,
+            durable,
+            transactions,
+        }
+    }
+
+    /// Counts a call that ends now, whether or not its method ran. `error` is `None` after a success.
+    pub(crate) fn record_call(
+        &self,
+        class: &str,
+        method: &str,
+        source: CallSource,
+        error: Option<Code>,
+        begun: Instant,
+    ) {
+        let (calls, view) = (&self.metrics.calls, self.locator.catalog());
+        let duration = begun.elapsed();
+        calls.record(&view, class, method, source as usize, error, duration);
+    }
+
+    /// Runs a turn to its outcome. `class` is that of a method that writes, if the caller has just resolved it.
+    ///
+    /// # Errors
+    /// What [`Self::queue`] and [`Self::run`] fail with.
+    pub(crate) async fn execute(
+        &self,
+        request: &TurnRequest<'_>,
+        class: Option<LoadedClass>,
+    ) -> Result<TurnOutcome, Problem> {
+        let _component = class.as_ref().map(|class| class.component.clone()); // stays loaded while the call waits
+        let turn = self.admit(request, class)?;
+        check_not_cancelled(request, &turn.location)?;
+        self.run(request, turn).await
+    }
+
+    /// Waits in the object's mailbox until this turn may begin. `class` is as for [`Self::execute`].
+    ///
+    /// # Errors
+    /// `not-found` for the class; `not-leader`; `overloaded`; `yield`.
+    pub(crate) async fn queue(
+        &self,
+        request: &TurnRequest<'_>,
+        class: Option<LoadedClass>,
+    ) -> Result<QueuedTurn, Problem> {
+        let mut turn = self.admit(request, class)?;
+        let taken = clear_if_pending(&mut turn.class, pin!(turn.ticket.take_turn())).await;
+        taken.map_err(|problem| name_busy_object(problem, request.class, request.object))?;
+        Ok(turn)
+    }
+
+    /// Locates the object, and takes a ticket for its mailbox.
+    fn admit(
+        &self,
+        request: &TurnRequest<'_>,
+        class: Option<LoadedClass>,
+    ) -> Result<QueuedTurn, Problem> {
+        let (name, object) = (request.class, request.object);
+        let location = match &class {
+            Some(class) => self.locator.locate_for(&class.class, name, object)?,
+            None => self.locator.locate(name, object)?,
+        };
+        check_class(request.class_id, location.class)?;
+        location.partition.leader_term()?; // otherwise the call would wait for nothing
+        let call = request.queued_call();
+        Ok(QueuedTurn {
+            ticket: self.mailboxes.ticket(location.class, object, call)?,
+            location,
+            class,
+            has_effects: false,
+        })
+    }
+
+    /// Runs a queued turn, and retries it until it has an outcome.
+    ///
+    /// # Errors
+    /// The failure of the method, or why the turn has no outcome.
+    pub(crate) async fn run(
+        &self,
+        request: &TurnRequest<'_>,
+        mut turn: QueuedTurn,
+    ) -> Result<TurnOutcome, Problem> {
+        let mut outcome = self.run_attempts(request, &mut turn).await;
+        if turn.has_effects {
+            outcome = outcome.map_err(after_external_effects);
+        }
+        outcome.map_err(|problem| name_busy_object(problem, request.class, request.object))
+    }
+
+    async fn run_attempts(
+        &self,
+        request: &TurnRequest<'_>,
+        turn: &mut QueuedTurn,
+    ) -> Result<TurnOutcome, Problem> {
+        let (mut attempts, mut yields) = (0, 0);
+        while attempts - yields < ATTEMPTS_MAX {
+            attempts += 1;
+
+            // Queue. A deployment can overtake a turn that waits, so only such a turn resolves its class again.
+            let speculative = {
+                let ready = pin!(self.wait_for_object(request, &mut turn.ticket, &turn.location));
+                clear_if_pending(&mut turn.class, ready).await?
+            };
+            let (body, location) = self.resolve(request, turn).await?;
+            check_deadline(request.deadline)?;
+
+            // Snapshot. A call that took effect before gets its stored outcome.
+            let ticket = &mut turn.ticket;
+            let snapshot =
+                TurnSnapshot::for_turn(request.class, request.object, location, speculative)?;
+            let term = snapshot.term;
+            match check_duplicate(&snapshot, ticket, request.key.as_ref()).await? {
+                DuplicateCheck::New if turn.has_effects => {} // it has begun, so it is finished
+                DuplicateCheck::New => request.check_allowed(&snapshot.location.catalog())?,
+                DuplicateCheck::Duplicate(outcome) => return Ok(*outcome),
+                DuplicateCheck::Again => continue,
+            }
+            Span::current().set(|| [partition(snapshot.location.partition.group())]);
+
+            // Permit and run. The runtime takes the permit when it starts the guest. An operator can interrupt the run.
+            let calling_turn = &ticket.pipeline().calling_turn;
+            let outcome = calling_turn
+                .run(pin!(self.run_body(request, body, snapshot)))
+                .await;
+            if outcome.as_ref().is_none_or(RunOutcome::has_effects) {
+                turn.has_effects = true;
+                ticket.never_yield();
+            }
+
+            // Commit and reply.
+            let rejection = match outcome {
+                Some(RunOutcome::Completed(run)) => {
+                    match self.commit(request, ticket, run).await? {
+                        Ok(outcome) => return Ok(outcome),
+                        Err(rejection) => rejection,
+                    }
+                }
+                Some(RunOutcome::Retry { cause, .. }) => cause,
+                Some(RunOutcome::Yield(problem, durable)) => {
+                    yields += 1;
+                    // Rare steps are boxed, so that the future of a plain call stays small.
+                    Box::pin(self.abort(request, ticket, durable, problem, yields)).await?;
+                    continue;
+                }
+                Some(RunOutcome::Unfinished(problem, _)) => return Err(problem),
+                None => continue,
+            };
+            self.wait_after(rejection, &turn.location, term, request.deadline)
+                .await?;
+        }
+        Err(keeps_changing())
+    }
+
+    /// Waits until the ticket has the turn, the commit pipeline has capacity, and the object is not locked. Returns the commits in
+    /// flight that the turn builds on.
+    ///
+    /// # Errors
+    /// `yield`; this host no longer leads; the object stays locked.
+    pub(super) async fn wait_for_object(
+        &self,
+        request: &TurnRequest<'_>,
+        ticket: &mut MailboxTicket,
+        location: &ObjectLocation,
+    ) -> Result<Option<SpeculativeState>, Problem> {
+        let partition = &location.partition;
+        loop {
+            ticket.take_turn().await?;
+            let speculative = location.while_serving(ticket.pipeline().ready()).await?;
+            if speculative.is_some() {
+                return Ok(speculative);
+            }
+            let Some(owner) = partition.held_invocation(location.class, request.object) else {
+                return Ok(None);
+            };
+            Box::pin(self.wait_for_lock(request, ticket, location, &owner)).await?;
+        }
+    }
+
+    /// Lets the recovery finish the turn that has locked the object, and waits for that. `owner` is its invocation id.
+    async fn wait_for_lock(
+        &self,
+        request: &TurnRequest<'_>,
+        ticket: &mut MailboxTicket,
+        location: &ObjectLocation,
+        owner: &str,
+    ) -> Result<(), Problem> {
+        let partition = &location.partition;
+        let key = LockKey::at(location, request.class, request.object);
+        let unfinished = self.durable.unfinished.finish(key);
+        ticket.release_turn();
+        // An earlier attempt of this very call may have the lock. Then the call has begun, and cannot abort.
+        let is_own =
+            matches!(request.body, TurnBody::Method(call) if call.invoke.invocation == owner);
+        let age = ticket.yields().filter(|_| !is_own);
+        let calling_turn = &ticket.pipeline().calling_turn;
+        let finished = async {
+            calling_turn.wait_behind(age, unfinished.done()).await??;
+            // The recovery also ends without finishing the turn: if this host no longer leads, or stops.
+            self.locator.partition(partition.group())?.leader_term()?;
+            if partition.has_lock_on(location.class, request.object) {
+                sleep(TERM_PAUSE).await;
+            }
+            Ok(())
+        };
+        let delivery = request.source.delivery();
+        let mut until = request.deadline;
+        if delivery.is_some() && !is_own {
+            until = until.min(Instant::now() + MESSAGE_WAIT_MAX);
+        }
+        let finished = timeout_at(until, location.while_serving(finished)).await;
+        match finished.unwrap_or_else(|_| Err(still_locked())).flatten() {
+            Err(problem) if is_own => return Err(problem.with_execution(Execution::Unknown)),
+            finished => finished?,
+        }
+        match delivery {
+            // The finished turn may have been run for the same message.
+            Some(message) if !partition.messages().is_ready(message.ready)? => {
+                Err(already_settled())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// What an attempt runs and where: as the caller has resolved it, or else at the newest revision of the class.
+    async fn resolve<'a>(
+        &self,
+        request: &TurnRequest<'a>,
+        turn: &mut QueuedTurn,
+    ) -> Result<(ResolvedBody<'a>, ObjectLocation), Problem> {
+        let resolved = match (turn.class.take(), request.body) {
+            (Some(class), TurnBody::Method(call)) => {
+                Ok((ResolvedBody::Method(class, call), turn.location.clone()))
+            }
+            _ => self.resolve_newest(request).await,
+        };
+        if (turn.has_effects || request.is_message()) && self.locator.is_purged(turn.location.class)
+        {
+            return Err(purged()); // a new class of this name would repeat the effects, or get the message
+        }
+        let (body, location) = resolved?;
+        check_class(turn.location.class, location.class)?;
+        Ok((body, location))
+    }
+
+    async fn resolve_newest<'a>(
+        &self,
+        request: &TurnRequest<'a>,
+    ) -> Result<(ResolvedBody<'a>, ObjectLocation), Problem> {
+        let (name, object) = (request.class, request.object);
+        match request.body {
+            TurnBody::Method(call) => {
+                let target = CallTarget::Object(object);
+                let class = self.classes.resolve(name, target).await?;
+                if class.is_readonly(call.method) {
+                    return Err(readonly_changed());
+                }
+                let location = self.locator.locate_for(&class.class, name, object)?;
+                Ok((ResolvedBody::Method(class, call), location))
+            }
+            TurnBody::Write(write) => {
+                let (class, location) = self.locator.find(name, object)?;
+                Ok((ResolvedBody::Write(class, write), location))
+            }
+            TurnBody::FieldExpiry(key) => {
+                let (class, location) = self.locator.find(name, object)?;
+                Ok((ResolvedBody::FieldExpiry(class, key), location))
+            }
+        }
+    }
+
+    /// Runs a body once. Nothing of it is committed yet.
+    async fn run_body(
+        &self,
+        request: &TurnRequest<'_>,
+        body: ResolvedBody<'_>,
+        snapshot: TurnSnapshot,
+    ) -> RunOutcome {
+        let target = CallTarget::Object(request.object);
+        let builder = |class| WriteSetBuilder::new(class, &snapshot, TurnSource::Caller);
+        let planned = match &body {
+            ResolvedBody::Method(class, call)
+                if call.kind(&class.class.settings) == MethodKind::Workflow =>
+            {
+                return Box::pin(self.run_workflow(class, request, call, snapshot)).await;
+            }
+            ResolvedBody::Method(class, call) => {
+                let mode = if class.class.settings.is_atomic(call.method.as_str()) {
+                    RunMode::Atomic(self.transactions.begin(&snapshot, request.age))
+                } else {
+                    RunMode::Durable(LazyTurn::new(&self.durable, class, request))
+                };
+                return self.run_method(class, request, call, snapshot, mode).await;
+            }
+            ResolvedBody::Write(class, write) => {
+                write_set_of_write(builder(class.serving(target)), write)
+            }
+            ResolvedBody::FieldExpiry(class, key) => {
+                write_set_of_expiry(builder(class.serving(target)), key, request.source).map(Some)
+            }
+        };
+        RunOutcome::of_write(request, snapshot, planned)
+    }
+
+    /// Runs a method that writes, once.
+    pub(crate) async fn run_method(
+        &self,
+        class: &LoadedClass,
+        request: &TurnRequest<'_>,
+        call: &MethodCall<'_>,
+        snapshot: TurnSnapshot,
+        mode: RunMode,
+    ) -> RunOutcome {
+        let context = call_context(class, call).replay_if(mode.state().is_replay());
+        let run = MethodAccess::new(self.guests.objects.clone(), snapshot, mode, false);
+        let is_locked = |run: &MethodAccess| run.external.mode.state().lock().is_some();
+        let (result, run) = self
+            .guests
+            .attempt(class, call, context, run, is_locked)
+            .await;
+        let outcome = RunOutcome::of_method(class, request, call, run, result);
+        if request.is_message() {
+            failpoint("before-commit");
+        }
+        outcome
+    }
+
+    /// Runs the next turn of a workflow, once.
+    async fn run_workflow(
+        &self,
+        class: &LoadedClass,
+        request: &TurnRequest<'_>,
+        call: &MethodCall<'_>,
+        snapshot: TurnSnapshot,
+    ) -> RunOutcome {
+        let replay = match read_workflow(class, call, &snapshot) {
+            Ok(replay) => replay,
+            Err(problem) => return RunOutcome::of_write(request, snapshot, Err(problem)),
+        };
+        let mut run =
+            MethodAccess::new(self.guests.objects.clone(), snapshot, RunMode::Plain, false);
+        let mut result = Ok(CallOutput::NONE);
+        if !run.workflow.insert(Box::new(replay)).is_over() {
+            (result, run) = self
+                .guests
+                .call(class, call_context(class, call), run)
+                .await;
+        }
+        failpoint("before-commit");
+        RunOutcome::of_workflow(class, request, call, run, result)
+    }
+
+    /// Commits what a run wrote, or confirms that what it read is current. A failed run needs this too, because its failure may
+    /// depend on what it read. After a rejection, the turn must run again.
+    ///
+    /// # Errors
+    /// The method's failure, or why the turn has no outcome. If its object is still locked, the recovery finishes it.
+    pub(crate) async fn commit(
+        &self,
+        request: &TurnRequest<'_>,
+        ticket: &mut MailboxTicket,
+        mut run: CompletedRun,
+    ) -> Result<Result<TurnOutcome, Rejection>, Problem> {
+        let mut committed = None;
+        if run.mode.scope().is_some_and(|scope| scope.has_branches()) {
+            committed = Box::pin(self.commit_atomic(request, ticket, &mut run)).await?;
+        }
+        // The wait for the commit needs neither the class nor its component.
+        let durable = run.mode.turn().cloned();
+        drop(run.mode);
+        let snapshot = &run.snapshot;
+        if let Some(write_set) = run.write_set {
+            let (tasks, key) = (&self.durable.tasks, request.key.as_ref());
+            let alone = Participants::default();
+            committed =
+                Some(commit_together(tasks, ticket, snapshot, write_set, key, alone).await?);
+        }
+        let tag = match committed {
+            Some(CommitResult::Committed(tag)) => {
+                self.metrics.committed.increment();
+                if let Some(durable) = durable {
+                    durable.finish();
+                }
+                tag
+            }
+            Some(CommitResult::Duplicate(stored)) => return TurnOutcome::replay(*stored).map(Ok),
+            Some(CommitResult::Rejected(rejection)) => return Ok(Err(rejection)),
+            None if is_current(snapshot, ticket, request.consistency).await? => snapshot.tag(),
+            None => return Ok(Err(snapshot.outdated())),
+        };
+        let reply = run.reply?;
+        if let Some(lease) = run.lease {
+            lease.release();
+        }
+        Ok(Ok(TurnOutcome {
+            reply,
+            tag,
+            replayed: false,
+        }))
+    }
+
+    /// Takes the write set of an atomic method, and commits it with everything that the method called. If that is too much,
+    /// returns `None` and makes `run` a failed one, like that of a method that writes too much to its own object.
+    async fn commit_atomic(
+        &self,
+        request: &TurnRequest<'_>,
+        ticket: &mut MailboxTicket,
+        run: &mut CompletedRun,
+    ) -> Result<Option<CommitResult>, Problem> {
+        let (Some(scope), TurnBody::Method(call)) = (run.mode.scope(), &request.body) else {
+            return Ok(None);
+        };
+        let (snapshot, has_failed) = (&run.snapshot, run.reply.is_err());
+        let write_set = run.write_set.take().unwrap_or_else(WriteSet::unchanged);
+        let commit = scope.commit(request, ticket, snapshot, write_set, has_failed);
+        let problem = match commit.await {
+            Err(problem) if problem.kind() == Code::WriteLimit => problem,
+            committed => return committed.map(Some),
+        };
+        scope.roll_back();
+        let catalog = snapshot.location.catalog();
+        let class = find_class(&catalog, request.class)?;
+        check_class(snapshot.location.class, class.id)?;
+        let class = class.serving(CallTarget::Object(request.object));
+        let builder = WriteSetBuilder::new(class, snapshot, call.source);
+        let write_set = run.write_set.insert(builder.of_failure(call, &problem));
+        write_set.store_outcome(request, snapshot, Err(&problem));
+        run.reply = Err(problem);
+        Ok(None)
+    }
+
+    /// Aborts a turn whose run has ended with the `yield` in `problem`, and waits until it may be retried. It has neither a lock
+    /// nor the mailbox meanwhile. The leader of the busy object decides when that is free: see [`super::reservation`].
+    ///
+    /// # Errors
+    /// `problem` for a nested call, whose callers keep objects too and must abort as well. `overloaded` for a message if an
+    /// unfinished turn has locked the busy object: that can take half an hour, and the message keeps a delivery slot.
+    async fn abort(
+        &self,
+        request: &TurnRequest<'_>,
+        ticket: &mut MailboxTicket,
+        durable: Option<Arc<DurableTurn>>,
+        problem: Problem,
+        yields: u32,
+    ) -> Result<(), Problem> {
+        if let Some(durable) = durable {
+            durable.abort().await?;
+        }
+        if ticket.yields().is_some() {
+            return Err(problem);
+        }
+        Span::current().event("abort", || []);
+        ticket.release_turn();
+        self.metrics.yields.increment();
+        if let Some(busy) = problem.busy {
+            let class = ClassName::parse(&busy.class)?;
+            let object = ObjectId::parse(&busy.object)?;
+            let op = Op::AwaitObject(AwaitObject {
+                class: busy.class,
+                object: busy.object,
+                age: request.age,
+                yields,
+                can_postpone: request.is_message(),
+            });
+            let (objects, until) = (&self.guests.objects, request.deadline);
+            match objects.send(&class, Some(&object), op, until).await {
+                Ok(_) => return Ok(()),
+                Err(locked) if request.is_message() && locked.kind() == Code::Conflict => {
+                    let problem = Problem::not_run(Code::Overloaded, locked.detail);
+                    return Err(problem.retry_after_ms(locked.retry_after_ms));
+                }
+                Err(_) => {}
+            }
+        }
+        sleep(pause(yields, request.age.number)).await;
+        Ok(())
+    }
+
+    /// Waits until this host knows why a commit was rejected, so that the next attempt can succeed.
+    async fn wait_after(
+        &self,
+        rejection: Rejection,
+        location: &ObjectLocation,
+        term: u64,
+        deadline: Instant,
+    ) -> Result<(), Problem> {
+        Span::current().event("run again", || []);
+        self.metrics.record_retry(&rejection);
+        match rejection {
+            Rejection::Revision { current } => {
+                self.classes.wait_for_revision(current, deadline).await
+            }
+            // The partition is in a later term than this host knew. It leads in that one, or not at all.
+            Rejection::Term { .. } => {
+                let pause = tokio::time::sleep_until(deadline.min(Instant::now() + TERM_PAUSE));
+                if location.partition.leader_term()? == term {
+                    pause.await;
+                }
+                Ok(())
+            }
+            // The next attempt waits for the turn that has locked the object.
+            Rejection::Base { .. } | Rejection::Locked | Rejection::LockEnded => Ok(()),
+            // Of the commits that end a turn, only the decision of a transaction begins a lock.
+            Rejection::TooManyLocks => Err(too_many_transactions()),
+            Rejection::Settled => Err(already_settled()),
+        }
+    }
+}
+
+/// Reads the journal of the workflow whose message `call` delivers. It is complete, because the commit of the turn before has made
+/// the message ready under this key.
+fn read_workflow(
+    class: &LoadedClass,
+    call: &MethodCall<'_>,
+    snapshot: &TurnSnapshot,
+) -> Result<Replay, Problem> {
+    let partition = &snapshot.location.partition;
+    let ready = partition
+        .messages()
+        .ready_message(call.source.delivery().unwrap_or_default().ready)?;
+    let id = ready.ok_or_else(already_settled)?.message.id;
+    let own = Callee {
+        class: class.name.clone(),
+        object: Some(snapshot.object.clone()),
+        method: call.method.clone(),
+        payload: Bytes::new(),
+    };
+    let entries = partition.messages().journal(&id)?;
+    Ok(Replay::new(
+        id,
+        own,
+        snapshot.location.revision,
+        snapshot.now_ms(),
+        entries,
+    ))
+}
+
+/// Awaits `future`, and drops `value` as soon as that has to wait.
+async fn clear_if_pending<T, F: Future>(
+    value: &mut Option<T>,
+    mut future: Pin<&mut F>,
+) -> F::Output {
+    if let Some(output) = poll_immediate(future.as_mut()).await {
+        return output;
+    }
+    *value = None;
+    future.await
+}
+
+/// The pause of a turn that aborted for the `nth` time. `seed` makes two turns wait differently.
+fn pause(nth: u32, seed: u64) -> Duration {
+    let longest = 1u64
+        .checked_shl(nth)
+        .map_or(PAUSE_MS_MAX, |ms| ms.min(PAUSE_MS_MAX));
+    Duration::from_millis(1 + seed.rotate_right(nth) % longest)
+}
+
+/// Runs a method that the manifest lists as read-only: beside the mailbox, on the committed state of one moment.
+///
+/// # Errors
+/// `suspended`, `not-leader`, `no-quorum`, `unavailable`, and what the method fails with.
+pub(crate) async fn run_read_only(
+    turns: &TurnExecutor,
+    class: &LoadedClass,
+    object: &ObjectId,
+    call: &MethodCall<'_>,
+) -> Result<Invoked, Problem> {
+    let location = turns
+        .locator
+        .locate_for(&class.class, &class.name, object)?;
+    call.check_allowed(&location.catalog(), &class.name, Some(object))?;
+    let (replica, consistency) = (&location.partition, call.invoke.consistency());
+    let permission =
+        confirm_object_read(replica, location.class, object, consistency, call.deadline).await?;
+    let reader = location.partition.object_snapshot(location.class, object)?;
+    let snapshot = TurnSnapshot::new(&class.name, object, location, permission.term, reader, None)?;
+    let version = Some(snapshot.base().version);
+    let guests = &turns.guests;
+    let run = MethodAccess::new(guests.objects.clone(), snapshot, RunMode::Plain, true);
+    // also for a message: nested calls only read, so they need no ids that differ between attempts
+    let source = TurnSource::Caller;
+    let context = call_context(class, &MethodCall { source, ..*call });
+    let (result, _) = guests.attempt(class, call, context, run, |_| false).await;
+    Ok(Invoked {
+        version,
+        stale_ms: permission.stale_ms,
+        ..reply(class, result?)
+    })
+}
+
+/// Fails with `call-timeout` if a replay repeats a call that an earlier run has cancelled.
+///
+/// Such a call must not wait for the object. Two turns that wait for each other end only by a cancellation, whose reply can come too
+/// late for the run that has sent it.
+fn check_not_cancelled(
+    request: &TurnRequest<'_>,
+    location: &ObjectLocation,
+) -> Result<(), Problem> {
+    let TurnBody::Method(call) = request.body else {
+        return Ok(());
+    };
+    if !call.invoke.chain.iter().any(|caller| caller.is_replay) {
+        return Ok(());
+    }
+    let reader = location.partition.reader();
+    let stored = reader.stored_outcome(location.class, request.object, &call.invoke.invocation)?;
+    match stored.map(TurnOutcome::replay) {
+        Some(Err(problem)) if problem.kind() == Code::CallTimeout => Err(problem),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_grows_up_to_its_limit() {
+        for (nth, longest) in [(1, 2), (5, 32), (6, 64), (7, 64), (u32::MAX, 64)] {
+            assert_eq!(
+                pause(nth, u64::MAX),
+                Duration::from_millis(longest),
+                "{nth}"
+            );
+            assert_eq!(pause(nth, 0), Duration::from_millis(1), "{nth}");
+        }
+    }
+}

@@ -1,0 +1,475 @@
+//! Committed reads of other objects, and the way of nested calls to the partition's leader.
+//!
+//! Fields and listings of a partition that this host leads are read directly, all others over the mesh.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use oprc_mesh::Mesh;
+use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Target};
+use oprc_mesh::listings::{ItemPage, PartialAnswer, find_page, merge_pages, partition_sets};
+use oprc_odgm::Odgm;
+use oprc_telemetry::trace::in_current_span;
+use oprc_types::canary::CallTarget;
+use oprc_types::catalog::{CatalogView, Class, NodeState};
+use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::{ClassName, FieldKey, NodeId, ObjectId};
+use oprc_types::indexes::ObjectQuery;
+use oprc_types::limits::PAGE_ITEMS_MAX;
+use oprc_types::wire::{
+    Answer, Consistency, FieldRead, ListObjects, ObjectEntry, ObjectPage, Op, QueryObjects,
+    QueryPage, ReadField,
+};
+use oprc_wasm::limits::ClassPool;
+use oprc_wasm::{KeyRange, Runtime};
+use tokio::time::{Instant, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::read_consistency::confirm_object_read;
+use crate::components::class_registry::find_class;
+use crate::metrics::Metrics;
+use crate::problems::{is_transient, purged};
+
+/// Queries without an index that a host runs at the same time. A class gets one of them.
+const SCANS_MAX: usize = 2;
+
+/// A [`Target`] that a task can own.
+pub(crate) enum ReadTarget {
+    Object(ClassName, ObjectId),
+    Group(u64),
+}
+
+/// Reads and calls objects on any host.
+pub(crate) struct ObjectClient {
+    odgm: Arc<Odgm>,
+    pub(crate) mesh: Mesh,
+    cluster: ClusterClient,
+    metrics: Arc<Metrics>,
+    pub(crate) runtime: Runtime,
+    /// One slot for each query that scans on this host.
+    pub(crate) scans: ClassPool,
+}
+
+impl ObjectClient {
+    pub(crate) fn new(
+        odgm: Arc<Odgm>,
+        mesh: Mesh,
+        metrics: Arc<Metrics>,
+        runtime: Runtime,
+    ) -> Self {
+        Self {
+            scans: ClassPool::new(SCANS_MAX),
+            odgm,
+            cluster: ClusterClient::new(mesh.clone()),
+            mesh,
+            metrics,
+            runtime,
+        }
+    }
+
+    /// The newest catalog that this host knows.
+    pub(crate) fn catalog(&self) -> Arc<CatalogView> {
+        self.odgm.catalog().view()
+    }
+
+    /// Checks that the class of a run was not purged. Access rules go by names, so the run would pass for the next owner of its name.
+    ///
+    /// Call it after the lookup of the run's target: this host knows a purge before its catalog shows the next class.
+    ///
+    /// # Errors
+    /// `conflict`, which ends the run.
+    pub(crate) fn check_not_purged(&self, class_id: u64) -> Result<(), Problem> {
+        if class_id != 0 && self.odgm.catalog().is_purged(class_id) {
+            return Err(purged());
+        }
+        Ok(())
+    }
+
+    /// The number of an object's class, if this host leads the partition of the object.
+    pub(crate) fn class_led_here(&self, name: &ClassName, object: &ObjectId) -> Option<u64> {
+        let catalog = self.catalog();
+        let class = catalog.class(name.as_str())?;
+        let class = class.serving(CallTarget::Object(object));
+        let group = catalog.locate(class, name, object)?.group;
+        self.leads(&ReadTarget::Group(group)).then_some(class.id)
+    }
+
+    /// The versions of a class, oldest first, also if the class was removed.
+    pub(crate) fn stored_versions(&self, class: &ClassName) -> Vec<Arc<Class>> {
+        self.odgm.catalog().stored_versions(class)
+    }
+
+    /// The group of an object's partition, also if the class was removed. `None` if it was purged.
+    pub(crate) fn stored_group(&self, name: &ClassName, object: &ObjectId) -> Option<u64> {
+        let catalog = self.catalog();
+        let deployed = catalog.classes.get(name.as_str()).cloned();
+        let class = deployed.or_else(|| self.stored_versions(name).pop())?;
+        Some(catalog.locate(&class, name, object)?.group)
+    }
+
+    /// Records the peak memory of a run.
+    pub(crate) fn record_memory(&self, class: &ClassName, bytes: usize) {
+        self.metrics
+            .calls
+            .record_size(&self.catalog(), class.as_str(), bytes as u64);
+    }
+
+    /// Sends an operation on an object to the leader of its partition, on this host or another. This host runs a function itself.
+    ///
+    /// # Errors
+    /// What the operation fails with.
+    pub(crate) async fn send(
+        &self,
+        class: &ClassName,
+        object: Option<&ObjectId>,
+        op: Op,
+        until: Instant,
+    ) -> Result<Answer, Problem> {
+        let Some(object) = object else {
+            return self.mesh.call(self.odgm.node_id(), op, until).await;
+        };
+        let idempotency = match &op {
+            Op::Transaction(_) => Idempotency::None,
+            _ => Idempotency::Idempotent,
+        };
+        self.request(Target::Object(class, object), op, idempotency, until)
+            .await
+    }
+
+    /// Sends an operation that may run twice to the leader of a partition. It must only read, or carry out what is decided already: an
+    /// error does not say whether it has run.
+    ///
+    /// # Errors
+    /// What the operation fails with.
+    pub(crate) async fn send_to_group(
+        &self,
+        group: u64,
+        op: Op,
+        until: Instant,
+    ) -> Result<Answer, Problem> {
+        self.request(Target::Group(group), op, Idempotency::Safe, until)
+            .await
+    }
+
+    /// Whether another host answers, directly or by a detour.
+    pub(crate) fn is_alive(&self, node: NodeId) -> bool {
+        self.mesh.directory().is_reachable(node)
+    }
+
+    /// Whether no host of the cluster is missing.
+    pub(crate) fn are_all_alive(&self) -> bool {
+        let own = self.odgm.node_id().0;
+        self.catalog().nodes.iter().all(|node| {
+            node.id == own || node.state() == NodeState::Removed || self.is_alive(NodeId(node.id))
+        })
+    }
+
+    /// The committed value of a field. `None` if the object or field does not exist.
+    ///
+    /// # Errors
+    /// `not-found` for the class; `call-timeout` if the object's partition gives no answer.
+    pub(crate) async fn read_field(
+        self: &Arc<Self>,
+        class: &ClassName,
+        object: &ObjectId,
+        key: &FieldKey,
+        until: Instant,
+    ) -> Result<Option<Bytes>, Problem> {
+        let catalog = self.catalog();
+        let known = find_class(&catalog, class)?;
+        let class_id = known.id;
+        let revision = known.revision;
+        let group = catalog.locate(known, class, object).map(|info| info.group);
+        let group = group.ok_or_else(|| no_partition(class))?;
+        drop(catalog);
+        if let Some(partition) = self.odgm.partition(group) {
+            let confirmed =
+                confirm_object_read(&partition, class_id, object, Consistency::Lease, until);
+            if is_confirmed(confirmed.await)? {
+                let reader = partition.object_snapshot(class_id, object)?;
+                let Some(head) = reader.head(class_id, object)? else {
+                    return Ok(None);
+                };
+                let now_ms = partition.now_ms();
+                return Ok(reader.live_field(class_id, object, &head, key.as_str(), now_ms)?);
+            }
+        }
+        let read = Op::ReadField(ReadField {
+            class: class.as_str().to_owned(),
+            object: object.as_str().to_owned(),
+            key: key.as_str().to_owned(),
+            consistency: Consistency::Lease as i32,
+            revision,
+            class_id,
+        });
+        let target = ReadTarget::Object(class.clone(), object.clone());
+        match self.remote_read(target, read, until).await {
+            Ok(Answer::Field(FieldRead { value, .. })) => Ok(Some(value)),
+            Ok(_) => Err(unexpected_answer()),
+            Err(problem) if problem.kind() == Code::NotFound => Ok(None),
+            Err(problem) => Err(problem),
+        }
+    }
+
+    /// A page of a class's objects in the order of their ids, and whether more follow.
+    ///
+    /// # Errors
+    /// Those of [`Self::read_field`].
+    pub(crate) async fn list_objects(
+        self: &Arc<Self>,
+        class: &ClassName,
+        range: &KeyRange,
+        until: Instant,
+    ) -> Result<ObjectPage, Problem> {
+        let limit = range.limit.min(PAGE_ITEMS_MAX);
+        let catalog = self.catalog();
+        let known = find_class(&catalog, class)?;
+        let class_id = known.id;
+        let revision = known.revision;
+        let grid = catalog
+            .grid(&known.grid)
+            .ok_or_else(|| no_partition(class))?;
+        let fetch = |groups: Vec<u64>, after: String, limit: u32| async move {
+            let list = ListObjects {
+                class: class.as_str().to_owned(),
+                group: groups[0],
+                prefix: range.prefix.clone(),
+                after,
+                limit,
+                consistency: Consistency::Lease as i32,
+                revision,
+                class_id,
+            };
+            let (items, more) = self.list_partition(list, until).await?;
+            let answer = ItemPage {
+                items,
+                more,
+                stale_ms: None,
+            };
+            Ok::<_, Problem>(vec![PartialAnswer { groups, answer }])
+        };
+        let sets = grid
+            .partitions
+            .iter()
+            .map(|info| vec![info.group])
+            .collect();
+        drop(catalog);
+        let page = merge_pages(sets, &range.after, limit, fetch).await?;
+        Ok(ObjectPage {
+            items: page.items,
+            more: page.more,
+            stale_ms: None,
+        })
+    }
+
+    async fn list_partition(
+        self: &Arc<Self>,
+        list: ListObjects,
+        until: Instant,
+    ) -> Result<(Vec<ObjectEntry>, bool), Problem> {
+        if let Some(partition) = self.odgm.partition(list.group)
+            && is_confirmed(partition.confirm_leadership(Consistency::Lease).await)?
+        {
+            let (reader, limit) = (partition.snapshot(), list.limit as usize);
+            return Ok(reader.objects(list.class_id, &list.prefix, &list.after, limit)?);
+        }
+        let (target, op) = (ReadTarget::Group(list.group), Op::ListObjects(list));
+        match self.remote_read(target, op, until).await? {
+            Answer::Objects(page) => Ok((page.items, page.more)),
+            _ => Err(unexpected_answer()),
+        }
+    }
+
+    /// A page of the objects that a query finds. It may have fewer than `limit` objects, but has at least one if more follow.
+    ///
+    /// # Errors
+    /// `not-found` for the class; `invalid` for a scan beyond its limits; `call-timeout` if a partition gives no answer, or is still
+    /// building the index.
+    pub(crate) async fn find_objects(
+        self: &Arc<Self>,
+        class: &ClassName,
+        query: ObjectQuery,
+        limit: usize,
+        until: Instant,
+    ) -> Result<QueryPage, Problem> {
+        let catalog = self.catalog();
+        let known = find_class(&catalog, class)?;
+        let grid = catalog
+            .grid(&known.grid)
+            .ok_or_else(|| no_partition(class))?;
+        let plan = query
+            .plan(known)
+            .map_err(|problem| cannot_find(class, problem))?;
+        let plan = &QueryObjects {
+            consistency: Consistency::Lease as i32,
+            revision: known.revision,
+            class_id: known.id,
+            ..plan
+        };
+        let send = |group, query| async move {
+            let target = ReadTarget::Group(group);
+            let read = self.remote_read(target, Op::QueryObjects(query), until);
+            match read.await? {
+                Answer::Matches(page) if page.is_built => Ok(page),
+                Answer::Matches(_) => Err(index_not_ready(class, plan)),
+                _ => Err(unexpected_answer()),
+            }
+        };
+        let sets = partition_sets(grid, plan);
+        drop(catalog);
+        let mut page = find_page(plan, sets, &plan.after, limit, send).await?;
+        plan.end_page(&mut page.items);
+        Ok(QueryPage {
+            items: page.items,
+            more: page.more,
+            is_built: true,
+            ..QueryPage::default()
+        })
+    }
+
+    /// Sends a read to the leader of a partition.
+    ///
+    /// # Errors
+    /// Those of [`read_failure`].
+    pub(crate) async fn remote_read(
+        self: &Arc<Self>,
+        target: ReadTarget,
+        op: Op,
+        until: Instant,
+    ) -> Result<Answer, Problem> {
+        // a scan runs on another thread
+        let is_scan = matches!(&op, Op::QueryObjects(query) if query.is_scan);
+        let is_local = !is_scan && self.leads(&target);
+        let client = self.clone();
+        let read = async move {
+            let target = match &target {
+                ReadTarget::Object(class, object) => Target::Object(class, object),
+                ReadTarget::Group(group) => Target::Group(*group),
+            };
+            client.request(target, op, Idempotency::Safe, until).await
+        };
+        if is_local {
+            // without a task, so that it counts for the processor time of the run
+            return read.await.map_err(read_failure);
+        }
+        receive(read).await.map_err(read_failure)
+    }
+
+    /// Whether this host leads the partition of `target`.
+    fn leads(&self, target: &ReadTarget) -> bool {
+        match target {
+            ReadTarget::Object(class, object) => self.class_led_here(class, object).is_some(),
+            ReadTarget::Group(group) => {
+                let partition = self.odgm.partition(*group);
+                partition.is_some_and(|partition| partition.leader_term().is_ok())
+            }
+        }
+    }
+
+    /// Sends an operation to the leader of a partition, and retries where that is safe.
+    async fn request(
+        &self,
+        target: Target<'_>,
+        op: Op,
+        idempotency: Idempotency,
+        until: Instant,
+    ) -> Result<Answer, Problem> {
+        // a change of the catalog reaches this host's replica before the mesh's directory
+        self.mesh.directory().update_local_catalog(self.catalog());
+        let is_first = AtomicBool::new(true);
+        let request = |_: &CatalogView| {
+            let mut op = op.clone();
+            if let Op::Invoke(invoke) = &mut op {
+                // An earlier attempt may still run. Then the caller cannot abort.
+                invoke.may_yield &= is_first.swap(false, Ordering::Relaxed);
+            }
+            ClusterRequest { op, idempotency }
+        };
+        self.cluster.call(target, until, request).await
+    }
+}
+
+/// The failure of a remote read for the turn that reads. A problem of the other partition, such as `not-leader`, must not
+/// look like one of the turn's own: its caller would retry elsewhere.
+fn read_failure(problem: Problem) -> Problem {
+    if !is_transient(&problem) {
+        return problem;
+    }
+    let detail = format!("an object on another host could not be read: {problem}");
+    Problem::new(Code::CallTimeout, detail)
+}
+
+/// Whether this host has confirmed that it leads a partition. A snapshot that is taken afterwards has everything that was
+/// acknowledged before. Otherwise the read goes to the leader.
+fn is_confirmed<T>(confirmation: Result<T, Problem>) -> Result<bool, Problem> {
+    match confirmation {
+        Ok(_) => Ok(true),
+        Err(problem) if matches!(problem.kind(), Code::NotLeader | Code::NoQuorum) => Ok(false),
+        Err(problem) if problem.kind() == Code::Overloaded => Err(read_failure(problem)),
+        Err(problem) => Err(problem),
+    }
+}
+
+pub(super) fn no_partition(class: &ClassName) -> Problem {
+    Problem::new(
+        Code::Internal,
+        format!("the catalog has no partition for objects of {class}"),
+    )
+}
+
+pub(crate) fn unexpected_answer() -> Problem {
+    Problem::new(
+        Code::Internal,
+        "a host answered another operation than the requested one",
+    )
+}
+
+/// The error of a query that needs an index which a partition does not have.
+fn index_not_ready(class: &ClassName, query: &QueryObjects) -> Problem {
+    if query.is_scan {
+        return cannot_find(class, query.scan_too_large());
+    }
+    let detail = format!("the index {} of {class} is being built", query.index.name);
+    Problem::new(Code::CallTimeout, detail).hint("call the method again later")
+}
+
+fn cannot_find(class: &ClassName, problem: Problem) -> Problem {
+    let detail = format!(
+        "the function cannot find objects of {class}: {}",
+        problem.detail
+    );
+    Problem { detail, ..problem }
+}
+
+/// A callee on this host must use neither the thread nor the processor time of its caller.
+/// So this starts `request` in a task, and returns its answer or error. Dropping the future cancels the task, and the callee's turn too unless
+/// its commit is proposed.
+pub(crate) fn receive(
+    request: impl Future<Output = Result<Answer, Problem>> + Send + 'static,
+) -> impl Future<Output = Result<Answer, Problem>> {
+    // boxed, so that the task has only one copy of it
+    let task = AbortOnDropHandle::new(tokio::spawn(in_current_span(Box::pin(request))));
+    async move {
+        let broke_off =
+            |error| Problem::new(Code::Internal, format!("the call broke off: {error}"));
+        task.await.map_err(broke_off)?
+    }
+}
+
+/// Like [`receive`], but fails with `deadline` at `until`.
+pub(crate) async fn receive_until(
+    request: impl Future<Output = Result<Answer, Problem>> + Send + 'static,
+    until: Instant,
+) -> Result<Answer, Problem> {
+    let answer = timeout_at(until, receive(request)).await;
+    answer.map_err(|_| no_answer())?
+}
+
+pub(crate) fn no_answer() -> Problem {
+    Problem::new(Code::Deadline, "no answer in time").with_execution(Execution::Unknown)
+}
+
+#[cfg(test)]
+#[path = "object_client_tests.rs"]
+mod tests;

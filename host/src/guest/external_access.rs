@@ -1,0 +1,229 @@
+//! What a run does outside its own object before it is committed: nested calls, HTTP requests, and reads of other objects.
+//!
+//! Nothing of this is undone if the turn is not committed. So a turn locks its object before its first effect
+//! ([`crate::durable`]), and is finished whatever happens to this run.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use oprc_telemetry::failpoint::failpoint;
+use oprc_types::catalog::MethodKind;
+use oprc_types::error::Problem;
+use oprc_wasm::journal::EffectList;
+use oprc_wasm::{
+    CallContext, CallOutcome, Callee, EffectPermission, InstanceReuse, OutgoingContext,
+    OutputGateCheck, RequestEffect,
+};
+use tokio::time::Instant;
+
+use super::atomic_calls;
+use super::durable_calls::{DurableCall, state_of};
+use super::nested_calls::{CallPlan, CallingRun, arguments_digest, send};
+use crate::atomic::transaction_scope::TransactionScope;
+use crate::durable::state_machine::{DurableTurn, LazyTurn, TurnState};
+use crate::grid::object_client::ObjectClient;
+use crate::problems::ExternalEffects;
+use crate::turn::output_gate::OutputGate;
+use crate::turn::snapshot::TurnSnapshot;
+
+/// What becomes of the calls and HTTP requests of a run.
+pub(crate) enum RunMode {
+    /// The host does not replay the run: it is one of a function, a read-only method or a workflow.
+    Plain,
+    /// What the run calls commits before the run does, so its turn is finished whatever happens.
+    Durable(LazyTurn),
+    /// The run commits together with everything that its transaction calls.
+    Atomic(Arc<TransactionScope>),
+}
+
+impl RunMode {
+    pub(super) fn durable(&self) -> Option<&LazyTurn> {
+        match self {
+            Self::Durable(lazy) => Some(lazy),
+            Self::Plain | Self::Atomic(_) => None,
+        }
+    }
+
+    /// The transaction that the run belongs to.
+    pub(crate) fn scope(&self) -> Option<&Arc<TransactionScope>> {
+        match self {
+            Self::Atomic(scope) => Some(scope),
+            Self::Plain | Self::Durable(_) => None,
+        }
+    }
+
+    /// The durable turn of a run that has used others.
+    pub(crate) fn turn(&self) -> Option<&Arc<DurableTurn>> {
+        self.durable()?.turn.get()
+    }
+
+    pub(crate) fn state(&self) -> TurnState {
+        self.turn().map_or(TurnState::Unlocked, |turn| turn.state())
+    }
+
+    /// A replay must do the same as the first run, and a transaction can be rolled back long after the run. So neither shares
+    /// its instance with other turns.
+    pub(super) fn instance_reuse(&self) -> InstanceReuse {
+        match self {
+            Self::Plain => InstanceReuse::Always,
+            Self::Durable(_) if !self.state().is_replay() => InstanceReuse::UntilEffect,
+            Self::Durable(_) | Self::Atomic(_) => InstanceReuse::Never,
+        }
+    }
+}
+
+/// The way of one run to everything outside its own object. In its methods, `own` is that object, and `None` for a function.
+pub(crate) struct ExternalAccess {
+    pub(super) client: Arc<ObjectClient>,
+    pub(crate) mode: RunMode,
+    /// The run is one of a read-only method.
+    pub(super) reads_only: bool,
+    calls: u64,
+    /// Computed once, because the arguments can be large.
+    arguments_digest: OnceLock<u128>,
+    /// Created at its first use, because few runs send HTTP requests.
+    requests: OnceLock<Arc<AtomicU64>>,
+    /// The effects of a run without a journal.
+    list: OnceLock<Arc<EffectList>>,
+}
+
+impl ExternalAccess {
+    pub(super) fn new(client: Arc<ObjectClient>, mode: RunMode, reads_only: bool) -> Self {
+        Self {
+            client,
+            mode,
+            reads_only,
+            calls: 0,
+            arguments_digest: OnceLock::new(),
+            requests: OnceLock::new(),
+            list: OnceLock::new(),
+        }
+    }
+
+    /// The effects so far. A transaction has none before its commit.
+    pub(crate) fn effects(&self) -> ExternalEffects {
+        if self.mode.scope().is_some() {
+            return ExternalEffects::default();
+        }
+        let requests = self.requests.get();
+        ExternalEffects {
+            calls: self.calls,
+            requests: requests.map_or(0, |sent| sent.load(Ordering::Relaxed)),
+        }
+    }
+
+    /// The calls and requests that may have changed something.
+    pub(super) fn effect_list(&self) -> &Arc<EffectList> {
+        match self.mode.turn() {
+            Some(turn) => turn.journal.effects(),
+            None => self.list.get_or_init(Arc::default),
+        }
+    }
+
+    fn turn(&self, call: &CallContext, own: Option<&TurnSnapshot>) -> Option<Arc<DurableTurn>> {
+        Some(self.mode.durable()?.get(own?, call))
+    }
+
+    /// Makes the next nested call of the run.
+    pub(super) fn call(
+        &mut self,
+        call: &CallContext,
+        own: Option<&TurnSnapshot>,
+        callee: Callee,
+        until: Instant,
+    ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
+        let client = self.client.clone();
+        let scope = self.mode.scope().cloned();
+        let from = CallingRun {
+            call,
+            object: own.map(|own| &own.object),
+            reads_only: self.reads_only,
+            is_atomic: scope.is_some(),
+            number: self.calls,
+        };
+        self.calls += 1;
+        let durable = self
+            .turn(call, own)
+            .map(|turn| DurableCall::new(&client, turn, &from, &callee, until));
+        let mut plan = from.plan(callee, &client.catalog());
+        plan = client.check_not_purged(call.class_id).and(plan);
+        if let Ok(CallPlan::Send(outgoing)) = &mut plan
+            && from.is_outside_turns()
+        {
+            // A function stores no outcome, so nothing rejects its key with other arguments. Without their digest in the ids, such
+            // a run would skip the calls that it shares with an earlier one, and make the others.
+            let digest = self.arguments_digest.get_or_init(|| arguments_digest(call));
+            outgoing.salt_id(&digest.to_le_bytes());
+            if call.kind == MethodKind::Task {
+                outgoing.bind_id_to_callee();
+            }
+        }
+        let listed = match (&plan, &self.mode) {
+            (Ok(CallPlan::Send(outgoing)), RunMode::Plain) if !outgoing.reads_only() => Some(
+                self.effect_list()
+                    .begin(&outgoing.callee.to_string(), &outgoing.invoke.invocation),
+            ),
+            _ => None,
+        };
+        // The futures with requests are large, and boxed so that a local call of a transaction does not copy them.
+        Box::pin(async move {
+            let outcome = match (plan?, durable, scope) {
+                (plan, Some(durable), _) => Box::pin(durable.run(plan)).await,
+                (CallPlan::Reject(problem), ..) => Ok(CallOutcome::Failed(problem)),
+                (CallPlan::Send(outgoing), _, Some(scope)) => {
+                    atomic_calls::call(client, outgoing, until, &scope).await
+                }
+                (CallPlan::Send(outgoing), ..) => Box::pin(send(client, outgoing, until)).await,
+            };
+            if let (Some(listed), Ok(outcome)) = (listed, &outcome) {
+                listed.set_state(state_of(outcome));
+            }
+            failpoint("after-call");
+            outcome
+        })
+    }
+
+    /// How the run's HTTP requests leave the cluster: those of a turn behind its output gate, and those that may change something
+    /// only after its object is locked.
+    pub(super) fn outgoing_http(
+        &self,
+        call: &CallContext,
+        own: Option<&TurnSnapshot>,
+    ) -> OutgoingContext {
+        let permission = match self.mode {
+            _ if call.kind == MethodKind::Workflow => EffectPermission::Workflow,
+            _ if self.reads_only => EffectPermission::ReadOnlyMethod,
+            RunMode::Atomic(_) => EffectPermission::AtomicMethod,
+            RunMode::Plain | RunMode::Durable(_) => EffectPermission::All,
+        };
+        let turn = self.turn(call, own);
+        let is_turn = !matches!(self.mode, RunMode::Plain);
+        let gate = own.filter(|_| is_turn).map(OutputGate::of);
+        let may_be_replayed = match &turn {
+            // The retry of an asynchronous call's dead letter has a new lock, but the same keys.
+            Some(turn) => turn.state().is_replay() || call.attempts > 0,
+            None if gate.is_some() => false,
+            // A function does not know whether its caller has run before.
+            None => call.keyed || call.chain.iter().any(|caller| caller.object.is_some()),
+        };
+        let key_salt = turn.as_ref().map(|turn| turn.record.key_salt());
+        let gate: OutputGateCheck =
+            Box::new(move |effect, until| match (effect, turn.clone(), &gate) {
+                (RequestEffect::Changes, Some(turn), _) => {
+                    Box::pin(async move { turn.begin_effect(false, until).await })
+                }
+                (_, _, Some(gate)) => gate.clone().pass(until).boxed(),
+                (_, _, None) => std::future::ready(Ok(())).boxed(),
+            });
+        OutgoingContext {
+            permission,
+            requests_sent: self.requests.get_or_init(Arc::default).clone(),
+            effects: self.effect_list().clone(),
+            key_salt: key_salt.unwrap_or_default(),
+            may_be_replayed,
+            gate,
+        }
+    }
+}

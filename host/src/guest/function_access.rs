@@ -1,0 +1,234 @@
+//! What the guest of a function sees of the grid: no object of its own, only others. It can open the objects of its class as
+//! buckets, whose reads and writes take the path of a client's requests.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::wire::{
+    Answer, Consistency, EffectState, FieldPage, ListFields, Op, TurnEffects, WriteMode,
+    WriteObject,
+};
+use oprc_wasm::{
+    BucketWrite, CallContext, CallOutcome, Callee, InstanceReuse, KeyRange, ObjectAccess,
+    ObjectRead, OutgoingContext, TaskContext, journal,
+};
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use super::external_access::{ExternalAccess, RunMode};
+use super::nested_calls::{OVERLOADED_PAUSE, failure};
+use crate::atomic::transaction_scope::TransactionScope;
+use crate::commit::external_write::{check_fields, check_size};
+use crate::components::class_registry::find_class;
+use crate::grid::object_client::{ObjectClient, ReadTarget, receive_until, unexpected_answer};
+use crate::problems::ExternalEffects;
+
+/// The grid as a function sees it.
+pub(crate) struct FunctionAccess {
+    external: ExternalAccess,
+    /// Set if the function runs as a task.
+    pub(crate) task: Option<Box<TaskContext>>,
+    /// The manifest lists the function in `readonly`.
+    is_readonly: bool,
+    /// Writes to buckets that the run has sent.
+    writes: u64,
+}
+
+impl FunctionAccess {
+    pub(crate) fn new(client: Arc<ObjectClient>, is_readonly: bool) -> Self {
+        Self {
+            external: ExternalAccess::new(client, RunMode::Plain, false),
+            is_readonly,
+            writes: 0,
+            task: None,
+        }
+    }
+
+    /// A function that an atomic method has called, directly or through others.
+    pub(crate) fn in_transaction(client: Arc<ObjectClient>, scope: Arc<TransactionScope>) -> Self {
+        let mut access = Self::new(client, false);
+        access.external.mode = RunMode::Atomic(scope);
+        access
+    }
+
+    /// What the function did so far.
+    pub(crate) fn effects(&self) -> ExternalEffects {
+        let mut effects = self.external.effects();
+        effects.requests += self.writes;
+        effects
+    }
+
+    /// Those of its effects that may have changed something.
+    pub(crate) fn listed_effects(&self) -> TurnEffects {
+        self.external.effect_list().read()
+    }
+
+    /// Checks a write to a bucket before it is sent.
+    fn check_write(&self, call: &CallContext, write: &BucketWrite) -> Result<(), Problem> {
+        let rejected = |reason| {
+            let detail = format!(
+                "the function wrote to the bucket {}, but {reason}",
+                write.object
+            );
+            Problem::new(Code::Invalid, detail)
+        };
+        if self.is_readonly {
+            return Err(
+                rejected("it is read-only").hint("remove it from `readonly` in the manifest")
+            );
+        }
+        // The write could wait for the method's object. It would also be repeated or remain if the method's turn is not committed.
+        let is_atomic = self.external.mode.scope().is_some();
+        if is_atomic || call.chain.iter().any(|caller| caller.object.is_some()) {
+            return Err(
+                rejected("a method waits for it").hint("call a method of that object instead")
+            );
+        }
+        check_fields(&write.fields)?;
+        check_size(&write.fields, &call.limits)
+    }
+}
+
+impl ObjectAccess for FunctionAccess {
+    fn task(&self) -> Option<&TaskContext> {
+        self.task.as_deref()
+    }
+
+    fn read_bucket(
+        &self,
+        call: &CallContext,
+        object: ObjectId,
+        range: KeyRange,
+        until: Instant,
+    ) -> BoxFuture<'static, Result<Option<FieldPage>, Problem>> {
+        let client = self.external.client.clone();
+        let (class, class_id) = (call.class.clone(), call.class_id);
+        Box::pin(async move {
+            let list = Op::ListFields(ListFields {
+                class: class.as_str().to_owned(),
+                object: object.as_str().to_owned(),
+                prefix: range.prefix,
+                after: range.after,
+                limit: range.limit as u32,
+                consistency: Consistency::Lease as i32,
+                revision: revision(&client, &class, class_id)?,
+                class_id,
+            });
+            let target = ReadTarget::Object(class, object);
+            match client.remote_read(target, list, until).await {
+                Ok(Answer::Fields(page)) => Ok(Some(page)),
+                Ok(_) => Err(unexpected_answer()),
+                Err(problem) if problem.kind() == Code::NotFound => Ok(None),
+                Err(problem) => Err(problem),
+            }
+        })
+    }
+
+    fn write_bucket(
+        &mut self,
+        call: &CallContext,
+        write: BucketWrite,
+        until: Instant,
+    ) -> BoxFuture<'static, Result<bool, Problem>> {
+        if let Err(problem) = self.check_write(call, &write) {
+            return std::future::ready(Err(problem)).boxed();
+        }
+        self.writes += 1; // before the write leaves: the run may be dropped while it waits
+        let client = self.external.client.clone();
+        let (class, class_id) = (call.class.clone(), call.class_id);
+        let subject = format!("the write to {class}/{}", write.object);
+        let listed = self.external.effect_list().begin(&subject, "");
+        Box::pin(async move {
+            let only_deletes = write.fields.iter().all(|field| field.value.is_none());
+            let op = Op::WriteObject(WriteObject {
+                class: class.as_str().to_owned(),
+                object: write.object.as_str().to_owned(),
+                precondition: write.precondition,
+                mode: WriteMode::Merge as i32,
+                fields: write.fields,
+                revision: revision(&client, &class, class_id)?,
+                class_id,
+                // All attempts have this id, so the write takes effect once.
+                invocation: Uuid::now_v7().to_string(),
+                consistency: Consistency::Lease as i32,
+                ..WriteObject::default()
+            });
+            let object = write.object;
+            // The write is repeated while the leader of its object is overloaded.
+            let send = async move {
+                let mut pause = OVERLOADED_PAUSE;
+                loop {
+                    match client.send(&class, Some(&object), op.clone(), until).await {
+                        Err(busy)
+                            if busy.kind() == Code::Overloaded
+                                && Instant::now() + pause < until => {}
+                        answer => return answer,
+                    }
+                    sleep(pause).await;
+                    pause = (2 * pause).min(PAUSE_MAX);
+                }
+            };
+            match receive_until(send, until).await {
+                Ok(Answer::Written(_)) => {
+                    listed.set_state(EffectState::Done);
+                    Ok(true)
+                }
+                Ok(_) => Err(unexpected_answer()),
+                Err(problem) if problem.kind() == Code::VersionMismatch => Ok(false),
+                Err(problem) if problem.kind() == Code::NotFound && only_deletes => Ok(true),
+                Err(problem) => match failure(&subject, problem)? {
+                    CallOutcome::Failed(rejection) => Err(rejection),
+                    CallOutcome::Returned(_) => Err(unexpected_answer()),
+                },
+            }
+        })
+    }
+
+    fn call(
+        &mut self,
+        call: &CallContext,
+        callee: Callee,
+        until: Instant,
+    ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
+        self.external.call(call, None, callee, until)
+    }
+
+    fn outgoing_http(&self, call: &CallContext) -> OutgoingContext {
+        self.external.outgoing_http(call, None)
+    }
+
+    fn instance_reuse(&self) -> InstanceReuse {
+        self.external.mode.instance_reuse()
+    }
+
+    fn record_memory(&self, class: &ClassName, bytes: usize) {
+        self.external.client.record_memory(class, bytes);
+    }
+
+    fn signature(&self, call: &CallContext, class: &ClassName, method: &str) -> Option<String> {
+        self.external.signature(call, class, method)
+    }
+
+    fn read<'a>(
+        &self,
+        call: &'a CallContext,
+        class: &'a ClassName,
+        read: ObjectRead,
+        until: Instant,
+    ) -> BoxFuture<'a, Result<journal::Answer, Problem>> {
+        self.external.read(call, None, class, read, until)
+    }
+}
+
+/// The pause between the attempts of a write doubles up to this.
+const PAUSE_MAX: Duration = Duration::from_millis(320);
+
+fn revision(client: &ObjectClient, class: &ClassName, class_id: u64) -> Result<u64, Problem> {
+    let catalog = client.catalog();
+    client.check_not_purged(class_id)?;
+    Ok(find_class(&catalog, class)?.revision)
+}

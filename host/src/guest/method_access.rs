@@ -1,0 +1,281 @@
+//! A method's run on its object: it reads the snapshot below its own writes, and its changes are buffered until the commit.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::{ClassName, FieldKey, ObjectId};
+use oprc_types::limits::{PAGE_BYTES_MAX, PAGE_ITEMS_MAX};
+use oprc_types::wire::{Emitted, Field};
+use oprc_wasm::journal::{Answer, Journal};
+use oprc_wasm::{
+    CallContext, CallOutcome, Callee, GuestMessage, InstanceLease, InstanceReuse, ObjectAccess,
+    ObjectRead, OutgoingContext, WorkflowSteps,
+};
+use tokio::time::Instant;
+
+use super::external_access::{ExternalAccess, RunMode};
+use crate::changes::buffered_changes::{BufferedChanges, FieldExpirations};
+use crate::changes::write_buffer::Lookup;
+use crate::durable::state_machine::LazyTurn;
+use crate::grid::object_client::ObjectClient;
+use crate::turn::snapshot::TurnSnapshot;
+use crate::workflows::replay::Replay;
+
+/// A method's run on its object.
+pub(crate) struct MethodAccess {
+    /// The object as the run found it.
+    pub(crate) snapshot: TurnSnapshot,
+    pub(crate) changes: BufferedChanges,
+    pub(crate) external: ExternalAccess,
+    /// The lease of the instance after the run, if it may run further turns.
+    pub(crate) lease: Option<InstanceLease>,
+    /// The steps, if the method is a workflow.
+    pub(crate) workflow: Option<Box<Replay>>,
+    /// The run upgrades the state of its object, before its method.
+    is_upgrading: bool,
+}
+
+impl MethodAccess {
+    /// A run without changes so far. With `reads_only`, a write is an error.
+    pub(crate) fn new(
+        client: Arc<ObjectClient>,
+        snapshot: TurnSnapshot,
+        mode: RunMode,
+        reads_only: bool,
+    ) -> Self {
+        Self {
+            snapshot,
+            changes: BufferedChanges::default(),
+            external: ExternalAccess::new(client, mode, reads_only),
+            lease: None,
+            workflow: None,
+            is_upgrading: false,
+        }
+    }
+
+    /// Checks that the run may change `subject`, which is a key, a topic or a method.
+    fn check_writable(&mut self, operation: &str, subject: &str) -> Result<(), Problem> {
+        if let Some(workflow) = self.workflow.as_mut().filter(|_| !self.is_upgrading) {
+            workflow.note_change(|| format!("{operation}({subject})"));
+        }
+        if self.is_upgrading || !self.external.reads_only {
+            return Ok(());
+        }
+        Err(
+            Problem::new(Code::Invalid, format!("{operation} in a read-only method"))
+                .hint("remove the method from `readonly` in the manifest, or do not write in it"),
+        )
+    }
+}
+
+impl ObjectAccess for MethodAccess {
+    fn object(&self) -> Option<(&ClassName, &ObjectId)> {
+        Some((&self.snapshot.class, &self.snapshot.object))
+    }
+
+    fn version(&self) -> u64 {
+        self.snapshot.base().version
+    }
+
+    fn exists(&self) -> bool {
+        let fields = &self.changes.fields;
+        (self.snapshot.head.is_some() && fields.shows_committed())
+            || fields.items() > 0
+            || self.changes.expirations.has_time()
+    }
+
+    fn set_upgrading(&mut self, is_upgrading: bool) {
+        self.is_upgrading = is_upgrading;
+    }
+
+    fn get(&mut self, key: &FieldKey) -> Result<Option<Bytes>, Problem> {
+        match self.changes.fields.get(key) {
+            Lookup::Buffered(value) => Ok(value),
+            Lookup::NotBuffered => self.snapshot.live_field(key),
+        }
+    }
+
+    fn set(&mut self, key: FieldKey, value: Bytes) -> Result<(), Problem> {
+        self.check_writable("set", key.as_str())?;
+        self.changes
+            .fields
+            .set(key, value, &self.snapshot.location.limits)
+    }
+
+    fn delete(&mut self, key: &FieldKey) -> Result<bool, Problem> {
+        self.check_writable("delete", key.as_str())?;
+        let exists = self.get(key)?.is_some();
+        if exists {
+            self.changes
+                .fields
+                .delete(key.clone(), &self.snapshot.location.limits)?;
+        }
+        Ok(exists)
+    }
+
+    /// The fields that the run has deleted are read too, so this can take several steps.
+    fn list<'a>(
+        &'a mut self,
+        prefix: &'a str,
+        after: &'a str,
+        limit: usize,
+    ) -> BoxFuture<'a, Result<(Vec<Field>, bool), Problem>> {
+        Box::pin(async move {
+            let limit = limit.min(PAGE_ITEMS_MAX);
+            let mut found = Vec::new();
+            let mut bytes = 0;
+            let mut after = after.to_owned();
+            loop {
+                tokio::task::coop::consume_budget().await; // the run may have deleted many pages of fields
+                // one more than requested: only then it is certain that a field follows which this run has not deleted
+                let missing = limit + 1 - found.len();
+                let (page, more) = if self.changes.fields.shows_committed() {
+                    self.snapshot.live_fields(prefix, &after, missing)?
+                } else {
+                    (Vec::new(), false)
+                };
+                let written = &self.changes.fields;
+                let merged = written.merge(&page, more, prefix, &after, missing);
+                for field in merged.items {
+                    bytes += field.key.len() + field.value.len();
+                    found.push(field);
+                }
+                match merged.resume {
+                    Some(key) if found.is_empty() || bytes < PAGE_BYTES_MAX => after = key,
+                    _ => {
+                        let more = merged.more || found.len() > limit;
+                        found.truncate(limit);
+                        return Ok((found, more));
+                    }
+                }
+            }
+        })
+    }
+
+    fn clear(&mut self) -> Result<(), Problem> {
+        self.check_writable("clear", "")?;
+        self.changes.fields.clear();
+        self.changes.expirations = FieldExpirations::default();
+        Ok(())
+    }
+
+    fn expire(&mut self, key: FieldKey, after_ms: Option<u64>) -> Result<(), Problem> {
+        self.check_writable("expire", key.as_str())?;
+        let due_ms = after_ms.map(|ms| self.now_ms().saturating_add(ms));
+        self.changes
+            .expirations
+            .set(key, due_ms, &self.snapshot.location.limits)
+    }
+
+    fn emit(&mut self, emitted: Emitted) -> Result<(), Problem> {
+        self.check_writable("emit", &emitted.topic)?;
+        self.changes.events.add(emitted)
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.snapshot.now_ms()
+    }
+
+    fn send(&mut self, message: GuestMessage) -> Result<(), Problem> {
+        self.check_writable("send", message.method.as_str())?;
+        self.changes
+            .messages
+            .send(message, &self.snapshot.location.limits)
+    }
+
+    fn cancel(&mut self, key: &FieldKey) -> Result<bool, Problem> {
+        self.check_writable("cancel", key.as_str())?;
+        let mut has_timer = false;
+        let limits = &self.snapshot.location.limits;
+        let is_cancelled = self.changes.messages.cancel(key, limits, || {
+            has_timer = self.snapshot.has_timer(key.as_str())?;
+            Ok(has_timer)
+        })?;
+        if has_timer && let Some(journal) = self.journal() {
+            journal.add_found_timer(key.as_str());
+        }
+        Ok(is_cancelled)
+    }
+
+    fn workflow(&mut self) -> Option<&mut dyn WorkflowSteps> {
+        Some(self.workflow.as_deref_mut()?)
+    }
+
+    fn call(
+        &mut self,
+        call: &CallContext,
+        callee: Callee,
+        until: Instant,
+    ) -> BoxFuture<'static, Result<CallOutcome, Problem>> {
+        if self.workflow.is_some() {
+            let detail = format!(
+                "the workflow called {callee} directly, which each of its turns would repeat"
+            );
+            let problem =
+                Problem::new(Code::Invalid, detail).hint("make the call a step of the workflow");
+            return Box::pin(std::future::ready(Err(problem)));
+        }
+        self.external
+            .call(call, Some(&self.snapshot), callee, until)
+    }
+
+    fn outgoing_http(&self, call: &CallContext) -> OutgoingContext {
+        self.external.outgoing_http(call, Some(&self.snapshot))
+    }
+
+    fn journal(&self) -> Option<Arc<Journal>> {
+        self.external.mode.durable().map(LazyTurn::journal)
+    }
+
+    fn buffered_bytes(&self) -> usize {
+        let durable = self.external.mode.durable();
+        let journal = durable.and_then(|turn| turn.journal.get());
+        self.changes.memory_bytes() + journal.map_or(0, |journal| journal.bytes())
+    }
+
+    fn instance_reuse(&self) -> InstanceReuse {
+        self.external.mode.instance_reuse()
+    }
+
+    fn restart(&mut self) {
+        self.changes = BufferedChanges::default();
+        self.is_upgrading = false;
+        if let RunMode::Durable(turn) = &mut self.external.mode {
+            turn.restart();
+        }
+    }
+
+    fn keep_instance(&mut self, lease: InstanceLease) {
+        if matches!(self.external.mode, RunMode::Plain) {
+            lease.release();
+        } else {
+            self.lease = Some(lease);
+        }
+    }
+
+    fn record_processor_time(&self, time: Duration) {
+        self.snapshot.location.partition.count_guest_run(time);
+    }
+
+    fn record_memory(&self, class: &ClassName, bytes: usize) {
+        self.external.client.record_memory(class, bytes);
+    }
+
+    fn signature(&self, call: &CallContext, class: &ClassName, method: &str) -> Option<String> {
+        self.external.signature(call, class, method)
+    }
+
+    fn read<'a>(
+        &self,
+        call: &'a CallContext,
+        class: &'a ClassName,
+        read: ObjectRead,
+        until: Instant,
+    ) -> BoxFuture<'a, Result<Answer, Problem>> {
+        self.external
+            .read(call, Some(&self.snapshot), class, read, until)
+    }
+}

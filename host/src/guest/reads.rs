@@ -1,0 +1,119 @@
+//! Committed reads of other objects by the guest of one run, as far as both classes allow them. If the turn may run again, its
+//! journal answers the reads of an earlier run.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use oprc_types::catalog::ClassUse;
+use oprc_types::error::Problem;
+use oprc_types::id::ClassName;
+use oprc_wasm::journal::{Answer, Asked, Journal, OptionalBytes};
+use oprc_wasm::{CallContext, ObjectRead};
+use tokio::time::Instant;
+
+use super::external_access::ExternalAccess;
+use crate::durable::state_machine::LazyTurn;
+use crate::grid::object_client::ObjectClient;
+use crate::turn::output_gate::OutputGate;
+use crate::turn::snapshot::TurnSnapshot;
+
+impl ExternalAccess {
+    /// See [`oprc_wasm::ObjectAccess::signature`].
+    pub(super) fn signature(
+        &self,
+        call: &CallContext,
+        class: &ClassName,
+        method: &str,
+    ) -> Option<String> {
+        let catalog = self.client.catalog();
+        let allowed = catalog.check_use(&call.class, &call.access, class, ClassUse::Call);
+        let class = allowed.ok().and(catalog.class(class.as_str()))?;
+        Some(class.method_like(method)?.signature())
+    }
+
+    /// Answers a read in `class`: from the journal if an earlier run has made it, otherwise from the grid if it is allowed.
+    pub(super) fn read<'a>(
+        &self,
+        call: &'a CallContext,
+        own: Option<&TurnSnapshot>,
+        class: &'a ClassName,
+        read: ObjectRead,
+        until: Instant,
+    ) -> BoxFuture<'a, Result<Answer, Problem>> {
+        let client = self.client.clone();
+        let journal = self.mode.durable().map(LazyTurn::journal);
+        // A read that can include the turn's own object waits for the commits in flight. It would otherwise see an older state.
+        let gate = own
+            .filter(|own| own.speculative.is_some() && own.class == *class)
+            .filter(|own| !matches!(&read, ObjectRead::Field(id, _) if *id != own.object))
+            .map(OutputGate::of);
+        Box::pin(async move {
+            if let Some(gate) = gate {
+                gate.pass(until).await?;
+            }
+            let asked = journal.as_ref().map(|journal| ask(journal, class, &read));
+            let question = match asked.transpose()? {
+                Some(Asked::Recorded(answer)) => return Ok(answer),
+                Some(Asked::New(question)) => Some(question),
+                None => None,
+            };
+            client.check_not_purged(call.class_id)?;
+            client
+                .catalog()
+                .check_use(&call.class, &call.access, class, ClassUse::Read)?;
+            let answer = fetch(&client, class, read, until).await;
+            // The read has looked up the name itself, in a catalog that may be newer.
+            client.check_not_purged(call.class_id)?;
+            let answer = answer?;
+            if let (Some(journal), Some(question)) = (journal, question) {
+                journal.record(question, answer.clone())?;
+            }
+            Ok(answer)
+        })
+    }
+}
+
+/// Looks for a read in the journal. Durable turns store the hashes of these parts, so they must never change.
+fn ask(journal: &Journal, class: &ClassName, read: &ObjectRead) -> Result<Asked, Problem> {
+    let class = class.as_str();
+    match read {
+        ObjectRead::Field(object, key) => {
+            journal.ask(&["get", class, object.as_str(), key.as_str()].map(str::as_bytes))
+        }
+        ObjectRead::List(range) => {
+            let parts = [class, &range.prefix, &range.after].map(str::as_bytes);
+            let limit = range.limit.to_le_bytes();
+            journal.ask(&[b"list", parts[0], parts[1], parts[2], &limit])
+        }
+        ObjectRead::Find { query, limit } => {
+            let counts = [*limit, query.conditions.len()].map(usize::to_le_bytes);
+            let mut question = Vec::from(["find", class, &query.order].map(str::as_bytes));
+            question.extend([&query.after[..], &counts[0], &counts[1]]);
+            let texts = query.conditions.iter().chain(&query.fields);
+            question.extend(texts.map(String::as_bytes));
+            journal.ask(&question)
+        }
+    }
+}
+
+async fn fetch(
+    client: &Arc<ObjectClient>,
+    class: &ClassName,
+    read: ObjectRead,
+    until: Instant,
+) -> Result<Answer, Problem> {
+    match read {
+        ObjectRead::Field(object, key) => {
+            let value = client.read_field(class, &object, &key, until).await?;
+            Ok(Answer::Field(OptionalBytes { value }))
+        }
+        ObjectRead::List(range) => {
+            let page = client.list_objects(class, &range, until);
+            page.await.map(Answer::Objects)
+        }
+        ObjectRead::Find { query, limit } => {
+            let page = client.find_objects(class, query, limit, until);
+            page.await.map(Answer::Matches)
+        }
+    }
+}

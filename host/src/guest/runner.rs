@@ -1,0 +1,354 @@
+//! Runs a class's code with the context of its call: methods, and functions and HTTP handlers, which have no object.
+//!
+//! A function has no journal, so another run can choose other calls. If both runs used the same ids, the second one could skip a
+//! debit and make a new deposit. So each run for a client or another team makes all its calls, unless the manifest lists the
+//! function in `deterministic`. A method must take effect once, so it cannot wait for such a run.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use oprc_telemetry::trace::{Span, SpanKind, TRACEPARENT, TRACESTATE};
+use oprc_types::catalog::{Class, MethodKind};
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::ClassName;
+use oprc_types::wire::{Header, Invoke, Invoked};
+use oprc_wasm::logs::{GuestLogContext, GuestLogs};
+use oprc_wasm::{
+    CallContext, CallOutput, HttpRequest, ObjectAccess, ScheduledCall, TaskContext, is_slow_request,
+};
+use uuid::Uuid;
+
+use super::function_access::FunctionAccess;
+use super::standing_effects::with_effects;
+use crate::components::class_registry::LoadedClass;
+use crate::grid::object_client::ObjectClient;
+use crate::problems::{checked, final_failure, is_unfinished};
+use crate::turn::request::{MethodCall, TurnSource};
+
+/// A timeout before this time uses no attempt, because a failover can cause it.
+const SLOW_RUN_MIN: Duration = Duration::from_millis(250);
+/// The pause of a task that has found no slot or no memory. Other tasks keep them for long, and each run costs two log entries.
+const TASK_OVERLOADED_PAUSE_MS: u64 = 5_000;
+
+/// Runs guests of this host.
+pub(crate) struct GuestRunner {
+    /// How guests reach other objects.
+    pub(crate) objects: Arc<ObjectClient>,
+    /// What guests print.
+    pub(crate) logs: Arc<GuestLogs>,
+}
+
+impl GuestRunner {
+    /// Runs a method or function. Returns `access` with everything that the run did.
+    pub(crate) async fn call<A: ObjectAccess>(
+        &self,
+        class: &LoadedClass,
+        context: CallContext,
+        access: A,
+    ) -> (Result<CallOutput, Problem>, A) {
+        if let Err(problem) = check_kind(class, context.method.as_str(), context.kind) {
+            return (Err(problem), access);
+        }
+        let component = Arc::clone(&class.component);
+        let run = |context| async move { component.call(context, access).await };
+        self.schedule(context, run).await
+    }
+
+    /// Like [`Self::call`], for a call that can be that of a message.
+    ///
+    /// A timeout in a nested call or read usually uses no attempt. The asynchronous call of an outside caller is the exception,
+    /// because it blocks the queue of its object for other callers. Its timeout counts if it had no effects and all hosts are alive.
+    pub(crate) async fn attempt<A: ObjectAccess>(
+        &self,
+        class: &LoadedClass,
+        call: &MethodCall<'_>,
+        context: CallContext,
+        access: A,
+        has_effects: fn(&A) -> bool,
+    ) -> (Result<CallOutput, Problem>, A) {
+        let is_invocation = matches!(call.source, TurnSource::AsyncInvocation { .. });
+        let begun = (is_invocation && call.invoke.is_from_outside).then(Instant::now);
+        let wall = Duration::from_millis(context.limits.wall_ms);
+        let (mut result, access) = self.call(class, context, access).await;
+        if let (Err(problem), Some(begun)) = (&mut result, begun) {
+            problem.counts_as_attempt |=
+                matches!(problem.kind(), Code::CallTimeout | Code::WallLimit)
+                    && begun.elapsed() >= SLOW_RUN_MIN.min(wall / 2)
+                    && !has_effects(&access)
+                    && self.objects.are_all_alive();
+        }
+        (result, access)
+    }
+
+    /// Drives a run to its end, with its span and the host's logs.
+    async fn schedule<T: Send + 'static, A: ObjectAccess, F>(
+        &self,
+        mut context: CallContext,
+        run: impl FnOnce(CallContext) -> F,
+    ) -> F::Output
+    where
+        F: Future<Output = (Result<T, Problem>, A)> + Send + 'static,
+    {
+        context.log.logs = Some(self.logs.clone());
+        let scheduler = self.objects.runtime.scheduler();
+        let call = ScheduledCall::new(&context);
+        let span = Span::current().child(SpanKind::Internal, || "guest".into());
+        if span.is_none() {
+            return scheduler.run(call, Box::pin(run(context))).await;
+        }
+        replace_trace_headers(&mut context.headers, &span);
+        context.log.span = span.clone();
+        // The span is part of the run, because that can move to another task.
+        let (inner, run) = (span.clone(), Box::pin(run(context)));
+        let run = Box::pin(async move { inner.within(run).await });
+        let (result, access) = scheduler.run(call, run).await;
+        if let Err(problem) = &result {
+            span.fail(problem);
+        }
+        span.end();
+        (result, access)
+    }
+}
+
+/// Checks that tasks and workflows run as such, and that nothing else does.
+pub(crate) fn check_kind(
+    class: &LoadedClass,
+    method: &str,
+    asked: MethodKind,
+) -> Result<(), Problem> {
+    let restore = "deploy code in which it is one, and retry its dead letter if it has one";
+    let (what, hint) = match (asked, class.class.settings.kind_of(method)) {
+        (asked, declared) if asked == declared => return Ok(()),
+        (MethodKind::Task, _) => ("no longer a task", restore),
+        (MethodKind::Workflow, _) => ("no longer a workflow", restore),
+        (_, MethodKind::Task) => ("a task", "only a method of its class can start it"),
+        _ => (
+            "a workflow",
+            "start it on an object, with an asynchronous call or a message",
+        ),
+    };
+    Err(Problem::not_run(Code::Invalid, format!("`{method}` is {what}")).hint(hint))
+}
+
+/// The guest sees the span of its own run: what it calls elsewhere belongs below that.
+fn replace_trace_headers(headers: &mut Vec<Header>, span: &Span) {
+    headers.retain(|header| header.name != TRACEPARENT && header.name != TRACESTATE);
+    let values = [
+        (TRACEPARENT, span.traceparent()),
+        (TRACESTATE, span.tracestate()),
+    ];
+    for (name, value) in values {
+        let name = name.to_owned();
+        headers.extend(value.map(|value| Header { name, value }));
+    }
+}
+
+/// What the guest of a call is given.
+pub(crate) fn call_context(class: &LoadedClass, call: &MethodCall<'_>) -> CallContext {
+    let invoke = call.invoke;
+    let attempt = call.source.attempt_number();
+    let kind = call.kind(&class.class.settings);
+    CallContext {
+        kind,
+        class: class.name.clone(),
+        class_id: class.class.id,
+        team: class.team,
+        state_version: class.class.state_version(),
+        method: call.method.clone(),
+        payload: invoke.payload.clone(),
+        form: invoke.form(),
+        accept: invoke.result_form(),
+        invocation: invoke.invocation.clone(),
+        run_id: None,
+        caller: invoke.caller.clone(),
+        headers: invoke.headers.clone(),
+        limits: class.class.settings.limits,
+        deadline: call.deadline,
+        keyed: invoke.keyed || attempt.is_some(),
+        attempts: attempt.unwrap_or_default(),
+        is_replay: false,
+        chain: invoke.chain.clone(),
+        age: invoke.age,
+        calling_class: calling_class(invoke),
+        access: class.access.clone(),
+        egress: class.egress.clone(),
+        config: class.config.clone(),
+        reuse: class.reuse.clone().filter(|_| kind == MethodKind::Plain),
+        log: GuestLogContext::default(),
+    }
+}
+
+/// The class whose code made the call or sent the message. `None` if a client did.
+fn calling_class(invoke: &Invoke) -> Option<String> {
+    let sender = Some(&invoke.sending_class).filter(|class| !class.is_empty());
+    let caller = invoke.chain.last().map(|caller| &caller.class);
+    caller.or(sender).cloned()
+}
+
+/// The reply of a run. Its version is not set.
+pub(crate) fn reply(class: &LoadedClass, output: CallOutput) -> Invoked {
+    Invoked {
+        payload: output.payload,
+        form: output.form as i32,
+        class_version: Some(class.class.version),
+        ..Invoked::default()
+    }
+}
+
+/// Replaces the usual advice to retry.
+const REPEATED_CALLS_HINT: &str = "read the state before you retry: the function would repeat its calls, because the \
+                                   manifest does not list it in `deterministic`";
+
+/// Runs a function.
+///
+/// # Errors
+/// `suspended`; those of [`repeats_effects`]; and what the function fails with.
+pub(crate) async fn run_function(
+    guests: &GuestRunner,
+    class: &LoadedClass,
+    call: &MethodCall<'_>,
+) -> Result<Invoked, Problem> {
+    if class.class.settings.is_atomic(call.method.as_str()) {
+        let detail =
+            "the method is atomic, so it needs an object, whose partition decides about the commit";
+        return Err(Problem::not_run(Code::Invalid, detail));
+    }
+    call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
+    let access = FunctionAccess::new(guests.objects.clone(), class.is_readonly(call.method));
+    let mut context = call_context(class, call);
+    let is_trusted_message = matches!(call.source, TurnSource::Message { .. })
+        && is_trusted_sender(&guests.objects, class, &call.invoke.sending_class);
+    let repeats_effects = repeats_effects(class, &context, is_trusted_message)?;
+    // Without a key or a caller that can run again, no other run has this invocation id.
+    if repeats_effects && (context.keyed || !context.chain.is_empty()) {
+        context.run_id = Some(Uuid::new_v4().to_string());
+        context.keyed = false; // no retry can ask for the outcomes of the calls
+    }
+    let has_effects = |access: &FunctionAccess| access.effects().any();
+    let (result, access) = guests
+        .attempt(class, call, context, access, has_effects)
+        .await;
+    let effects = access.effects();
+    let output = checked(call.invoke, effects, result).map_err(|problem| {
+        let mut problem = with_effects(
+            problem,
+            &access.listed_effects(),
+            call.invoke.is_from_outside,
+        );
+        // A message to a function is the way to have a request retried with its key, also a slow one. Calls would get new ids.
+        if is_trusted_message && effects.calls == 0 && is_slow_request(&problem) {
+            problem.counts_as_attempt = false;
+        }
+        let is_retry_unsafe = repeats_effects && effects.any() && is_unfinished(&problem);
+        match (call.source.delivery(), is_retry_unsafe) {
+            (Some(_), false) => problem, // the host runs it again
+            // Each further run repeats the effects, so this one uses an attempt.
+            (Some(_), true) => Problem {
+                counts_as_attempt: true,
+                ..Problem::new(Code::CallTimeout, problem.detail)
+            },
+            (None, false) => final_failure(effects, problem),
+            (None, true) => final_failure(effects, problem).hint(REPEATED_CALLS_HINT),
+        }
+    })?;
+    Ok(reply(class, output))
+}
+
+/// Runs one attempt of a task.
+///
+/// # Errors
+/// `suspended`, and what the function fails with.
+pub(crate) async fn run_task(
+    guests: &GuestRunner,
+    class: &LoadedClass,
+    call: &MethodCall<'_>,
+    task: TaskContext,
+) -> Result<CallOutput, Problem> {
+    call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
+    let mut access = FunctionAccess::new(guests.objects.clone(), false);
+    access.task = Some(Box::new(task));
+    let mut context = call_context(class, call);
+    context.limits.wall_ms = context.limits.task_wall_ms;
+    context.limits.cpu_ms = context.limits.task_cpu_ms;
+    context.attempts = 0; // all attempts give the same call the same id
+    let (result, access) = guests.call(class, context, access).await;
+    result.map_err(|problem| {
+        let problem = with_effects(problem, &access.listed_effects(), false);
+        // Each run repeats the requests of the task. So a run that has sent some uses an attempt, whatever has ended it.
+        if access.effects().requests > 0 && is_unfinished(&problem) {
+            return Problem {
+                counts_as_attempt: true,
+                ..Problem::new(Code::CallTimeout, problem.detail)
+            };
+        }
+        if problem.kind() == Code::Overloaded {
+            return problem.retry_after_ms(TASK_OVERLOADED_PAUSE_MS);
+        }
+        problem
+    })
+}
+
+/// Returns whether the class `sender` has the team of `class`, or none. Only then do all runs of its message share their call ids.
+///
+/// The sender of a schedule is the class itself. A purged sender is not trusted, because its team is unknown.
+fn is_trusted_sender(objects: &ObjectClient, class: &LoadedClass, sender: &str) -> bool {
+    if sender == class.name.as_str() {
+        return true;
+    }
+    let is_trusted = |sender: &Class| {
+        let mut teams = sender.variants().map(|version| version.settings.team());
+        teams.all(|team| team.is_none() || team == class.team)
+    };
+    if let Some(deployed) = objects.catalog().class(sender) {
+        return is_trusted(deployed);
+    }
+    let removed = ClassName::parse(sender).map(|name| objects.stored_versions(&name));
+    removed.is_ok_and(|versions| versions.last().is_some_and(|last| is_trusted(last)))
+}
+
+/// Returns whether each run of a function makes all its calls and HTTP requests anew.
+///
+/// # Errors
+/// `denied` if that could repeat an effect of a waiting method.
+fn repeats_effects(
+    class: &LoadedClass,
+    call: &CallContext,
+    is_trusted_message: bool,
+) -> Result<bool, Problem> {
+    // The host chooses the id of a message. Within a team, a nested function gets its id from its caller.
+    let has_trusted_id = is_trusted_message || call.trusted_callers().next().is_some();
+    if has_trusted_id || class.class.settings.is_deterministic(call.method.as_str()) {
+        return Ok(false);
+    }
+    let is_for_method = call.chain.iter().any(|caller| caller.object.is_some());
+    if !is_for_method || class.is_readonly(&call.method) {
+        return Ok(true);
+    }
+    let detail = "a method of another team waits for the function, and a replay of the method would repeat the function's calls";
+    let hint = "call a method instead, or have the function's owner list it in `readonly` or `deterministic`";
+    Err(Problem::not_run(Code::Denied, detail).hint(hint))
+}
+
+/// Runs a class's HTTP handler.
+///
+/// # Errors
+/// `suspended`, and what the handler fails with.
+pub(crate) async fn run_http_handler(
+    guests: &GuestRunner,
+    class: &LoadedClass,
+    context: CallContext,
+    request: HttpRequest,
+) -> Result<(), Problem> {
+    guests
+        .objects
+        .catalog()
+        .check_method(&class.name, &context.method)?;
+    let access = FunctionAccess::new(guests.objects.clone(), false);
+    let component = Arc::clone(&class.component);
+    let is_from_outside = !context.caller.is_empty(); // with authentication, any caller may be a visitor
+    let run = |context| async move { component.serve(context, access, request).await };
+    let (result, access) = guests.schedule(context, run).await;
+    result
+        .map_err(|problem| final_failure(access.effects(), problem))
+        .map_err(|problem| with_effects(problem, &access.listed_effects(), is_from_outside))
+}

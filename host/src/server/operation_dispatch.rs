@@ -1,0 +1,366 @@
+//! Serves the mesh: each operation goes to the part of the host that does it.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
+use oprc_mesh::OperationHandler;
+use oprc_odgm::Odgm;
+use oprc_types::access::{ChangeKey, KeyChange};
+use oprc_types::audit::describe;
+use oprc_types::error::{Code, Problem};
+use oprc_types::id::{ClassName, Digest, NodeId};
+use oprc_types::wire::{
+    Answer, CatalogRead, ClassAddress, ClassStatistics, ClassVersions, Empty, Initiator, ListCalls,
+    LogPage, NodeStatus, Op, ReadCatalog, ReadLogs, TransactionRequest, TransactionStep,
+};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::components::deploy;
+use crate::components::deploy::DeployContext;
+use crate::events::read_events;
+use crate::executor::TurnExecutor;
+use crate::executor::participant::run_step;
+use crate::executor::reservation::await_object;
+use crate::invocations::RunningInvocations;
+use crate::requests::administration::{change_catalog, read_config, unknown_change};
+use crate::requests::async_calls::{read_invocation, submit};
+use crate::requests::call_listings::purge_inbox;
+use crate::requests::cancel_call::cancel_call;
+use crate::requests::class_http::{begin_upload, handle_http};
+use crate::requests::invoke::{callee, invoke};
+use crate::requests::query_objects::{count_objects, query_objects};
+use crate::requests::read_object::{list_fields, list_objects, read_field, read_object};
+use crate::requests::response_streams::ResponseStreams;
+use crate::requests::uploads::Uploads;
+use crate::requests::write_object::write_object;
+use crate::requests::{call_listings, dead_letters, jobs, object_locks, timers};
+
+/// Serves the operations that other nodes, and this one, send to the host.
+pub(crate) struct Server {
+    pub(crate) odgm: Arc<Odgm>,
+    pub(crate) deployer: DeployContext,
+    pub(crate) turns: Arc<TurnExecutor>,
+    pub(crate) invocations: Arc<RunningInvocations>,
+    /// Cancelled when the host has drained, which ends the waiting requests. Until then, they get the output of its tasks.
+    pub(crate) drained: CancellationToken,
+    /// Slow responses of HTTP handlers.
+    pub(crate) response_streams: ResponseStreams,
+    pub(crate) uploads: Arc<Uploads>,
+}
+
+impl OperationHandler for Server {
+    fn handle(&self, op: Op, deadline: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
+        if let Op::Invoke(call) = op {
+            return invoke(&self.turns, call, deadline)
+                .map_ok(Answer::Invoked)
+                .boxed();
+        }
+        let (operation, subject) = subject_of(&op);
+        self.answer(op, deadline)
+            .map_err(move |problem| problem.on(operation, subject))
+            .boxed()
+    }
+
+    fn is_available(&self) -> bool {
+        self.odgm.is_available()
+    }
+}
+
+impl Server {
+    async fn answer(&self, op: Op, deadline: Instant) -> Result<Answer, Problem> {
+        let turns = &self.turns;
+        Ok(match op {
+            Op::ReadObject(read) => Answer::Object(read_object(turns, &read, deadline).await?),
+            Op::WriteObject(write) => Answer::Written(write_object(turns, write, deadline).await?),
+            Op::ReadField(read) => Answer::Field(read_field(turns, &read, deadline).await?),
+            Op::ListFields(list) => Answer::Fields(list_fields(turns, &list, deadline).await?),
+            Op::ListObjects(list) => Answer::Objects(list_objects(turns, &list, deadline).await?),
+            // boxed, so that the future of the other operations stays small
+            Op::QueryObjects(query) => {
+                Answer::Matches(Box::pin(query_objects(turns, query, deadline)).await?)
+            }
+            Op::CountObjects(query) => {
+                Answer::Counted(Box::pin(count_objects(turns, query, deadline)).await?)
+            }
+            rare => Box::pin(self.answer_rare(rare, deadline)).await?,
+        })
+    }
+
+    /// The operations that [`Self::answer`] leaves out, so that its future stays small.
+    #[allow(clippy::too_many_lines, reason = "one arm for each operation")]
+    async fn answer_rare(&self, op: Op, deadline: Instant) -> Result<Answer, Problem> {
+        let Self {
+            odgm,
+            deployer,
+            turns,
+            invocations: running,
+            response_streams: streams,
+            drained: ending,
+            ..
+        } = self;
+        let fetcher = &turns.classes.fetcher;
+        Ok(match op {
+            Op::ListVersions(_) | Op::ReadConfig(_) | Op::PreviewDeployment(_)
+                if !odgm.is_ready() =>
+            {
+                let detail = "this host has not caught up with the catalog since its start";
+                return Err(Problem::not_run(Code::Unavailable, detail));
+            }
+            Op::ReadStatistics(address) => Answer::Statistics(self.read_statistics(&address)),
+            Op::PreviewDeployment(request) => deploy::preview(deployer, *request, deadline).await?,
+            Op::PutChunk(chunk) => Answer::ChunkStored(deploy::upload(deployer, chunk).await?),
+            Op::ReadChunk(read) => Answer::ChunkRead(fetcher.read_chunk(read).await?),
+            Op::ReadDeployment(read) => deploy::status(deployer, &read)?,
+            Op::FetchComponent(fetch) => {
+                let digest = Digest::from_bytes(&fetch.digest)?;
+                fetcher.fetch(digest, Some(NodeId(fetch.from))).await?;
+                Answer::ComponentFetched(Empty {})
+            }
+            Op::Audited(request) => {
+                let op = request.op.ok_or_else(unknown_change)?;
+                change_catalog(deployer, turns, op, &request.description, deadline).await?
+            }
+            Op::RecordOperation(operation) => {
+                odgm.catalog().record_operation(&operation).await?;
+                Answer::OperationRecorded(Empty {})
+            }
+            Op::ReadAuditLog(read) => Answer::AuditLog(odgm.catalog().read_audit_log(&read).await?),
+            Op::ListVersions(address) => {
+                let items = odgm
+                    .catalog()
+                    .versions(&ClassName::parse(&address.class)?)?;
+                Answer::Versions(ClassVersions { items })
+            }
+            Op::ReadConfig(address) => Answer::Config(read_config(odgm, &address.class)?),
+            Op::ReadCatalog(read) => Answer::Catalog(self.read_catalog(read)?),
+            Op::ReadStatus(_) => Answer::Status(self.status()),
+            Op::ReadEvents(read) => {
+                Answer::Events(read_events(turns, &read, deadline, ending).await?)
+            }
+            Op::ListDeadLetters(list) => {
+                Answer::DeadLetters(dead_letters::list(turns, &list, deadline).await?)
+            }
+            Op::ChangeDeadLetters(change) => {
+                Answer::DeadLettersChanged(dead_letters::change(turns, &change).await?)
+            }
+            Op::PurgeInbox(purge) => {
+                Answer::InboxPurged(purge_inbox(turns, &purge, deadline).await?)
+            }
+            Op::Submit(request) => {
+                Answer::Submitted(submit(turns, running, request, deadline).await?)
+            }
+            Op::ReadInvocation(read) => {
+                Answer::Invocation(read_invocation(turns, running, &read, deadline, ending).await?)
+            }
+            Op::HandleHttp(request) => {
+                Answer::HttpHandled(handle_http(turns, streams, request, deadline).await?)
+            }
+            Op::BeginUpload(request) => {
+                let begun = begin_upload(turns, streams, &self.uploads, request, deadline);
+                Answer::HttpHandled(begun.await?)
+            }
+            Op::WriteUpload(write) => {
+                self.uploads.write(write).await?;
+                Answer::UploadWritten(Empty {})
+            }
+            Op::ReadResponse(read) if read.cancels => {
+                Answer::ResponseRead(streams.cancel(read.stream))
+            }
+            Op::ReadResponse(read) if read.wants_head => {
+                Answer::HttpHandled(streams.read_head(read.stream).await?)
+            }
+            Op::ReadResponse(read) => Answer::ResponseRead(streams.read(read.stream).await?),
+            Op::ReadLogs(read) => Answer::Logs(self.read_logs(read, deadline).await?),
+            Op::CancelCall(request) => {
+                Answer::CallCancelled(cancel_call(turns, request, deadline).await?)
+            }
+            Op::ListObjectLocks(list) => {
+                Answer::ObjectLocks(object_locks::list(turns, &list).await?)
+            }
+            Op::ChangeObjectLock(change) => Answer::ObjectLockChanged(Box::new(
+                object_locks::change(turns, &change, deadline).await?,
+            )),
+            Op::ListCalls(list) => {
+                Answer::Calls(call_listings::list(turns, running, &list, deadline).await?)
+            }
+            Op::ListJobs(list) => Answer::Jobs(jobs::list(turns, &list, deadline).await?),
+            Op::ReadWorkflow(job) => {
+                Answer::Workflow(Box::new(jobs::timeline(turns, &job, deadline).await?))
+            }
+            Op::CancelJob(job) => Answer::JobCancelled(jobs::cancel(turns, &job, deadline).await?),
+            Op::ListTimers(list) => Answer::Timers(timers::list(turns, &list, deadline).await?),
+            Op::CancelTimer(cancel) => {
+                Answer::TimerCancelled(timers::cancel(turns, &cancel, deadline).await?)
+            }
+            Op::Transaction(request) => {
+                Answer::Transaction(run_step(turns, request, deadline).await?)
+            }
+            Op::AwaitObject(request) => {
+                await_object(turns, request).await?;
+                Answer::ObjectFree(Empty {})
+            }
+            Op::VerifyReplicas(begin) => {
+                Answer::VerificationsBegun(odgm.verify_replicas(begin.trusted).await?)
+            }
+            Op::Backup(request) => Answer::Backup(odgm.back_up(request).await?),
+            Op::Peer(request) => Answer::Peer(odgm.handle_peer_request(request, deadline).await?),
+            // A change of the catalog without a description for the audit log.
+            op => {
+                let description = describe(&op, Initiator::default()).unwrap_or_default();
+                change_catalog(deployer, turns, op, &description, deadline).await?
+            }
+        })
+    }
+
+    async fn read_logs(&self, mut read: ReadLogs, deadline: Instant) -> Result<LogPage, Problem> {
+        // The gateway's catalog may still have a purged class of this name.
+        if let Some(class) = self.odgm.catalog().view().class(&read.class) {
+            read.class_id = read.class_id.max(class.id);
+        }
+        let logs = &self.turns.guests.logs;
+        logs.read(&read, deadline, &self.drained).await
+    }
+
+    fn read_statistics(&self, address: &ClassAddress) -> ClassStatistics {
+        let calls = &self.turns.metrics.calls;
+        ClassStatistics {
+            storage: self.odgm.class_storage(&address.class),
+            ..calls.recent_calls(&self.odgm.catalog().view(), &address.class)
+        }
+    }
+
+    fn read_catalog(&self, read: ReadCatalog) -> Result<CatalogRead, Problem> {
+        if !self.odgm.has_found_cluster() {
+            return Err(Problem::not_run(
+                Code::Unavailable,
+                "this host has not joined a cluster yet",
+            ));
+        }
+        // before the catalog, which is then at least as new
+        let is_catching_up = !self.odgm.is_ready();
+        let selected = read.select(&self.odgm.catalog().view());
+        Ok(CatalogRead {
+            leaderships: self.odgm.leadership().borrow().clone(),
+            is_catching_up,
+            ..selected
+        })
+    }
+
+    fn status(&self) -> NodeStatus {
+        let log = self.odgm.log_stats();
+        NodeStatus {
+            replicas: self
+                .odgm
+                .partitions()
+                .iter()
+                .map(|partition| partition.status())
+                .collect(),
+            health: self.odgm.health(),
+            log_fsyncs: log.fsyncs,
+            log_entries: log.entries,
+            log_bytes: log.bytes,
+            commits: self.turns.metrics.committed.get(),
+            catalog: Some(self.odgm.catalog_status()),
+            verifications: self.odgm.verifications(),
+            stalled: self.odgm.stalled_replicas().borrow().clone(),
+            old_copies: self.odgm.old_copies(),
+            unheard: self.odgm.unheard_hosts(),
+            reached_limits: self.odgm.reached_limits(),
+            processor_percent: self.odgm.processor_percent(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+        }
+    }
+}
+
+/// The operation's name and subject, for problems.
+fn subject_of(op: &Op) -> (&'static str, String) {
+    let object = |class: &str, object: &str| format!("{class}/{object}");
+    match op {
+        Op::Invoke(invoke)
+        | Op::Transaction(TransactionRequest {
+            step: Some(TransactionStep::Call(invoke)),
+            ..
+        }) => ("invoke", callee(invoke)),
+        Op::Submit(submit) => ("submit", callee(&submit.invoke)),
+        Op::HandleHttp(request) | Op::BeginUpload(request) => {
+            ("serve", format!("{}.http", request.class))
+        }
+        Op::WriteUpload(_) => ("write", "an upload".to_owned()),
+        Op::ReadResponse(_) => ("read", "the response of an HTTP handler".to_owned()),
+        Op::AwaitObject(request) => ("wait for", object(&request.class, &request.object)),
+        Op::CancelCall(call) => ("withdraw a call of", object(&call.class, &call.object)),
+        Op::ReadInvocation(read) => ("read invocation", read.invocation.clone()),
+        Op::ReadObject(address) => ("get", object(&address.class, &address.object)),
+        Op::WriteObject(write) => ("write", object(&write.class, &write.object)),
+        Op::ReadField(read) => (
+            "get",
+            format!("{}/{} {}", read.class, read.object, read.key),
+        ),
+        Op::ListFields(list) => ("list fields of", object(&list.class, &list.object)),
+        Op::ListObjects(list) => ("list objects of", list.class.clone()),
+        Op::QueryObjects(query) => ("query objects of", query.class.clone()),
+        Op::CountObjects(query) => ("count objects of", query.class.clone()),
+        Op::PutChunk(_) => ("upload", "a component".to_owned()),
+        Op::ReadChunk(_) | Op::FetchComponent(_) => ("fetch", "a component".to_owned()),
+        Op::ReadDeployment(read) => ("read deployment", read.class.clone()),
+        Op::ReadStatistics(address) => ("read the statistics of", address.class.clone()),
+        Op::Deploy(deploy) => ("deploy", deploy.class.clone()),
+        Op::PreviewDeployment(request) => ("deploy", request.deploy.class.clone()),
+        Op::DeployCanary(request) => ("deploy", request.deploy.class.clone()),
+        Op::RollBack(request) => ("roll back", request.class.clone()),
+        Op::Promote(request) => ("promote", request.class.clone()),
+        Op::RemoveClass(remove) => ("remove", remove.class.clone()),
+        Op::ListVersions(address) => ("list versions of", address.class.clone()),
+        Op::ChangeConfig(change) => ("configure", change.class.clone()),
+        Op::ChangeSuspension(change) => ("suspend", change.class.clone()),
+        Op::ReadConfig(address) => ("read the configuration of", address.class.clone()),
+        Op::ReadCatalog(_) => ("read", "the catalog".to_owned()),
+        Op::ReadStatus(_) => ("read", "the status".to_owned()),
+        Op::ReadEvents(read) => ("watch", read.class.clone()),
+        Op::ReadLogs(read) => ("read logs of", read.class.clone()),
+        Op::ListDeadLetters(list) => ("list dead letters of", list.class.clone()),
+        Op::PurgeInbox(purge) => ("purge the inbox of", purge.class.clone()),
+        Op::ChangeDeadLetters(change) => ("change dead letters of", change.class.clone()),
+        Op::ListObjectLocks(list) => ("list durable turns of", list.class.clone()),
+        Op::ChangeObjectLock(change) => (
+            "change the durable turn of",
+            object(&change.class, &change.object),
+        ),
+        Op::ListCalls(ListCalls {
+            class,
+            object: Some(id),
+            ..
+        }) => ("list calls of", object(class, id)),
+        Op::ListCalls(list) => ("list calls of", list.class.clone()),
+        Op::ListJobs(list) => ("list jobs of", list.class.clone()),
+        Op::ReadWorkflow(job) => ("read a workflow of", object(&job.class, &job.object)),
+        Op::CancelJob(job) => ("cancel a job of", object(&job.class, &job.object)),
+        Op::ListTimers(list) => ("list timers of", object(&list.class, &list.object)),
+        Op::CancelTimer(cancel) => ("cancel a timer of", object(&cancel.class, &cancel.object)),
+        Op::SetHost(set) => ("change host", NodeId(set.node).to_string()),
+        Op::VerifyReplicas(_) => ("verify", "the replicas".to_owned()),
+        Op::Backup(_) => ("back up", "the cluster".to_owned()),
+        Op::Audited(request) => request
+            .op
+            .as_ref()
+            .map_or_else(|| ("change", "the catalog".to_owned()), subject_of),
+        Op::RecordOperation(operation) => ("record", operation.name.clone()),
+        Op::ReadAuditLog(_) => ("read", "the audit log".to_owned()),
+        Op::SplitLog(split) => ("split", format!("log {}", split.log)),
+        Op::ChangeKey(change) => ("change key", key_name(change).to_owned()),
+        Op::Transaction(request) => ("end the transaction", request.transaction.id.clone()),
+        // requests between hosts: the part that sends them names the operation
+        Op::Peer(_) => ("", String::new()),
+    }
+}
+
+fn key_name(change: &ChangeKey) -> &str {
+    match &change.change {
+        Some(KeyChange::Create(key)) => &key.name,
+        Some(KeyChange::Rotate(rotate)) => &rotate.name,
+        Some(KeyChange::Revoke(name) | KeyChange::Confirm(name)) => name,
+        None => "",
+    }
+}

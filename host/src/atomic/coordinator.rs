@@ -86,6 +86,11 @@ impl TransactionScope {
         write_set: WriteSet,
         has_failed: bool,
     ) -> Result<CommitResult, Problem> {
+        debug_assert!(
+            has_failed || !self.must_roll_back(),
+            "a transaction commits only a part of what it called"
+        );
+
         let (host, key) = (&self.host, request.key.as_ref());
         let transaction = &self.transaction;
         // From here on nothing waits for a locked object.

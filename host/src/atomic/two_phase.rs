@@ -227,6 +227,11 @@ async fn submit(
     tickets: Vec<&MailboxTicket>,
     commits: Vec<Commit>,
 ) -> Result<CommitReply, Problem> {
+    debug_assert!(
+        tickets.iter().all(|ticket| ticket.has_turn()),
+        "a transaction changes an object outside its turn"
+    );
+
     let mut commits = commits.into_iter();
     let Some(commit) = commits.next() else {
         return Ok(CommitReply::Committed(None));

@@ -20,7 +20,7 @@ use tokio_util::task::TaskTracker;
 
 use super::expiry_timer::expiry_timer;
 use super::write_set::WriteSet;
-use crate::mailbox::commit_pipeline::InFlightCommit;
+use crate::mailbox::commit_pipeline::{InFlightCommit, SpeculativeState};
 use crate::mailbox::{Mailbox, MailboxTicket};
 use crate::turn::idempotency::IdempotencyKey;
 use crate::turn::snapshot::TurnSnapshot;
@@ -140,6 +140,8 @@ async fn propose(
     key: Option<&IdempotencyKey<'_>>,
     participants: Participants,
 ) -> Result<CommitResult, Problem> {
+    assert_only_turn(ticket, snapshot);
+
     let partition = &snapshot.location.partition;
     let visible = VisibleChange::of(&write_set, snapshot)?;
     let key = key.filter(|_| write_set.outcome.is_some());
@@ -154,6 +156,7 @@ async fn propose(
         other_commits.push(OtherCommit { partition, commit });
     }
     for turn in participants.turns {
+        assert_only_turn(&turn.ticket, &turn.snapshot);
         is_aborted |= turn.snapshot.is_aborted();
         let visible = VisibleChange::of(&turn.write_set, &turn.snapshot)?;
         other_commits.push(OtherCommit {
@@ -184,6 +187,17 @@ async fn propose(
         }
         CommitReply::Rejected(rejection) => Ok(CommitResult::Rejected(rejection)),
     }
+}
+
+/// Asserts that an object has one turn at a time. A call keeps the turn from its snapshot to its
+/// proposal, so no other call can have added a version to the pipeline in between.
+fn assert_only_turn(ticket: &MailboxTicket, snapshot: &TurnSnapshot) {
+    debug_assert!(ticket.has_turn(), "a call commits outside its turn");
+    let speculative = snapshot.speculative.as_ref();
+    debug_assert!(
+        speculative.is_none_or(SpeculativeState::is_newest),
+        "another call has committed during this turn"
+    );
 }
 
 /// What the turns after a commit see of it before it is applied.

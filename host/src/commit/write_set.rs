@@ -330,8 +330,13 @@ impl WriteSet {
         self.change.writes.len() + self.events.len() + messages
     }
 
+    /// Whether the commit neither changes the object nor emits events.
+    pub(crate) fn keeps_object(&self) -> bool {
+        self.change.change == Change::Keep && self.events.is_empty()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
-        self.change.change == Change::Keep && self.events.is_empty() && self.messages.is_empty()
+        self.keeps_object() && self.messages.is_empty()
     }
 
     /// The object after this commit, if the next turn may build on it before it is applied: the head must be foreseen, and

@@ -242,6 +242,10 @@ impl DurableTurn {
         // A guest may handle the error of an HTTP request and go on. But the inputs may not be stored, so a replay would not
         // repeat what it does.
         stored.inspect_err(|problem| self.journal.responses().fail_run(problem.clone()))?;
+        debug_assert!(
+            changes.unsent.is_empty() && changes.submitted.is_none(),
+            "an effect leaves before the lock and the inputs of its turn are durable"
+        );
         self.apply_in_run(Event::Effect)
     }
 

@@ -171,6 +171,10 @@ impl RunOutcome {
         {
             write_set.store_outcome(request, &snapshot, reply.as_ref());
         }
+        debug_assert!(
+            reply.is_ok() || write_set.as_ref().is_none_or(WriteSet::keeps_object),
+            "a method that has failed commits fields or events"
+        );
         Self::of_transaction(CompletedRun {
             snapshot,
             reply,

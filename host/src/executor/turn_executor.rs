@@ -497,6 +497,16 @@ impl TurnExecutor {
             committed =
                 Some(commit_together(tasks, ticket, snapshot, write_set, key, alone).await?);
         }
+
+        // While the object is locked, a replay can still give the call another outcome.
+        debug_assert!(
+            committed.is_some()
+                || durable
+                    .as_ref()
+                    .and_then(|turn| turn.state().lock())
+                    .is_none(),
+            "a turn that has locked its object replies without a commit"
+        );
         let tag = match committed {
             Some(CommitResult::Committed(tag)) => {
                 self.metrics.committed.increment();

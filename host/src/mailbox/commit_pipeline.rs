@@ -84,6 +84,11 @@ pub(crate) struct SpeculativeState {
 }
 
 impl SpeculativeState {
+    /// Whether no commit has given the object another version since this state was taken.
+    pub(crate) fn is_newest(&self) -> bool {
+        self.pipeline.inner.lock().head.tag == self.head.tag
+    }
+
     /// Whether a commit that this state builds on is known to have failed.
     pub(crate) fn is_aborted(&self) -> bool {
         self.last.result.get() == Some(&false) || self.pipeline.inner.lock().aborted
@@ -175,7 +180,8 @@ impl CommitPipeline {
             inner.aborted = false;
         }
         drop(inner);
-        let _ = commit.result.set(succeeded); // a commit is decided only once
+        let is_first = commit.result.set(succeeded).is_ok();
+        debug_assert!(is_first, "a commit was decided twice");
         self.decided.notify_one();
     }
 

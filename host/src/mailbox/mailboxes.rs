@@ -277,6 +277,11 @@ impl MailboxTicket {
         Ok(())
     }
 
+    /// Whether it is this call's turn. That is true for at most one ticket of an object.
+    pub(crate) fn has_turn(&self) -> bool {
+        self.permit.is_some()
+    }
+
     /// Lets listings show whether the call has the turn.
     fn describe_turn(&self) {
         if let Some(description) = &self.call.description {

@@ -96,6 +96,7 @@ impl TurnQueue {
         loop {
             let next = {
                 let mut inner = self.inner.lock();
+                debug_assert!(inner.is_taken, "two calls had the turn of one object");
                 let next = inner.waiting.pop_front();
                 inner.is_taken = next.is_some();
                 next

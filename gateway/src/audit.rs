@@ -3,20 +3,20 @@
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::audit::{check_size, describe};
 use oprc_types::error::Execution;
-use oprc_types::wire::{Answer, AuditedOperation, AuditedRequest, Initiator, Op};
+use oprc_types::wire::{Audited, AuditedOperation, Empty, Initiator, Operation};
 
 use crate::context::Context;
-use crate::error::{ApiError, Result};
+use crate::error::Result;
 
 /// Sends an operation that changes the catalog to its leader.
 ///
 /// # Errors
 /// Those of [`audited`] and [`Context::call`].
-pub(crate) async fn change_catalog(
+pub(crate) async fn change_catalog<O: Operation>(
     context: &Context,
-    op: Op,
+    op: O,
     idempotency: Idempotency,
-) -> Result<Answer> {
+) -> Result<O::Answer> {
     let op = audited(context, op)?;
     context
         .call(Target::Catalog, idempotency, |_| op.clone())
@@ -27,13 +27,10 @@ pub(crate) async fn change_catalog(
 ///
 /// # Errors
 /// `payload-too-large` if a record has no space for the description.
-pub(crate) fn audited(context: &Context, op: Op) -> Result<Op> {
-    Ok(match description(context, &op)? {
-        Some(description) => Op::Audited(Box::new(AuditedRequest {
-            description,
-            op: Some(op),
-        })),
-        None => op,
+pub(crate) fn audited<O: Operation>(context: &Context, operation: O) -> Result<Audited<O>> {
+    Ok(Audited {
+        description: description(context, &operation)?,
+        operation,
     })
 }
 
@@ -42,15 +39,14 @@ pub(crate) fn audited(context: &Context, op: Op) -> Result<Op> {
 ///
 /// # Errors
 /// `unavailable` or `no-quorum`, always with execution `not-run`.
-pub(crate) async fn record(context: &Context, op: &Op) -> Result<()> {
+pub(crate) async fn record(context: &Context, op: &impl Operation) -> Result<()> {
     let Some(description) = description(context, op)? else {
         return Ok(());
     };
-    let request = |_| Op::RecordOperation(description.clone());
+    let request = |_| description.clone();
     let recorded = context.call(Target::Catalog, Idempotency::Safe, request);
     match recorded.await {
-        Ok(Answer::OperationRecorded(_)) => Ok(()),
-        Ok(_) => Err(ApiError::unexpected_answer()),
+        Ok(Empty {}) => Ok(()),
         Err(error) => Err(error.execution(Execution::NotRun).hint(
             "the operation has not begun, because the audit log cannot record it; \
              `oprc status` shows the leader of the catalog",
@@ -59,8 +55,8 @@ pub(crate) async fn record(context: &Context, op: &Op) -> Result<()> {
 }
 
 /// Describes an operation; `None` if the audit log does not record it.
-fn description(context: &Context, op: &Op) -> Result<Option<AuditedOperation>> {
-    let description = describe(op, initiator(context));
+fn description(context: &Context, op: &impl Operation) -> Result<Option<AuditedOperation>> {
+    let description = describe(&op.clone().into_op(), initiator(context));
     description.as_ref().map(check_size).transpose()?;
     Ok(description)
 }

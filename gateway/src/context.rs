@@ -11,7 +11,7 @@ use oprc_types::access::Action;
 use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::Code;
 use oprc_types::id::ClassName;
-use oprc_types::wire::{Answer, Op};
+use oprc_types::wire::Operation;
 use tokio::time::Instant;
 
 use crate::auth::{Caller, Permission};
@@ -126,12 +126,12 @@ impl Context {
     ///
     /// # Errors
     /// Those of [`Self::admit_call`] and [`GatewayState::call`].
-    pub(crate) async fn call(
+    pub(crate) async fn call<O: Operation>(
         &self,
         target: Target<'_>,
         idempotency: Idempotency,
-        op: impl Fn(u64) -> Op,
-    ) -> Result<Answer> {
+        op: impl Fn(u64) -> O,
+    ) -> Result<O::Answer> {
         let _permit = target
             .class()
             .map(|class| self.admit_call(class))

@@ -104,15 +104,12 @@ impl ApiError {
         .status(StatusCode::UNSUPPORTED_MEDIA_TYPE)
     }
 
-    /// A host answered with the result of another operation.
-    pub(crate) fn unexpected_answer() -> Self {
-        Problem::new(
-            Code::Internal,
-            "a host answered with the result of another operation",
-        )
-        .with_execution(Execution::Unknown)
-        .hint("check that gateway and hosts run compatible versions")
-        .into()
+    /// The answer of a host lacks a part that it must have, or has an invalid one.
+    pub(crate) fn malformed_answer() -> Self {
+        Problem::new(Code::Internal, "a host has sent a malformed answer")
+            .with_execution(Execution::Unknown)
+            .hint("check that gateway and hosts run compatible versions")
+            .into()
     }
 
     /// Sets a status that differs from that of the code.

@@ -9,7 +9,7 @@ use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Targ
 use oprc_telemetry::metrics::{MetricSource, MetricsPage};
 use oprc_types::catalog::CatalogView;
 use oprc_types::id::NodeId;
-use oprc_types::wire::{Answer, Consistency, Op};
+use oprc_types::wire::{Consistency, Operation};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -115,19 +115,20 @@ impl GatewayState {
     /// The limits of the class do not apply. Requests of clients for a class use [`crate::context::Context::call`].
     ///
     /// # Errors
-    /// Those of [`ClusterClient::call`].
-    pub(crate) async fn call(
+    /// Those of [`ClusterClient::call`] and [`Operation::parse_answer`].
+    pub(crate) async fn call<O: Operation>(
         &self,
         target: Target<'_>,
         deadline: Instant,
         idempotency: Idempotency,
-        op: impl Fn(u64) -> Op,
-    ) -> Result<Answer> {
+        op: impl Fn(u64) -> O,
+    ) -> Result<O::Answer> {
         let request = |catalog: &CatalogView| {
             let class = target.class().and_then(|name| catalog.class(name.as_str()));
-            let op = op(class.map_or(0, |class| class.revision));
+            let op = op(class.map_or(0, |class| class.revision)).into_op();
             ClusterRequest { op, idempotency }
         };
-        Ok(self.cluster.call(target, deadline, request).await?)
+        let answer = self.cluster.call(target, deadline, request).await?;
+        Ok(O::parse_answer(answer)?)
     }
 }

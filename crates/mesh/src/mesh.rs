@@ -27,7 +27,7 @@ use crate::transport::traffic_class::TrafficClass;
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, NodeId, ObjectId};
-use oprc_types::wire::{Answer, LeaderAnnouncement, Leadership, Op, Revision};
+use oprc_types::wire::{Answer, LeaderAnnouncement, Leadership, Op, Operation, Revision};
 
 /// How long [`Mesh::close`] waits for running requests.
 const CLOSE_MS_MAX: u64 = 5_000;
@@ -179,6 +179,19 @@ impl Mesh {
     ) -> BoxFuture<'_, Result<Answer, Problem>> {
         self.node
             .call(node, self.directory().detour(node), op, deadline)
+    }
+
+    /// Like [`Self::call`], but returns the answer in the type that the operation names.
+    ///
+    /// # Errors
+    /// Those of [`Self::call`] and [`Operation::parse_answer`].
+    pub async fn request<O: Operation>(
+        &self,
+        node: NodeId,
+        op: O,
+        deadline: Instant,
+    ) -> Result<O::Answer, Problem> {
+        O::parse_answer(self.call(node, op.into_op(), deadline).await?)
     }
 
     /// Pings `node`. Returns whether it answered before `deadline`. The time that this takes shows how busy

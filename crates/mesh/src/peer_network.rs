@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::error::MeshError;
 use oprc_types::error::Problem;
 use oprc_types::id::NodeId;
-use oprc_types::wire::{Answer, Op};
+use oprc_types::wire::{Answer, Op, Operation};
 
 /// The priority of a datagram. Datagrams of the same priority keep their order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -53,4 +53,16 @@ pub trait PeerNetwork: Send + Sync + 'static {
 
     /// Reports the hosts that seem to be alive, including this one. It may be wrong at any time.
     fn watch_live_nodes(&self) -> watch::Receiver<BTreeSet<NodeId>>;
+}
+
+impl dyn PeerNetwork {
+    /// Sends an operation to a host; see [`crate::Mesh::request`].
+    pub async fn request<O: Operation>(
+        &self,
+        to: NodeId,
+        op: O,
+        deadline: Instant,
+    ) -> Result<O::Answer, Problem> {
+        O::parse_answer(self.call(to, op.into_op(), deadline).await?)
+    }
 }

@@ -6,7 +6,7 @@ use super::*;
 use crate::access::{ApiKey, RotateKey, Token};
 use crate::catalog::{ConfigEntry, ConfigValue};
 use crate::limits::{CONFIG_NAME_BYTES_MAX, CONFIG_VALUES_MAX};
-use crate::wire::{BeginVerification, DeployCanary, Empty, Promotion, Rollback};
+use crate::wire::{BeginVerification, DeployCanary, PauseCommits, Promotion, ReadStatus, Rollback};
 
 fn described(op: &Op) -> AuditedOperation {
     let initiator = Initiator {
@@ -117,7 +117,7 @@ fn repairs_and_host_changes() -> Vec<Case> {
         group: 3,
         node: 0xab,
     });
-    let step = Some(BackupStep::Pause(Empty {}));
+    let step = Some(BackupStep::Pause(PauseCommits {}));
     let host = |state| {
         Op::SetHost(SetHost {
             node: 0xab,
@@ -185,7 +185,7 @@ fn operation_names_its_subject_and_details() {
         );
         assert_eq!(operation.details, details, "{name}");
     }
-    assert!(describe(&Op::ReadStatus(Empty {}), Initiator::default()).is_none());
+    assert!(describe(&Op::ReadStatus(ReadStatus {}), Initiator::default()).is_none());
 }
 
 #[test]

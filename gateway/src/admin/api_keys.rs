@@ -14,7 +14,6 @@ use oprc_types::clock::now_ms;
 use oprc_types::error::Code;
 use oprc_types::id::KeyName;
 use oprc_types::rate_limits::RateLimits;
-use oprc_types::wire::{Answer, Op};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -273,12 +272,10 @@ pub(crate) async fn revoke(context: Context, Path(name): Path<KeyName>) -> Resul
 
 /// Changes the catalog and waits until this gateway has the new revision.
 async fn change(context: &Context, change: KeyChange) -> Result<()> {
-    let op = Op::ChangeKey(ChangeKey {
+    let op = ChangeKey {
         change: Some(change),
-    });
-    let Answer::KeyChanged(changed) = change_catalog(context, op, Idempotency::None).await? else {
-        return Err(ApiError::unexpected_answer());
     };
+    let changed = change_catalog(context, op, Idempotency::None).await?;
     await_revision(context, changed.revision, None).await;
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use oprc_mesh::cluster_client::Target;
 use oprc_types::id::{ClassName, NodeId};
-use oprc_types::wire::{Answer, AuditRecord, Op, ReadAuditLog};
+use oprc_types::wire::{AuditRecord, ReadAuditLog};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
@@ -10,7 +10,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::requests::send;
 use super::text::{hex, non_empty};
 use crate::context::Context;
-use crate::error::{ApiError, Result};
+use crate::error::Result;
 use crate::http::{Json, Listing, ListingKind, PageParams, Query, other_listing};
 
 /// An operation of an administrator or deployer that has changed the cluster. Members that do not apply are absent.
@@ -132,10 +132,7 @@ pub(crate) async fn list(
     let mut items = Vec::new();
     loop {
         read.limit = (page.limit - items.len()) as u32;
-        let op = Op::ReadAuditLog(read.clone());
-        let Answer::AuditLog(found) = send(&context, Target::Catalog, op).await? else {
-            return Err(ApiError::unexpected_answer());
-        };
+        let found = send(&context, Target::Catalog, read.clone()).await?;
         items.extend(found.items.into_iter().map(AuditRecordDocument::from));
         if !found.more || items.len() == page.limit {
             let position = found.position.to_string();

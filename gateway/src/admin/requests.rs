@@ -7,14 +7,18 @@ use futures::future::join_all;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::error::{Execution, Problem};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{Answer, Op};
+use oprc_types::wire::Operation;
 use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::error::Result;
 
 /// Sends an operation that changes no stored data. The limits of the target's class do not apply.
-pub(super) async fn send(context: &Context, to: Target<'_>, op: Op) -> Result<Answer> {
+pub(super) async fn send<O: Operation>(
+    context: &Context,
+    to: Target<'_>,
+    op: O,
+) -> Result<O::Answer> {
     let (state, deadline) = (&context.state, context.deadline.at);
     let answer = state.call(to, deadline, Idempotency::Safe, |_| op.clone());
     answer.await
@@ -24,10 +28,10 @@ pub(super) async fn send(context: &Context, to: Target<'_>, op: Op) -> Result<An
 ///
 /// # Errors
 /// That of the first change that fails. Its outcome is `unknown` if others have succeeded before.
-pub(super) async fn send_changes(
+pub(super) async fn send_changes<O: Operation>(
     context: &Context,
-    changes: Vec<(Target<'_>, Op)>,
-) -> Result<Vec<Answer>> {
+    changes: Vec<(Target<'_>, O)>,
+) -> Result<Vec<O::Answer>> {
     let (state, deadline) = (&context.state, context.deadline.at);
     let mut answers = Vec::new();
     for (to, op) in changes {
@@ -42,15 +46,15 @@ pub(super) async fn send_changes(
 }
 
 /// Sends an operation to several hosts at the same time. Each has up to `timeout` for its answer, within the request's deadline.
-pub(super) async fn ask_hosts(
+pub(super) async fn ask_hosts<O: Operation>(
     context: &Context,
     hosts: BTreeSet<NodeId>,
-    op: &Op,
+    op: &O,
     timeout: Duration,
-) -> Vec<(NodeId, Result<Answer, Problem>)> {
+) -> Vec<(NodeId, Result<O::Answer, Problem>)> {
     let mesh = &context.state.mesh;
     let deadline = context.deadline.at.min(Instant::now() + timeout);
-    let ask = |host| async move { (host, mesh.call(host, op.clone(), deadline).await) };
+    let ask = |host| async move { (host, mesh.request(host, op.clone(), deadline).await) };
     join_all(hosts.into_iter().map(ask)).await
 }
 

@@ -10,7 +10,7 @@ use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
-use oprc_types::wire::{Answer, EventPage, Op, ReadEvents};
+use oprc_types::wire::{EventPage, ReadEvents};
 use tokio::time::{
     Instant, Interval, MissedTickBehavior, interval_at, sleep, sleep_until, timeout_at,
 };
@@ -84,19 +84,13 @@ pub(super) async fn read_events(
     deadline: Instant,
 ) -> Result<EventPage> {
     let target = Target::Partition(class, read.group);
-    let operation = |revision| {
-        Op::ReadEvents(ReadEvents {
-            revision,
-            ..read.clone()
-        })
+    let operation = |revision| ReadEvents {
+        revision,
+        ..read.clone()
     };
-    match state
+    state
         .call(target, deadline, Idempotency::Safe, operation)
-        .await?
-    {
-        Answer::Events(page) => Ok(page),
-        _ => Err(ApiError::unexpected_answer()),
-    }
+        .await
 }
 
 /// Reads a page of events, and repeats the request until it succeeds.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use oprc_types::id::{ClassName, NodeId, ObjectId};
-use oprc_types::wire::{Answer, LogPage, Op, ReadLogs};
+use oprc_types::wire::{LogPage, ReadLogs};
 use tokio::time::Instant;
 
 use crate::context::Context;
@@ -41,9 +41,8 @@ pub(super) async fn read_host(
     // the host may not know yet that an earlier class of this name was purged
     let class_id = state.catalog().class(&read.class).map(|class| class.id);
     read.class_id = class_id.unwrap_or(0);
-    match state.mesh.call(node, Op::ReadLogs(read), deadline).await {
-        Ok(Answer::Logs(page)) => Some(page),
-        Ok(_) => None,
+    match state.mesh.request(node, read, deadline).await {
+        Ok(page) => Some(page),
         Err(problem) => {
             tracing::debug!(%node, %problem, "cannot read log lines from the host");
             None

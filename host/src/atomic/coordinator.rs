@@ -7,15 +7,12 @@ use oprc_odgm::{BeginLock, Commit, LockChange};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, NodeId, ObjectId};
-use oprc_types::wire::{
-    Answer, Branch, Invoke, PrepareBranch, Transaction, TransactionResult, TransactionStep,
-    TransactionStepResult, TurnAge,
-};
+use oprc_types::wire::{Branch, Invoke, PrepareBranch, Transaction, TurnAge};
 use prost::Message as _;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::branch::{EntryBudget, LockedObject, check_timers, lost_branch, unique_id};
+use super::branch::{EntryBudget, LockedObject, check_timers, unique_id};
 use super::transaction_scope::{
     AtomicMethod, RunningTransaction, TransactionScope, Transactions, step_op,
 };
@@ -181,16 +178,12 @@ impl TransactionScope {
         until: Instant,
     ) -> Result<Vec<Branch>, Problem> {
         let prepare = |branch: Branch| async move {
-            let step = TransactionStep::Prepare(PrepareBranch { branch, reads_only });
+            let step = PrepareBranch { branch, reads_only };
             let (node, op) = (NodeId(branch.node), step_op(&self.transaction, step));
-            let prepared = self.host.objects.mesh.call(node, op, until).await;
+            let prepared = self.host.objects.mesh.request(node, op, until).await;
             // Whatever has become of it, nothing has taken effect.
-            match prepared.map_err(|problem| problem.with_execution(Execution::NotRun))? {
-                Answer::Transaction(TransactionResult {
-                    result: Some(TransactionStepResult::Prepared(prepared)),
-                }) => Ok(prepared.awaits_decision.then_some(branch)),
-                _ => Err(lost_branch()),
-            }
+            let prepared = prepared.map_err(|problem| problem.with_execution(Execution::NotRun))?;
+            Ok::<_, Problem>(prepared.awaits_decision.then_some(branch))
         };
         let prepared = try_join_all(branches.into_iter().map(prepare)).await?;
         Ok(prepared.into_iter().flatten().collect())

@@ -9,7 +9,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oprc_odgm::{Commit, CommitReply, Partition, Rejection};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ObjectId;
-use oprc_types::wire::{DrainPartition, Transaction, TransactionStep};
+use oprc_types::wire::{DrainPartition, Transaction};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -32,7 +32,7 @@ pub(crate) async fn drain_grid(
     until: Instant,
 ) -> Result<(), Problem> {
     let drain = |partition: DrainPartition| async move {
-        let op = step_op(&Transaction::default(), TransactionStep::Drain(partition));
+        let op = step_op(&Transaction::default(), partition);
         let drained = host.objects.send_to_group(partition.group, op, until).await;
         drained.map(drop)
     };

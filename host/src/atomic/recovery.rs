@@ -8,14 +8,14 @@ use oprc_odgm::{Commit, ObjectLock, Partition};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::wire::{
-    Answer, Consistency, FinishBranch, Transaction, TransactionDecision, TransactionResult,
-    TransactionStep, TransactionStepResult,
+    Consistency, FinishBranch, Operation, ReadDecision, Transaction, TransactionDecision,
+    TransactionStep,
 };
 use tokio::time::Instant;
 
 use super::coordinator::NO_CLASS;
 use super::transaction_scope::{Transactions, step_op};
-use super::two_phase::{end_locks, leave_to_recovery, unanswered};
+use super::two_phase::{end_locks, leave_to_recovery};
 use crate::commit::proposal::empty_commit;
 use crate::durable::lock_record::{CommittedTransaction, PreparedChange, TransactionRecord};
 use crate::durable::registry::LockKey;
@@ -100,11 +100,8 @@ async fn ask_for_decision(host: &Transactions, transaction: &Transaction) -> Res
     if host.locator.is_group_deleted(transaction.coordinator) {
         return Ok(false); // it stored no decision when it was deleted: see `grid_drain`
     }
-    let step = TransactionStep::ReadDecision(oprc_types::wire::Empty {});
-    let answer = request(host, transaction, transaction.coordinator, step).await?;
-    let TransactionStepResult::Decision(decision) = answer else {
-        return Err(unanswered());
-    };
+    let step = ReadDecision {};
+    let decision = request(host, transaction, transaction.coordinator, step).await?;
     match TransactionDecision::try_from(decision) {
         Ok(TransactionDecision::Committed) => Ok(true),
         Ok(TransactionDecision::RolledBack) => Ok(false),
@@ -120,28 +117,23 @@ async fn commit_branch(
     if host.locator.is_group_deleted(group) {
         return Ok(());
     }
-    let step = TransactionStep::Finish(FinishBranch {
+    let step = FinishBranch {
         group,
         is_committed: true,
-    });
+    };
     request(host, transaction, group, step).await.map(drop)
 }
 
 /// Sends a step to the leader of a partition.
-async fn request(
+async fn request<S: Operation<TransactionStep>>(
     host: &Transactions,
     transaction: &Transaction,
     group: u64,
-    step: TransactionStep,
-) -> Result<TransactionStepResult, Problem> {
+    step: S,
+) -> Result<S::Answer, Problem> {
     let op = step_op(transaction, step);
     let until = Instant::now() + REQUEST_MAX;
-    match host.objects.send_to_group(group, op, until).await? {
-        Answer::Transaction(TransactionResult {
-            result: Some(result),
-        }) => Ok(result),
-        _ => Err(unanswered()),
-    }
+    host.objects.send_to_group(group, op, until).await
 }
 
 fn undecided() -> Problem {

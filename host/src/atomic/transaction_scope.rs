@@ -9,8 +9,7 @@ use oprc_types::error::Problem;
 use oprc_types::id::{NodeId, ObjectId};
 use oprc_types::limits::ATOMIC_OBJECTS_MAX;
 use oprc_types::wire::{
-    Branch, CalledInTransaction, FinishBranch, Invoke, Op, Transaction, TransactionRequest,
-    TransactionStep,
+    Branch, CalledInTransaction, FinishBranch, InTransaction, Invoke, Transaction,
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -240,22 +239,22 @@ impl Transactions {
                 group,
                 is_committed: false,
             };
-            let op = step_op(transaction, TransactionStep::Finish(finish));
+            let op = step_op(transaction, finish);
             let objects = self.objects.clone();
             self.durable.tasks.spawn(async move {
                 let until = Instant::now() + REQUEST_MAX;
-                let _ = objects.mesh.call(NodeId(node), op, until).await; // see `REQUEST_MAX`
+                let _ = objects.mesh.request(NodeId(node), op, until).await; // see `REQUEST_MAX`
             });
         }
     }
 }
 
 /// The operation that asks a host for a step of a transaction.
-pub(crate) fn step_op(transaction: &Transaction, step: TransactionStep) -> Op {
-    Op::Transaction(TransactionRequest {
+pub(crate) fn step_op<S>(transaction: &Transaction, step: S) -> InTransaction<S> {
+    InTransaction {
         transaction: transaction.clone(),
-        step: Some(step),
-    })
+        step,
+    }
 }
 
 /// The ids of the transactions whose atomic methods run on this host. While one is listed, it may still commit.

@@ -288,7 +288,7 @@ pub(crate) async fn prepared_objects(
 }
 
 /// The error if another partition does not say what has become of a transaction.
-pub(super) fn unanswered() -> Problem {
+fn unanswered() -> Problem {
     let detail = "another partition of the transaction gave no answer";
     Problem::not_run(Code::Unavailable, detail)
 }

@@ -19,8 +19,9 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, Digest};
 use oprc_types::triggers::check_against_methods;
 use oprc_types::wire::{
-    Answer, AuditedOperation, ChunkStored, Deploy, DeploymentStart, FetchComponent, Op,
-    PreviewDeployment, Promotion, PutChunk, ReadDeployment, Rollback,
+    AuditedOperation, ChunkStored, Deploy, DeployAnswer, Deployed, DeploymentStart,
+    DeploymentStatus, FetchComponent, PreviewDeployment, Promotion, PutChunk, ReadDeployment,
+    Rollback,
 };
 use oprc_wasm::LoadPurpose;
 use tokio::time::{Instant, timeout_at};
@@ -68,7 +69,7 @@ pub(crate) async fn deploy(
     canary_percent: Option<u32>,
     operation: &AuditedOperation,
     deadline: Instant,
-) -> Result<Answer, Problem> {
+) -> Result<DeployAnswer, Problem> {
     let class = ClassName::parse(&deploy.class)?;
     let respond_async = deploy.respond_async;
     let deployment = NewDeployment {
@@ -100,7 +101,7 @@ pub(crate) async fn deploy(
     let until = deadline - RESPONSE_MARGIN;
     if !respond_async {
         let result = waiter.result(until).await.ok_or_else(still_running)?;
-        return result.map(Box::new).map(Answer::Deployed);
+        return result.map(Box::new).map(DeployAnswer::Deployed);
     }
     let read = ReadDeployment {
         class: class.as_str().to_owned(),
@@ -109,7 +110,7 @@ pub(crate) async fn deploy(
     match waiter.result(until.min(Instant::now() + ASYNC_WAIT)).await {
         // as an error, so that the gateway can try another host
         Some(Err(problem)) => Err(problem),
-        _ => status(host, &read),
+        _ => status(host, &read).map(DeployAnswer::Accepted),
     }
 }
 
@@ -123,11 +124,14 @@ fn still_running() -> Problem {
 ///
 /// # Errors
 /// Those of [`Deployments::status`].
-pub(crate) fn status(host: &DeployContext, read: &ReadDeployment) -> Result<Answer, Problem> {
+pub(crate) fn status(
+    host: &DeployContext,
+    read: &ReadDeployment,
+) -> Result<Box<DeploymentStatus>, Problem> {
     let is_queued = |digest: &Digest| host.classes.runtime.compiler().is_queued(digest);
     let is_purged = |class| host.odgm.catalog().is_purged(class);
     let status = host.deployments.status(read, is_queued, is_purged)?;
-    Ok(Answer::Deployment(Box::new(status)))
+    Ok(Box::new(status))
 }
 
 /// Checks a deployment like [`deploy`], without deploying anything. Returns the class as it would be.
@@ -138,10 +142,10 @@ pub(crate) async fn preview(
     host: &DeployContext,
     request: PreviewDeployment,
     deadline: Instant,
-) -> Result<Answer, Problem> {
+) -> Result<Box<Deployed>, Problem> {
     let revision = check_revision(host, request.deploy, request.canary_percent, deadline).await?;
     let deployed = host.odgm.catalog().preview(revision)?;
-    Ok(Answer::Deployed(Box::new(deployed)))
+    Ok(Box::new(deployed))
 }
 
 /// Compiles the component of a deployment, adds its declarations to the settings, and checks these against it.
@@ -209,7 +213,7 @@ pub(crate) async fn roll_back(
     request: Rollback,
     operation: &AuditedOperation,
     deadline: Instant,
-) -> Result<Answer, Problem> {
+) -> Result<Box<Deployed>, Problem> {
     let class = ClassName::parse(&request.class)?;
     let catalog = host.odgm.catalog();
     let target = catalog.rollback_target(&class, request.version);
@@ -239,7 +243,7 @@ pub(crate) async fn roll_back(
         .rollback(&class, version, now_ms(), operation)
         .await?;
     host.deployments.replace(&class);
-    Ok(Answer::Deployed(Box::new(deployed)))
+    Ok(Box::new(deployed))
 }
 
 /// Deploys the canary of a class for all its objects.
@@ -252,7 +256,7 @@ pub(crate) async fn promote(
     request: Promotion,
     operation: &AuditedOperation,
     deadline: Instant,
-) -> Result<Answer, Problem> {
+) -> Result<Box<Deployed>, Problem> {
     let class = ClassName::parse(&request.class)?;
     let catalog = host.odgm.catalog();
     let canary = catalog
@@ -267,7 +271,7 @@ pub(crate) async fn promote(
     }
     let deployed = catalog.promote(request, now_ms(), operation).await?;
     host.deployments.replace(&class);
-    Ok(Answer::Deployed(Box::new(deployed)))
+    Ok(Box::new(deployed))
 }
 
 /// Checks that the component of `target` loads on this host, and replicates it to the catalog's voters.
@@ -315,11 +319,11 @@ async fn replicate(
         .filter(|voter| **voter != own_id)
         .map(|voter| {
             let digest = Bytes::copy_from_slice(digest.as_bytes());
-            let fetch = Op::FetchComponent(FetchComponent {
+            let fetch = FetchComponent {
                 digest,
                 from: own_id.0,
-            });
-            host.peers.call(*voter, fetch, deadline)
+            };
+            host.peers.request(*voter, fetch, deadline)
         })
         .collect();
     let is_stored_here = host.classes.runtime.components().renew(digest);
@@ -327,8 +331,7 @@ async fn replicate(
     let mut last_error = String::new();
     while copies <= voters.len() / 2 {
         match fetches.next().await {
-            Some(Ok(Answer::ComponentFetched(_))) => copies += 1,
-            Some(Ok(_)) => {}
+            Some(Ok(_)) => copies += 1,
             Some(Err(problem)) => last_error = format!("; {problem}"),
             None => {
                 let detail = format!(

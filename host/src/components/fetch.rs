@@ -12,7 +12,7 @@ use futures::future::{self, BoxFuture};
 use oprc_mesh::PeerNetwork;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{Digest, NodeId};
-use oprc_types::wire::{Answer, ChunkRead, Op, PutChunk, ReadChunk};
+use oprc_types::wire::{ChunkRead, PutChunk, ReadChunk};
 use oprc_wasm::ComponentStore;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -137,15 +137,11 @@ impl Shared {
         let mut offset = 0;
         loop {
             let deadline = Instant::now() + Duration::from_millis(CHUNK_TIMEOUT_MS);
-            let read = Op::ReadChunk(ReadChunk {
+            let read = ReadChunk {
                 digest: bytes.clone(),
                 offset,
-            });
-            let Answer::ChunkRead(ChunkRead { size, data }) =
-                self.peers.call(node, read, deadline).await?
-            else {
-                return Err(Problem::new(Code::Internal, "unexpected type of reply"));
             };
+            let ChunkRead { size, data } = self.peers.request(node, read, deadline).await?;
             let length = data.len() as u64;
             let chunk = PutChunk {
                 digest: bytes.clone(),

@@ -8,8 +8,8 @@ use oprc_types::canary::CallTarget;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{
-    CalledInTransaction, Empty, Invoke, Invoked, Transaction, TransactionRequest,
-    TransactionResult, TransactionStep, TransactionStepResult,
+    CallInTransaction, CalledInTransaction, Empty, Invoke, Invoked, Operation as _, Transaction,
+    TransactionRequest, TransactionResult, TransactionStep, answer_to,
 };
 use tokio::time::Instant;
 
@@ -43,7 +43,7 @@ pub(crate) async fn run_step(
     let host = &turns.transactions;
     let result = match step {
         Some(TransactionStep::Call(invoke)) => {
-            TransactionStepResult::Called(call(turns, transaction, &invoke, deadline).await?)
+            CallInTransaction::wrap_answer(call(turns, transaction, &invoke, deadline).await?)
         }
         Some(TransactionStep::Prepare(branch)) => {
             // If the caller is lost meanwhile, this host still has to know what it has prepared.
@@ -53,18 +53,18 @@ pub(crate) async fn run_step(
                 let detail = format!("the branch of a transaction could not be prepared: {error}");
                 Problem::new(Code::Internal, detail)
             })?;
-            TransactionStepResult::Prepared(prepared?)
+            answer_to(&branch)(prepared?)
         }
         Some(TransactionStep::Finish(branch)) => {
             two_phase::finish_branch(host, &transaction, branch, deadline).await?;
-            TransactionStepResult::Finished(Empty {})
+            answer_to(&branch)(Empty {})
         }
-        Some(TransactionStep::ReadDecision(_)) => TransactionStepResult::Decision(
-            recovery::read_decision(host, &transaction).await? as i32,
-        ),
+        Some(TransactionStep::ReadDecision(read)) => {
+            answer_to(&read)(recovery::read_decision(host, &transaction).await? as i32)
+        }
         Some(TransactionStep::Drain(partition)) => {
             grid_drain::drain_partition(host, partition, deadline).await?;
-            TransactionStepResult::Finished(Empty {})
+            answer_to(&partition)(Empty {})
         }
         None => {
             let detail = "this host does not know the step of the transaction";

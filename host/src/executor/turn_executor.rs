@@ -23,7 +23,7 @@ use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{Class, MethodKind};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
-use oprc_types::wire::{AwaitObject, Invoked, Op, WriteObject};
+use oprc_types::wire::{AwaitObject, Invoked, WriteObject};
 use oprc_wasm::{CallOutput, Callee};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::TaskTracker;
@@ -587,13 +587,13 @@ impl TurnExecutor {
         if let Some(busy) = problem.busy {
             let class = ClassName::parse(&busy.class)?;
             let object = ObjectId::parse(&busy.object)?;
-            let op = Op::AwaitObject(AwaitObject {
+            let op = AwaitObject {
                 class: busy.class,
                 object: busy.object,
                 age: request.age,
                 yields,
                 can_postpone: request.is_message(),
-            });
+            };
             let (objects, until) = (&self.guests.objects, request.deadline);
             match objects.send(&class, Some(&object), op, until).await {
                 Ok(_) => return Ok(()),

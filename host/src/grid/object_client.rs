@@ -18,8 +18,8 @@ use oprc_types::id::{ClassName, FieldKey, NodeId, ObjectId};
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::wire::{
-    Answer, Consistency, FieldRead, ListObjects, ObjectEntry, ObjectPage, Op, QueryObjects,
-    QueryPage, ReadField,
+    Answer, Consistency, FieldRead, ListObjects, ObjectEntry, ObjectPage, Op, Operation,
+    QueryObjects, QueryPage, ReadField,
 };
 use oprc_wasm::limits::ClassPool;
 use oprc_wasm::{KeyRange, Runtime};
@@ -119,22 +119,23 @@ impl ObjectClient {
     ///
     /// # Errors
     /// What the operation fails with.
-    pub(crate) async fn send(
+    pub(crate) async fn send<O: Operation>(
         &self,
         class: &ClassName,
         object: Option<&ObjectId>,
-        op: Op,
+        op: O,
         until: Instant,
-    ) -> Result<Answer, Problem> {
+    ) -> Result<O::Answer, Problem> {
         let Some(object) = object else {
-            return self.mesh.call(self.odgm.node_id(), op, until).await;
+            return self.mesh.request(self.odgm.node_id(), op, until).await;
         };
+        let op = op.into_op();
         let idempotency = match &op {
             Op::Transaction(_) => Idempotency::None,
             _ => Idempotency::Idempotent,
         };
-        self.request(Target::Object(class, object), op, idempotency, until)
-            .await
+        let target = Target::Object(class, object);
+        O::parse_answer(self.request(target, op, idempotency, until).await?)
     }
 
     /// Sends an operation that may run twice to the leader of a partition. It must only read, or carry out what is decided already: an
@@ -142,14 +143,14 @@ impl ObjectClient {
     ///
     /// # Errors
     /// What the operation fails with.
-    pub(crate) async fn send_to_group(
+    pub(crate) async fn send_to_group<O: Operation>(
         &self,
         group: u64,
-        op: Op,
+        op: O,
         until: Instant,
-    ) -> Result<Answer, Problem> {
-        self.request(Target::Group(group), op, Idempotency::Safe, until)
-            .await
+    ) -> Result<O::Answer, Problem> {
+        let answer = self.request(Target::Group(group), op.into_op(), Idempotency::Safe, until);
+        O::parse_answer(answer.await?)
     }
 
     /// Whether another host answers, directly or by a detour.
@@ -195,18 +196,17 @@ impl ObjectClient {
                 return Ok(reader.live_field(class_id, object, &head, key.as_str(), now_ms)?);
             }
         }
-        let read = Op::ReadField(ReadField {
+        let read = ReadField {
             class: class.as_str().to_owned(),
             object: object.as_str().to_owned(),
             key: key.as_str().to_owned(),
             consistency: Consistency::Lease as i32,
             revision,
             class_id,
-        });
+        };
         let target = ReadTarget::Object(class.clone(), object.clone());
         match self.remote_read(target, read, until).await {
-            Ok(Answer::Field(FieldRead { value, .. })) => Ok(Some(value)),
-            Ok(_) => Err(unexpected_answer()),
+            Ok(FieldRead { value, .. }) => Ok(Some(value)),
             Err(problem) if problem.kind() == Code::NotFound => Ok(None),
             Err(problem) => Err(problem),
         }
@@ -274,11 +274,9 @@ impl ObjectClient {
             let (reader, limit) = (partition.snapshot(), list.limit as usize);
             return Ok(reader.objects(list.class_id, &list.prefix, &list.after, limit)?);
         }
-        let (target, op) = (ReadTarget::Group(list.group), Op::ListObjects(list));
-        match self.remote_read(target, op, until).await? {
-            Answer::Objects(page) => Ok((page.items, page.more)),
-            _ => Err(unexpected_answer()),
-        }
+        let target = ReadTarget::Group(list.group);
+        let page = self.remote_read(target, list, until).await?;
+        Ok((page.items, page.more))
     }
 
     /// A page of the objects that a query finds. It may have fewer than `limit` objects, but has at least one if more follow.
@@ -307,14 +305,13 @@ impl ObjectClient {
             class_id: known.id,
             ..plan
         };
-        let send = |group, query| async move {
+        let send = |group, query: QueryObjects| async move {
             let target = ReadTarget::Group(group);
-            let read = self.remote_read(target, Op::QueryObjects(query), until);
-            match read.await? {
-                Answer::Matches(page) if page.is_built => Ok(page),
-                Answer::Matches(_) => Err(index_not_ready(class, plan)),
-                _ => Err(unexpected_answer()),
+            let page = self.remote_read(target, query, until).await?;
+            if !page.is_built {
+                return Err(index_not_ready(class, plan));
             }
+            Ok(page)
         };
         let sets = partition_sets(grid, plan);
         drop(catalog);
@@ -332,12 +329,13 @@ impl ObjectClient {
     ///
     /// # Errors
     /// Those of [`read_failure`].
-    pub(crate) async fn remote_read(
+    pub(crate) async fn remote_read<O: Operation>(
         self: &Arc<Self>,
         target: ReadTarget,
-        op: Op,
+        op: O,
         until: Instant,
-    ) -> Result<Answer, Problem> {
+    ) -> Result<O::Answer, Problem> {
+        let op = op.into_op();
         // a scan runs on another thread
         let is_scan = matches!(&op, Op::QueryObjects(query) if query.is_scan);
         let is_local = !is_scan && self.leads(&target);
@@ -347,7 +345,7 @@ impl ObjectClient {
                 ReadTarget::Object(class, object) => Target::Object(class, object),
                 ReadTarget::Group(group) => Target::Group(*group),
             };
-            client.request(target, op, Idempotency::Safe, until).await
+            O::parse_answer(client.request(target, op, Idempotency::Safe, until).await?)
         };
         if is_local {
             // without a task, so that it counts for the processor time of the run
@@ -418,13 +416,6 @@ pub(super) fn no_partition(class: &ClassName) -> Problem {
     )
 }
 
-pub(crate) fn unexpected_answer() -> Problem {
-    Problem::new(
-        Code::Internal,
-        "a host answered another operation than the requested one",
-    )
-}
-
 /// The error of a query that needs an index which a partition does not have.
 fn index_not_ready(class: &ClassName, query: &QueryObjects) -> Problem {
     if query.is_scan {
@@ -445,9 +436,9 @@ fn cannot_find(class: &ClassName, problem: Problem) -> Problem {
 /// A callee on this host must use neither the thread nor the processor time of its caller.
 /// So this starts `request` in a task, and returns its answer or error. Dropping the future cancels the task, and the callee's turn too unless
 /// its commit is proposed.
-pub(crate) fn receive(
-    request: impl Future<Output = Result<Answer, Problem>> + Send + 'static,
-) -> impl Future<Output = Result<Answer, Problem>> {
+pub(crate) fn receive<T: Send + 'static>(
+    request: impl Future<Output = Result<T, Problem>> + Send + 'static,
+) -> impl Future<Output = Result<T, Problem>> {
     // boxed, so that the task has only one copy of it
     let task = AbortOnDropHandle::new(tokio::spawn(in_current_span(Box::pin(request))));
     async move {
@@ -458,10 +449,10 @@ pub(crate) fn receive(
 }
 
 /// Like [`receive`], but fails with `deadline` at `until`.
-pub(crate) async fn receive_until(
-    request: impl Future<Output = Result<Answer, Problem>> + Send + 'static,
+pub(crate) async fn receive_until<T: Send + 'static>(
+    request: impl Future<Output = Result<T, Problem>> + Send + 'static,
     until: Instant,
-) -> Result<Answer, Problem> {
+) -> Result<T, Problem> {
     let answer = timeout_at(until, receive(request)).await;
     answer.map_err(|_| no_answer())?
 }

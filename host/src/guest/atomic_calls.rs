@@ -5,15 +5,13 @@ use std::sync::{Arc, Weak};
 
 use oprc_mesh::cluster_client::{Idempotency, is_retriable};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::wire::{
-    Answer, CalledInTransaction, Invoke, TransactionResult, TransactionStep, TransactionStepResult,
-};
+use oprc_types::wire::{CallInTransaction, CalledInTransaction, Invoke};
 use oprc_wasm::{CallOutcome, Callee};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::nested_calls::{OVERLOADED_PAUSE, OutgoingCall, failure, is_visible_to_guest};
 use crate::atomic::transaction_scope::{TransactionScope, step_op};
-use crate::grid::object_client::{ObjectClient, no_answer, receive_until, unexpected_answer};
+use crate::grid::object_client::{ObjectClient, no_answer, receive_until};
 
 /// Makes a call within the transaction.
 ///
@@ -81,15 +79,10 @@ async fn attempt(
             answer => return answer.map_err(|problem| problem.on("invoke", callee.to_string())),
         }
     }
-    let op = step_op(&scope.transaction, TransactionStep::Call(invoke.clone()));
+    let op = step_op(&scope.transaction, CallInTransaction(invoke.clone()));
     let (client, to) = (client.clone(), callee.clone());
     let call = async move { client.send(&to.class, to.object.as_ref(), op, until).await };
-    match receive_until(Box::pin(call), until).await? {
-        Answer::Transaction(TransactionResult {
-            result: Some(TransactionStepResult::Called(answer)),
-        }) => Ok(answer),
-        _ => Err(unexpected_answer()),
-    }
+    receive_until(Box::pin(call), until).await
 }
 
 /// Whether the problem in place of an answer is a refusal. The failure of a call that has run is part of its answer.

@@ -13,9 +13,7 @@ use std::time::Duration;
 use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
-use oprc_types::wire::{
-    Answer as Reply, CancelCall, CancelledState, EffectState, Invoke, Invoked, Op,
-};
+use oprc_types::wire::{CancelCall, CancelledCall, CancelledState, EffectState, Invoke, Invoked};
 use oprc_wasm::journal::{Answer, Asked, Question};
 use oprc_wasm::{CallOutcome, Callee};
 use tokio::time::Instant;
@@ -177,8 +175,8 @@ impl DurableCall {
         let Some(group) = client.stored_group(&self.callee.class, &object) else {
             return Err(unanswered);
         };
-        let (op, until) = (Op::CancelCall(request), Instant::now() + CANCELLATION_MAX);
-        let reply = receive(async move { client.send_to_group(group, op, until).await });
+        let until = Instant::now() + CANCELLATION_MAX;
+        let reply = receive(async move { client.send_to_group(group, request, until).await });
         cancellation_outcome(&self.subject, reply.await, unanswered)
     }
 
@@ -247,10 +245,10 @@ fn cancellation(invoke: &Invoke) -> CancelCall {
 /// What the reply to a cancellation says about the call; see [`DurableCall::cancel`].
 fn cancellation_outcome(
     subject: &str,
-    reply: Result<Reply, Problem>,
+    reply: Result<CancelledCall, Problem>,
     unanswered: Problem,
 ) -> Result<Option<CallOutcome>, Problem> {
-    let Ok(Reply::CallCancelled(call)) = reply else {
+    let Ok(call) = reply else {
         return Err(unanswered);
     };
     match (call.state(), call.invoked, call.problem) {

@@ -9,8 +9,7 @@ use futures::future::BoxFuture;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{
-    Answer, Consistency, EffectState, FieldPage, ListFields, Op, TurnEffects, WriteMode,
-    WriteObject,
+    Consistency, EffectState, FieldPage, ListFields, TurnEffects, WriteMode, WriteObject,
 };
 use oprc_wasm::{
     BucketWrite, CallContext, CallOutcome, Callee, InstanceReuse, KeyRange, ObjectAccess,
@@ -20,11 +19,11 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::external_access::{ExternalAccess, RunMode};
-use super::nested_calls::{OVERLOADED_PAUSE, failure};
+use super::nested_calls::{OVERLOADED_PAUSE, guest_failure};
 use crate::atomic::transaction_scope::TransactionScope;
 use crate::commit::external_write::{check_fields, check_size};
 use crate::components::class_registry::find_class;
-use crate::grid::object_client::{ObjectClient, ReadTarget, receive_until, unexpected_answer};
+use crate::grid::object_client::{ObjectClient, ReadTarget, receive_until};
 use crate::problems::ExternalEffects;
 
 /// The grid as a function sees it.
@@ -108,7 +107,7 @@ impl ObjectAccess for FunctionAccess {
         let client = self.external.client.clone();
         let (class, class_id) = (call.class.clone(), call.class_id);
         Box::pin(async move {
-            let list = Op::ListFields(ListFields {
+            let list = ListFields {
                 class: class.as_str().to_owned(),
                 object: object.as_str().to_owned(),
                 prefix: range.prefix,
@@ -117,11 +116,10 @@ impl ObjectAccess for FunctionAccess {
                 consistency: Consistency::Lease as i32,
                 revision: revision(&client, &class, class_id)?,
                 class_id,
-            });
+            };
             let target = ReadTarget::Object(class, object);
             match client.remote_read(target, list, until).await {
-                Ok(Answer::Fields(page)) => Ok(Some(page)),
-                Ok(_) => Err(unexpected_answer()),
+                Ok(page) => Ok(Some(page)),
                 Err(problem) if problem.kind() == Code::NotFound => Ok(None),
                 Err(problem) => Err(problem),
             }
@@ -144,7 +142,7 @@ impl ObjectAccess for FunctionAccess {
         let listed = self.external.effect_list().begin(&subject, "");
         Box::pin(async move {
             let only_deletes = write.fields.iter().all(|field| field.value.is_none());
-            let op = Op::WriteObject(WriteObject {
+            let op = WriteObject {
                 class: class.as_str().to_owned(),
                 object: write.object.as_str().to_owned(),
                 precondition: write.precondition,
@@ -156,7 +154,7 @@ impl ObjectAccess for FunctionAccess {
                 invocation: Uuid::now_v7().to_string(),
                 consistency: Consistency::Lease as i32,
                 ..WriteObject::default()
-            });
+            };
             let object = write.object;
             // The write is repeated while the leader of its object is overloaded.
             let send = async move {
@@ -173,17 +171,13 @@ impl ObjectAccess for FunctionAccess {
                 }
             };
             match receive_until(send, until).await {
-                Ok(Answer::Written(_)) => {
+                Ok(_) => {
                     listed.set_state(EffectState::Done);
                     Ok(true)
                 }
-                Ok(_) => Err(unexpected_answer()),
                 Err(problem) if problem.kind() == Code::VersionMismatch => Ok(false),
                 Err(problem) if problem.kind() == Code::NotFound && only_deletes => Ok(true),
-                Err(problem) => match failure(&subject, problem)? {
-                    CallOutcome::Failed(rejection) => Err(rejection),
-                    CallOutcome::Returned(_) => Err(unexpected_answer()),
-                },
+                Err(problem) => Err(guest_failure(&subject, problem)?),
             }
         })
     }

@@ -16,13 +16,13 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::limits::KIB;
 use oprc_types::text::SharedText;
-use oprc_types::wire::{Answer, Invoke, Invoked, Op, PayloadForm, WaitingCaller};
+use oprc_types::wire::{Invoke, Invoked, PayloadForm, WaitingCaller};
 use oprc_wasm::{CallContext, CallOutcome, Callee, call_deadline};
 use tokio::time::{Instant, sleep};
 
 use super::standing_effects::NESTED_ID_PREFIX;
 use crate::components::class_registry::find_class;
-use crate::grid::object_client::{ObjectClient, receive_until, unexpected_answer};
+use crate::grid::object_client::{ObjectClient, receive_until};
 use crate::problems::is_outcome;
 use crate::turn::idempotency::fingerprint;
 use crate::turn::request::payload_form;
@@ -264,10 +264,7 @@ pub(super) async fn send(
     let until = until.min(outgoing.caller_limit);
     let call = async move { send_until_accepted(&client, outgoing, until).await };
     match receive_until(call, until).await {
-        Ok(Answer::Invoked(Invoked { payload, .. })) => {
-            Ok(CallOutcome::Returned(payload.unwrap_or_default()))
-        }
-        Ok(_) => Err(unexpected_answer()),
+        Ok(Invoked { payload, .. }) => Ok(CallOutcome::Returned(payload.unwrap_or_default())),
         // It changes nothing, so this is certain without a cancellation.
         Err(problem) if reads_only && problem.kind() == Code::Deadline => {
             if is_shortened {
@@ -286,7 +283,7 @@ async fn send_until_accepted(
     client: &ObjectClient,
     outgoing: OutgoingCall,
     until: Instant,
-) -> Result<Answer, Problem> {
+) -> Result<Invoked, Problem> {
     let OutgoingCall {
         callee, mut invoke, ..
     } = outgoing;
@@ -294,7 +291,7 @@ async fn send_until_accepted(
     let pause = OVERLOADED_PAUSE * (1 + invoke.payload.len() / BYTES_PER_PAUSE) as u32;
     let mut may_still_run = false;
     loop {
-        let op = Op::Invoke(invoke.clone());
+        let op = invoke.clone();
         let object = callee.object.as_ref();
         match client.send(&callee.class, object, op, until).await {
             Err(problem)
@@ -319,9 +316,17 @@ async fn send_until_accepted(
 /// # Errors
 /// What ends the calling run: the call's outcome is unknown, or an earlier run made another call in its place.
 pub(super) fn failure(subject: &str, problem: Problem) -> Result<CallOutcome, Problem> {
+    guest_failure(subject, problem).map(CallOutcome::Failed)
+}
+
+/// Returns the problem of a call or write if the guest gets to see it.
+///
+/// # Errors
+/// What ends the run instead.
+pub(super) fn guest_failure(subject: &str, problem: Problem) -> Result<Problem, Problem> {
     match problem.kind() {
         Code::Yield => Err(problem),
-        _ if is_visible_to_guest(&problem) => Ok(CallOutcome::Failed(problem)),
+        _ if is_visible_to_guest(&problem) => Ok(problem),
         Code::IdempotencyMismatch => Err(different_call(subject)),
         Code::NondeterministicReplay => {
             let detail = format!("{subject} was run again for this call: {}", problem.detail);

@@ -9,6 +9,7 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, NodeId};
 use oprc_types::wire::{
     Answer, AuditedOperation, ChangeConfig, ConfigRead, DrainPartition, Op, RemoveClass, Revision,
+    answer_to,
 };
 use tokio::time::Instant;
 
@@ -36,35 +37,41 @@ pub(crate) async fn change_catalog(
 ) -> Result<Answer, Problem> {
     let catalog = host.odgm.catalog();
     Ok(match op {
-        Op::Deploy(request) => deploy::deploy(host, *request, None, description, deadline).await?,
-        Op::DeployCanary(canary) => {
-            let percent = Some(canary.percent);
-            deploy::deploy(host, canary.deploy, percent, description, deadline).await?
+        Op::Deploy(request) => {
+            answer_to(&request)(deploy::deploy(host, *request, None, description, deadline).await?)
         }
-        Op::RollBack(request) => deploy::roll_back(host, request, description, deadline).await?,
-        Op::Promote(request) => deploy::promote(host, request, description, deadline).await?,
+        Op::DeployCanary(canary) => {
+            let answer = answer_to(&canary);
+            let percent = Some(canary.percent);
+            answer(deploy::deploy(host, canary.deploy, percent, description, deadline).await?)
+        }
+        Op::RollBack(request) => {
+            answer_to(&request)(deploy::roll_back(host, request, description, deadline).await?)
+        }
+        Op::Promote(request) => {
+            answer_to(&request)(deploy::promote(host, request, description, deadline).await?)
+        }
         Op::RemoveClass(request) => {
-            Answer::Removed(remove_class(host, turns, request, description, deadline).await?)
+            answer_to(&request)(remove_class(host, turns, request, description, deadline).await?)
         }
         Op::SetHost(set) => {
             let revision = catalog
                 .set_node_state(NodeId(set.node), set.state(), description)
                 .await?;
-            Answer::HostSet(Revision { revision })
+            answer_to(&set)(Revision { revision })
         }
-        Op::SplitLog(split) => Answer::LogSplit(Revision {
+        Op::SplitLog(split) => answer_to(&split)(Revision {
             revision: catalog.split_log(split, description).await?,
         }),
-        Op::ChangeKey(change) => Answer::KeyChanged(Revision {
+        Op::ChangeKey(change) => answer_to(&change)(Revision {
             revision: catalog.change_key(change, description).await?,
         }),
         Op::ChangeConfig(change) => {
-            Answer::ConfigChanged(change_config(host, change, description).await?)
+            answer_to(&change)(change_config(host, change, description).await?)
         }
-        Op::ChangeSuspension(change) => {
-            let revision = catalog.change_suspension(change, description).await?;
-            Answer::SuspensionChanged(Revision { revision })
-        }
+        Op::ChangeSuspension(change) => answer_to(&change)(Revision {
+            revision: catalog.change_suspension(change, description).await?,
+        }),
         _ => return Err(unknown_change()),
     })
 }

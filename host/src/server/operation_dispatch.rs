@@ -11,8 +11,10 @@ use oprc_types::audit::describe;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, Digest, NodeId};
 use oprc_types::wire::{
-    Answer, CatalogRead, ClassAddress, ClassStatistics, ClassVersions, Empty, Initiator, ListCalls,
-    LogPage, NodeStatus, Op, ReadCatalog, ReadLogs, TransactionRequest, TransactionStep,
+    Answer, BeginUpload, CancelJob, CatalogRead, ClassStatistics, ClassVersions, CountObjects,
+    Empty, Initiator, Invoke, ListCalls, LogPage, NodeStatus, Op, Operation as _, ReadCatalog,
+    ReadLogs, ReadResponseHead, ReadStatistics, ReadWorkflow, TransactionRequest, TransactionStep,
+    answer_to,
 };
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -54,7 +56,7 @@ impl OperationHandler for Server {
     fn handle(&self, op: Op, deadline: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
         if let Op::Invoke(call) = op {
             return invoke(&self.turns, call, deadline)
-                .map_ok(Answer::Invoked)
+                .map_ok(Invoke::wrap_answer)
                 .boxed();
         }
         let (operation, subject) = subject_of(&op);
@@ -72,17 +74,19 @@ impl Server {
     async fn answer(&self, op: Op, deadline: Instant) -> Result<Answer, Problem> {
         let turns = &self.turns;
         Ok(match op {
-            Op::ReadObject(read) => Answer::Object(read_object(turns, &read, deadline).await?),
-            Op::WriteObject(write) => Answer::Written(write_object(turns, write, deadline).await?),
-            Op::ReadField(read) => Answer::Field(read_field(turns, &read, deadline).await?),
-            Op::ListFields(list) => Answer::Fields(list_fields(turns, &list, deadline).await?),
-            Op::ListObjects(list) => Answer::Objects(list_objects(turns, &list, deadline).await?),
+            Op::ReadObject(read) => answer_to(&read)(read_object(turns, &read, deadline).await?),
+            Op::WriteObject(write) => {
+                answer_to(&write)(write_object(turns, write, deadline).await?)
+            }
+            Op::ReadField(read) => answer_to(&read)(read_field(turns, &read, deadline).await?),
+            Op::ListFields(list) => answer_to(&list)(list_fields(turns, &list, deadline).await?),
+            Op::ListObjects(list) => answer_to(&list)(list_objects(turns, &list, deadline).await?),
             // boxed, so that the future of the other operations stays small
             Op::QueryObjects(query) => {
-                Answer::Matches(Box::pin(query_objects(turns, query, deadline)).await?)
+                answer_to(&query)(Box::pin(query_objects(turns, query, deadline)).await?)
             }
             Op::CountObjects(query) => {
-                Answer::Counted(Box::pin(count_objects(turns, query, deadline)).await?)
+                CountObjects::wrap_answer(Box::pin(count_objects(turns, query, deadline)).await?)
             }
             rare => Box::pin(self.answer_rare(rare, deadline)).await?,
         })
@@ -108,15 +112,17 @@ impl Server {
                 let detail = "this host has not caught up with the catalog since its start";
                 return Err(Problem::not_run(Code::Unavailable, detail));
             }
-            Op::ReadStatistics(address) => Answer::Statistics(self.read_statistics(&address)),
-            Op::PreviewDeployment(request) => deploy::preview(deployer, *request, deadline).await?,
-            Op::PutChunk(chunk) => Answer::ChunkStored(deploy::upload(deployer, chunk).await?),
-            Op::ReadChunk(read) => Answer::ChunkRead(fetcher.read_chunk(read).await?),
-            Op::ReadDeployment(read) => deploy::status(deployer, &read)?,
+            Op::ReadStatistics(read) => answer_to(&read)(self.read_statistics(&read)),
+            Op::PreviewDeployment(request) => {
+                answer_to(&request)(deploy::preview(deployer, *request, deadline).await?)
+            }
+            Op::PutChunk(chunk) => answer_to(&chunk)(deploy::upload(deployer, chunk).await?),
+            Op::ReadChunk(read) => answer_to(&read)(fetcher.read_chunk(read).await?),
+            Op::ReadDeployment(read) => answer_to(&read)(deploy::status(deployer, &read)?),
             Op::FetchComponent(fetch) => {
                 let digest = Digest::from_bytes(&fetch.digest)?;
                 fetcher.fetch(digest, Some(NodeId(fetch.from))).await?;
-                Answer::ComponentFetched(Empty {})
+                answer_to(&fetch)(Empty {})
             }
             Op::Audited(request) => {
                 let op = request.op.ok_or_else(unknown_change)?;
@@ -124,88 +130,86 @@ impl Server {
             }
             Op::RecordOperation(operation) => {
                 odgm.catalog().record_operation(&operation).await?;
-                Answer::OperationRecorded(Empty {})
+                answer_to(&operation)(Empty {})
             }
-            Op::ReadAuditLog(read) => Answer::AuditLog(odgm.catalog().read_audit_log(&read).await?),
-            Op::ListVersions(address) => {
-                let items = odgm
-                    .catalog()
-                    .versions(&ClassName::parse(&address.class)?)?;
-                Answer::Versions(ClassVersions { items })
+            Op::ReadAuditLog(read) => answer_to(&read)(odgm.catalog().read_audit_log(&read).await?),
+            Op::ListVersions(read) => {
+                let items = odgm.catalog().versions(&ClassName::parse(&read.class)?)?;
+                answer_to(&read)(ClassVersions { items })
             }
-            Op::ReadConfig(address) => Answer::Config(read_config(odgm, &address.class)?),
-            Op::ReadCatalog(read) => Answer::Catalog(self.read_catalog(read)?),
-            Op::ReadStatus(_) => Answer::Status(self.status()),
+            Op::ReadConfig(read) => answer_to(&read)(read_config(odgm, &read.class)?),
+            Op::ReadCatalog(read) => answer_to(&read)(self.read_catalog(read)?),
+            Op::ReadStatus(read) => answer_to(&read)(self.status()),
             Op::ReadEvents(read) => {
-                Answer::Events(read_events(turns, &read, deadline, ending).await?)
+                answer_to(&read)(read_events(turns, &read, deadline, ending).await?)
             }
             Op::ListDeadLetters(list) => {
-                Answer::DeadLetters(dead_letters::list(turns, &list, deadline).await?)
+                answer_to(&list)(dead_letters::list(turns, &list, deadline).await?)
             }
             Op::ChangeDeadLetters(change) => {
-                Answer::DeadLettersChanged(dead_letters::change(turns, &change).await?)
+                answer_to(&change)(dead_letters::change(turns, &change).await?)
             }
-            Op::PurgeInbox(purge) => {
-                Answer::InboxPurged(purge_inbox(turns, &purge, deadline).await?)
-            }
+            Op::PurgeInbox(purge) => answer_to(&purge)(purge_inbox(turns, &purge, deadline).await?),
             Op::Submit(request) => {
-                Answer::Submitted(submit(turns, running, request, deadline).await?)
+                answer_to(&request)(submit(turns, running, request, deadline).await?)
             }
             Op::ReadInvocation(read) => {
-                Answer::Invocation(read_invocation(turns, running, &read, deadline, ending).await?)
+                answer_to(&read)(read_invocation(turns, running, &read, deadline, ending).await?)
             }
             Op::HandleHttp(request) => {
-                Answer::HttpHandled(handle_http(turns, streams, request, deadline).await?)
+                answer_to(&request)(handle_http(turns, streams, request, deadline).await?)
             }
             Op::BeginUpload(request) => {
                 let begun = begin_upload(turns, streams, &self.uploads, request, deadline);
-                Answer::HttpHandled(begun.await?)
+                BeginUpload::wrap_answer(begun.await?)
             }
             Op::WriteUpload(write) => {
+                let answer = answer_to(&write);
                 self.uploads.write(write).await?;
-                Answer::UploadWritten(Empty {})
+                answer(Empty {})
             }
-            Op::ReadResponse(read) if read.cancels => {
-                Answer::ResponseRead(streams.cancel(read.stream))
-            }
+            Op::ReadResponse(read) if read.cancels => answer_to(&read)(streams.cancel(read.stream)),
             Op::ReadResponse(read) if read.wants_head => {
-                Answer::HttpHandled(streams.read_head(read.stream).await?)
+                ReadResponseHead::wrap_answer(streams.read_head(read.stream).await?)
             }
-            Op::ReadResponse(read) => Answer::ResponseRead(streams.read(read.stream).await?),
-            Op::ReadLogs(read) => Answer::Logs(self.read_logs(read, deadline).await?),
+            Op::ReadResponse(read) => answer_to(&read)(streams.read(read.stream).await?),
+            Op::ReadLogs(read) => answer_to(&read)(self.read_logs(read, deadline).await?),
             Op::CancelCall(request) => {
-                Answer::CallCancelled(cancel_call(turns, request, deadline).await?)
+                answer_to(&request)(cancel_call(turns, request, deadline).await?)
             }
-            Op::ListObjectLocks(list) => {
-                Answer::ObjectLocks(object_locks::list(turns, &list).await?)
-            }
-            Op::ChangeObjectLock(change) => Answer::ObjectLockChanged(Box::new(
+            Op::ListObjectLocks(list) => answer_to(&list)(object_locks::list(turns, &list).await?),
+            Op::ChangeObjectLock(change) => answer_to(&change)(Box::new(
                 object_locks::change(turns, &change, deadline).await?,
             )),
             Op::ListCalls(list) => {
-                Answer::Calls(call_listings::list(turns, running, &list, deadline).await?)
+                answer_to(&list)(call_listings::list(turns, running, &list, deadline).await?)
             }
-            Op::ListJobs(list) => Answer::Jobs(jobs::list(turns, &list, deadline).await?),
+            Op::ListJobs(list) => answer_to(&list)(jobs::list(turns, &list, deadline).await?),
             Op::ReadWorkflow(job) => {
-                Answer::Workflow(Box::new(jobs::timeline(turns, &job, deadline).await?))
+                ReadWorkflow::wrap_answer(Box::new(jobs::timeline(turns, &job, deadline).await?))
             }
-            Op::CancelJob(job) => Answer::JobCancelled(jobs::cancel(turns, &job, deadline).await?),
-            Op::ListTimers(list) => Answer::Timers(timers::list(turns, &list, deadline).await?),
+            Op::CancelJob(job) => {
+                CancelJob::wrap_answer(jobs::cancel(turns, &job, deadline).await?)
+            }
+            Op::ListTimers(list) => answer_to(&list)(timers::list(turns, &list, deadline).await?),
             Op::CancelTimer(cancel) => {
-                Answer::TimerCancelled(timers::cancel(turns, &cancel, deadline).await?)
+                answer_to(&cancel)(timers::cancel(turns, &cancel, deadline).await?)
             }
             Op::Transaction(request) => {
-                Answer::Transaction(run_step(turns, request, deadline).await?)
+                answer_to(&request)(run_step(turns, request, deadline).await?)
             }
             Op::AwaitObject(request) => {
+                let answer = answer_to(&request);
                 await_object(turns, request).await?;
-                Answer::ObjectFree(Empty {})
+                answer(Empty {})
             }
             Op::VerifyReplicas(begin) => {
-                Answer::VerificationsBegun(odgm.verify_replicas(begin.trusted).await?)
+                answer_to(&begin)(odgm.verify_replicas(begin.trusted).await?)
             }
-            Op::Backup(request) => Answer::Backup(odgm.back_up(request).await?),
-            Op::Peer(request) => Answer::Peer(odgm.handle_peer_request(request, deadline).await?),
+            Op::Backup(request) => answer_to(&request)(odgm.back_up(request).await?),
+            Op::Peer(request) => {
+                answer_to(&request)(odgm.handle_peer_request(request, deadline).await?)
+            }
             // A change of the catalog without a description for the audit log.
             op => {
                 let description = describe(&op, Initiator::default()).unwrap_or_default();
@@ -223,11 +227,11 @@ impl Server {
         logs.read(&read, deadline, &self.drained).await
     }
 
-    fn read_statistics(&self, address: &ClassAddress) -> ClassStatistics {
+    fn read_statistics(&self, read: &ReadStatistics) -> ClassStatistics {
         let calls = &self.turns.metrics.calls;
         ClassStatistics {
-            storage: self.odgm.class_storage(&address.class),
-            ..calls.recent_calls(&self.odgm.catalog().view(), &address.class)
+            storage: self.odgm.class_storage(&read.class),
+            ..calls.recent_calls(&self.odgm.catalog().view(), &read.class)
         }
     }
 
@@ -305,17 +309,17 @@ fn subject_of(op: &Op) -> (&'static str, String) {
         Op::PutChunk(_) => ("upload", "a component".to_owned()),
         Op::ReadChunk(_) | Op::FetchComponent(_) => ("fetch", "a component".to_owned()),
         Op::ReadDeployment(read) => ("read deployment", read.class.clone()),
-        Op::ReadStatistics(address) => ("read the statistics of", address.class.clone()),
+        Op::ReadStatistics(read) => ("read the statistics of", read.class.clone()),
         Op::Deploy(deploy) => ("deploy", deploy.class.clone()),
         Op::PreviewDeployment(request) => ("deploy", request.deploy.class.clone()),
         Op::DeployCanary(request) => ("deploy", request.deploy.class.clone()),
         Op::RollBack(request) => ("roll back", request.class.clone()),
         Op::Promote(request) => ("promote", request.class.clone()),
         Op::RemoveClass(remove) => ("remove", remove.class.clone()),
-        Op::ListVersions(address) => ("list versions of", address.class.clone()),
+        Op::ListVersions(read) => ("list versions of", read.class.clone()),
         Op::ChangeConfig(change) => ("configure", change.class.clone()),
         Op::ChangeSuspension(change) => ("suspend", change.class.clone()),
-        Op::ReadConfig(address) => ("read the configuration of", address.class.clone()),
+        Op::ReadConfig(read) => ("read the configuration of", read.class.clone()),
         Op::ReadCatalog(_) => ("read", "the catalog".to_owned()),
         Op::ReadStatus(_) => ("read", "the status".to_owned()),
         Op::ReadEvents(read) => ("watch", read.class.clone()),

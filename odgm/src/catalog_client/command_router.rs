@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{PeerOperation, PeerResult, Propose, Proposed};
+use oprc_types::wire::{Propose, Proposed};
 use prost::Message as _;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -14,7 +14,6 @@ use super::client::Catalog;
 use super::leader_search::LeaderSearch;
 use crate::catalog::{CatalogChange, CatalogCommand, CatalogReply};
 use crate::partition::problems::{no_quorum, proposal_failed, stopped_while_pending};
-use crate::peers::unexpected_reply;
 use crate::raft::{Command, Reply};
 
 /// Time for a command, including retries.
@@ -77,13 +76,7 @@ impl Catalog {
         let propose = Propose {
             change: change.encode_to_vec().into(),
         };
-        let result = self
-            .peers
-            .request(host, PeerOperation::Propose(propose), deadline)
-            .await?;
-        let PeerResult::Proposed(proposed) = result else {
-            return Err(unexpected_reply(host));
-        };
+        let proposed = self.peers.request(host, propose, deadline).await?;
         // The caller may read the local copy next. If that copy is late, the command has succeeded nevertheless.
         self.wait_for_revision(proposed.revision, deadline).await;
         Ok(proposed)

@@ -9,7 +9,7 @@ use oprc_types::catalog::{Node, NodeState};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{
-    LeaveGroup, PeerOperation, PeerRequest, PeerResponse, PeerResult, RebuildPermits, SendState,
+    LeaveGroup, PeerOperation, PeerRequest, PeerResponse, RebuildPermits, SendState, answer_to,
 };
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -52,30 +52,30 @@ impl PeerRequests {
         self.check_rollback(&request)?;
         let unknown = || Problem::not_run(Code::Invalid, "this host does not know this request");
         let result = match request.operation.ok_or_else(unknown)? {
-            PeerOperation::Hello(_) => PeerResult::Greeting(self.identity.greeting()),
+            PeerOperation::Hello(hello) => answer_to(&hello)(self.identity.greeting()),
             PeerOperation::Pledge(vote) if vote.withdraw => {
-                PeerResult::Greeting(self.identity.withdraw_pledge(request.from, vote.attempt)?)
+                answer_to(&vote)(self.identity.withdraw_pledge(request.from, vote.attempt)?)
             }
             PeerOperation::Pledge(vote) => {
-                PeerResult::Greeting(self.identity.pledge(request.from, vote.attempt)?)
+                answer_to(&vote)(self.identity.pledge(request.from, vote.attempt)?)
             }
             PeerOperation::Propose(propose) => {
-                PeerResult::Proposed(self.catalog.run_for_peer(&propose, deadline).await?)
+                answer_to(&propose)(self.catalog.run_for_peer(&propose, deadline).await?)
             }
             PeerOperation::Deliver(deliver) => {
-                PeerResult::Delivered(accept_delivery(&self.partitions, deliver).await?)
+                answer_to(&deliver)(accept_delivery(&self.partitions, deliver).await?)
             }
             PeerOperation::Leave(leave) => {
-                PeerResult::Leave(self.leave_group(request.from, leave, deadline).await?)
+                answer_to(&leave)(self.leave_group(request.from, leave, deadline).await?)
             }
             PeerOperation::ReadChecksum(read) => {
-                PeerResult::Checksum(self.group(read.group)?.checksum_after(read.index))
+                answer_to(&read)(self.group(read.group)?.checksum_after(read.index))
             }
-            PeerOperation::Rebuild(_) => {
-                PeerResult::Permits(self.permit_rebuild(NodeId(request.from)).await)
+            PeerOperation::Rebuild(rebuild) => {
+                answer_to(&rebuild)(self.permit_rebuild(NodeId(request.from)).await)
             }
             PeerOperation::SendState(send) => {
-                PeerResult::Sending(self.send_state(NodeId(request.from), send).await?)
+                answer_to(&send)(self.send_state(NodeId(request.from), send).await?)
             }
         };
         Ok(PeerResponse {

@@ -11,14 +11,14 @@ use oprc_telemetry::failpoint::failpoint;
 use oprc_types::catalog::PartitionInfo;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{Deliver, Delivered, PeerOperation, PeerResult};
+use oprc_types::wire::{Deliver, Delivered};
 use tokio::time::{Instant, sleep};
 
 use crate::catalog::SharedCatalog;
 use crate::partition::accept_delivery;
 use crate::partition::handle::Partition;
 use crate::partition::local_partitions::LocalPartitions;
-use crate::peers::{PeerClient, unexpected_reply};
+use crate::peers::PeerClient;
 use crate::records::{MessageOperation, TrimOutbox};
 
 /// Messages in one batch.
@@ -185,14 +185,12 @@ impl OutboxRelay<'_> {
     async fn request(&mut self, host: NodeId, deliver: Deliver) -> Result<u64, Problem> {
         self.has_reply = false;
         let deadline = Instant::now() + Duration::from_millis(DELIVER_MS);
-        let request = PeerOperation::Deliver(deliver);
-        match self.context.peers.request(host, request, deadline).await {
-            Ok(PeerResult::Delivered(Delivered { high_water_mark })) => {
+        match self.context.peers.request(host, deliver, deadline).await {
+            Ok(Delivered { high_water_mark }) => {
                 self.leader = Some(host);
                 self.has_reply = true;
                 Ok(high_water_mark)
             }
-            Ok(_) => Err(unexpected_reply(host)),
             Err(problem) => {
                 self.leader =
                     Some(NodeId(problem.leader)).filter(|leader| leader.0 != 0 && *leader != host);

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use oprc_types::catalog::{CatalogView, PartitionInfo};
 use oprc_types::error::Code;
 use oprc_types::id::NodeId;
-use oprc_types::wire::{LeaveGroup, PeerOperation, PeerResult};
+use oprc_types::wire::LeaveGroup;
 use parking_lot::RwLock;
 use tokio::sync::{Mutex, Notify};
 use tokio::task::JoinHandle;
@@ -404,14 +404,14 @@ impl LocalPartitions {
             if !asked.insert(host) || host == self.context.node {
                 continue;
             }
-            let leave = PeerOperation::Leave(LeaveGroup { group });
+            let leave = LeaveGroup { group };
             match peers.request(host, leave, deadline).await {
-                Ok(PeerResult::Leave(leave)) => return leave.group == group,
+                Ok(leave) => return leave.group == group,
                 // Ask the leader that the host has named next.
                 Err(problem) if problem.kind() == Code::NotLeader && problem.leader != 0 => {
                     hosts.push(NodeId(problem.leader));
                 }
-                Ok(_) | Err(_) => {}
+                Err(_) => {}
             }
         }
         false

@@ -5,4 +5,4 @@ mod no_peers;
 mod peer_client;
 
 pub(crate) use self::no_peers::NoPeers;
-pub(crate) use self::peer_client::{PeerClient, unexpected_reply};
+pub(crate) use self::peer_client::PeerClient;

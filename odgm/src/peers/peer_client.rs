@@ -4,11 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use oprc_mesh::PeerNetwork;
-use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::error::Problem;
 use oprc_types::id::NodeId;
-use oprc_types::wire::{
-    Answer, FetchComponent, Op, PeerOperation, PeerRequest, PeerResponse, PeerResult,
-};
+use oprc_types::wire::{FetchComponent, Operation, PeerOperation, PeerRequest};
 use tokio::time::Instant;
 
 use crate::storage::cluster_identity::ClusterIdentity;
@@ -45,25 +43,21 @@ impl PeerClient {
     ///
     /// # Errors
     /// The host's error; `denied` if it belongs to another cluster; `unavailable` if it is not reachable.
-    pub(crate) async fn request(
+    pub(crate) async fn request<O: Operation<PeerOperation>>(
         &self,
         to: NodeId,
-        operation: PeerOperation,
+        operation: O,
         deadline: Instant,
-    ) -> Result<PeerResult, Problem> {
+    ) -> Result<O::Answer, Problem> {
         let request = PeerRequest {
             from: self.identity.node().0,
             cluster: self.identity.cluster(),
             start: Some(self.identity.start()),
             writes_at_start: Some(self.identity.writes_at_start()),
-            operation: Some(operation),
+            operation: Some(operation.into_op()),
         };
-        match self.peers.call(to, Op::Peer(request), deadline).await? {
-            Answer::Peer(PeerResponse {
-                result: Some(result),
-            }) => Ok(result),
-            _ => Err(unexpected_reply(to)),
-        }
+        let response = self.peers.request(to, request, deadline).await?;
+        O::parse_answer(response.result)
     }
 
     /// Makes sure that a host has stored a component durably. If it has not, it fetches the component, from
@@ -81,19 +75,6 @@ impl PeerClient {
             digest,
             from: self.identity.node().0,
         };
-        match self
-            .peers
-            .call(to, Op::FetchComponent(fetch), deadline)
-            .await?
-        {
-            Answer::ComponentFetched(_) => Ok(()),
-            _ => Err(unexpected_reply(to)),
-        }
+        self.peers.request(to, fetch, deadline).await.map(drop)
     }
-}
-
-/// The host has sent a reply that does not match the request.
-pub(crate) fn unexpected_reply(node: NodeId) -> Problem {
-    let detail = format!("host {node} has sent an unexpected reply; it may run another version");
-    Problem::new(Code::Internal, detail).with_execution(Execution::Unknown)
 }

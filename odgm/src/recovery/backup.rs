@@ -19,7 +19,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::Digest;
 use oprc_types::wire::{
     BackupRequest, BackupStep, BackupStepResult, Empty, KeptCatalog, KeptState, KeptStates,
-    ReadPiece, StatePiece,
+    ReadPiece, StatePiece, answer_to,
 };
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -139,31 +139,36 @@ impl HostBackup {
         let number = request.backup;
         let unknown = || Problem::not_run(Code::Invalid, "this step of a backup is unknown");
         Ok(match request.step.ok_or_else(unknown)? {
-            BackupStep::Pause(_) | BackupStep::PauseForMark(_) => self.pause(number, groups).await,
-            BackupStep::KeepStates(_) => {
+            BackupStep::Pause(pause) => {
+                self.pause(number, groups).await;
+                answer_to(&pause)(Empty {})
+            }
+            BackupStep::PauseForMark(pause) => {
+                self.pause(number, groups).await;
+                answer_to(&pause)(Empty {})
+            }
+            BackupStep::KeepStates(keep) => {
                 let (kept, states) = self.end_pause(number).await?;
                 self.kept.fill(number, IDLE_MAX, states);
-                BackupStepResult::Kept(kept)
+                answer_to(&keep)(kept)
             }
-            BackupStep::ReadPiece(read) => {
-                BackupStepResult::Piece(self.read_piece(number, read).await?)
-            }
-            BackupStep::Mark(_) => BackupStepResult::Kept(self.end_pause(number).await?.0),
+            BackupStep::ReadPiece(read) => answer_to(&read)(self.read_piece(number, read).await?),
+            BackupStep::Mark(mark) => answer_to(&mark)(self.end_pause(number).await?.0),
             BackupStep::ReadEntries(read) => {
                 let group = groups.into_iter().find(|group| group.id() == read.log);
                 let group =
                     group.ok_or_else(|| unavailable("this host has no replica of the log"))?;
-                BackupStepResult::Entries(blocking(move || group.read_for_archive(&read)).await??)
+                answer_to(&read)(blocking(move || group.read_for_archive(&read)).await??)
             }
             BackupStep::PinEntries(pin) => {
                 self.rpc.archive_pin().set(&pin.archived);
-                BackupStepResult::Pinned(Empty {})
+                answer_to(&pin)(Empty {})
             }
         })
     }
 
     /// Waits for the end of another pause, and then commits nothing until [`Self::end_pause`].
-    async fn pause(&self, number: u64, groups: Vec<Arc<Group>>) -> BackupStepResult {
+    async fn pause(&self, number: u64, groups: Vec<Arc<Group>>) {
         let proposals = self.rpc.pause_proposals().await;
         let lead = |group: Arc<Group>| {
             let term = group.watch_leader().status().leading_term?;
@@ -174,7 +179,6 @@ impl HostBackup {
             _proposals: proposals,
         };
         self.pauses.fill(number, PAUSE_MAX, pause);
-        BackupStepResult::Paused(Empty {})
     }
 
     /// Takes the states of the logs that this host has led since the pause, which ends.

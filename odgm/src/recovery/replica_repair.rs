@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_types::id::NodeId;
-use oprc_types::wire::{PeerOperation, SendState};
+use oprc_types::wire::SendState;
 use tokio::time::{Instant, timeout};
 
 use crate::peers::PeerClient;
@@ -27,7 +27,7 @@ pub(super) async fn repair(group: &Arc<Group>, peers: &PeerClient) {
         // A failed write has poisoned the host.
         let _ = end_quarantine(group.state());
     } else if let Some(leader) = group.leader().map(NodeId).filter(|leader| *leader != me) {
-        let operation = PeerOperation::SendState(SendState { group: group.id() });
+        let operation = SendState { group: group.id() };
         if let Err(problem) = peers
             .request(leader, operation, Instant::now() + REQUEST_TIMEOUT)
             .await

@@ -20,8 +20,7 @@ use futures::future::join_all;
 use oprc_types::error::Problem;
 use oprc_types::id::NodeId;
 use oprc_types::wire::{
-    ChecksumRead, PeerOperation, PeerResult, ReadChecksum, ReplicaChecksum, TrustedReplica,
-    Verification, VerificationResult,
+    ChecksumRead, ReadChecksum, ReplicaChecksum, TrustedReplica, Verification, VerificationResult,
 };
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
@@ -288,12 +287,9 @@ async fn read(group: &Group, peers: &PeerClient, node: u64, index: u64) -> Optio
         return Some(group.checksum_after(index));
     }
     let group = group.id();
-    let operation = PeerOperation::ReadChecksum(ReadChecksum { group, index });
+    let operation = ReadChecksum { group, index };
     let deadline = Instant::now() + READ_TIMEOUT;
-    match peers.request(NodeId(node), operation, deadline).await {
-        Ok(PeerResult::Checksum(read)) => Some(read),
-        _ => None,
-    }
+    peers.request(NodeId(node), operation, deadline).await.ok()
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ use futures::future::join_all;
 use oprc_mesh::PeerNetwork;
 use oprc_types::id::NodeId;
 use oprc_types::limits::MIB_U64;
-use oprc_types::wire::{Answer, Empty, Op, PeerOperation, PeerRequest, PeerResult, RebuildPermit};
+use oprc_types::wire::{Operation as _, PeerOperation, PeerRequest, RebuildPermit, RequestRebuild};
 use tokio::time::{Instant, sleep};
 
 use crate::catalog::CATALOG_GROUP;
@@ -161,18 +161,18 @@ impl FaultRecovery {
         let Ok(Some(cluster)) = self.dir.cluster() else {
             return Err(missing);
         };
-        let request = Op::Peer(PeerRequest {
+        let request = PeerRequest {
             from: self.node.0,
             cluster,
-            operation: Some(PeerOperation::Rebuild(Empty {})),
+            operation: Some(PeerOperation::Rebuild(RequestRebuild {})),
             ..PeerRequest::default()
-        });
+        };
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let ask = |host| self.peers.call(host, request.clone(), deadline);
+        let ask = |host| self.peers.request(host, request.clone(), deadline);
         let mut permits = BTreeMap::new();
         for answer in join_all(self.others().into_iter().map(ask)).await {
-            if let Ok(Answer::Peer(response)) = answer
-                && let Some(PeerResult::Permits(reply)) = response.result
+            if let Ok(response) = answer
+                && let Ok(reply) = RequestRebuild::parse_answer(response.result)
             {
                 missing.extend(reply.assigned_logs);
                 permits.extend(reply.permits.into_iter().map(|it| (it.group, it)));

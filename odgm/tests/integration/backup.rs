@@ -14,7 +14,9 @@ use futures::future::{join_all, try_join_all};
 use oprc_mesh::testing::LocalNetwork;
 use oprc_odgm::{Commit, JoinConfig, Odgm, OdgmConfig, OdgmError, Partition, RestoredCluster};
 use oprc_types::error::Problem;
-use oprc_types::wire::{BackupRequest, BackupStep, BackupStepResult, Empty, KeptState, ReadPiece};
+use oprc_types::wire::{
+    BackupRequest, BackupStep, BackupStepResult, KeepStates, KeptState, PauseCommits, ReadPiece,
+};
 use tokio::time::{Instant, sleep};
 
 /// Partitions that send messages to each other.
@@ -72,12 +74,12 @@ async fn back_up(hosts: &[Arc<Odgm>]) -> Vec<(KeptState, Vec<Bytes>)> {
         join_all(
             hosts
                 .iter()
-                .map(|host| step(host, BackupStep::Pause(Empty {}))),
+                .map(|host| step(host, BackupStep::Pause(PauseCommits {}))),
         )
         .await;
         let kept = hosts
             .iter()
-            .map(|host| step(host, BackupStep::KeepStates(Empty {})));
+            .map(|host| step(host, BackupStep::KeepStates(KeepStates {})));
         let kept = try_join_all(kept).await.unwrap_or_default();
         let states = |result: &BackupStepResult| match result {
             BackupStepResult::Kept(kept) => kept.logs.clone(),
@@ -209,8 +211,8 @@ async fn backup_can_be_read_after_another_one_has_begun() {
     let host = open(dir.path()).await;
     for backup in [1, 2] {
         for step in [
-            BackupStep::Pause(Empty {}),
-            BackupStep::KeepStates(Empty {}),
+            BackupStep::Pause(PauseCommits {}),
+            BackupStep::KeepStates(KeepStates {}),
         ] {
             let step = Some(step);
             host.back_up(BackupRequest { backup, step }).await.unwrap();

@@ -10,7 +10,7 @@ use crate::common::{copy, fields, id, increment, open};
 use futures::future::{join_all, try_join_all};
 use oprc_mesh::testing::LocalNetwork;
 use oprc_odgm::{FieldRange, JoinConfig, Odgm, OdgmConfig, OdgmError};
-use oprc_types::wire::{ConditionKind, Empty, PeerOperation, PeerRequest, PeerResult};
+use oprc_types::wire::{ConditionKind, PeerOperation, PeerRequest, PeerResult, RequestRebuild};
 use tokio::time::{Instant, sleep, timeout};
 
 const COMMITS: u64 = 40;
@@ -172,7 +172,7 @@ async fn each_host_in_turn_is_rebuilt_after_damage() {
     for (from, to) in [(0, 1), (1, 0)] {
         let request = PeerRequest {
             from: hosts[from].node_id().0,
-            operation: Some(PeerOperation::Rebuild(Empty {})),
+            operation: Some(PeerOperation::Rebuild(RequestRebuild {})),
             ..PeerRequest::default()
         };
         let reply = hosts[to]

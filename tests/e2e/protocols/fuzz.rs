@@ -13,7 +13,7 @@ use oprc_mesh::testing::{ForeignClient, ForeignQuery};
 use oprc_tests::grpc::{call, pb};
 use oprc_tests::zenoh_client::ZenohClient;
 use oprc_tests::{Class, Kind, Resources, Server, both, eventually, guests, raw_http, seed};
-use oprc_types::wire::{Empty, Op, Request as Asked};
+use oprc_types::wire::{Op, ReadStatus, Request as Asked};
 use prost::Message as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -302,7 +302,7 @@ async fn publications(stranger: &ForeignClient, node: &str, rng: &mut StdRng, co
             correlation: rng.random(),
             reply_to: "noise".to_owned(),
             timeout_ms: 100,
-            op: Some(Op::ReadStatus(Empty {})),
+            op: Some(Op::ReadStatus(ReadStatus {})),
             cancelled: false,
             trace: None,
             forward_to: 0,

@@ -25,7 +25,7 @@ use crate::transport::traffic_class::TrafficClass;
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{Answer, Op, ReadCatalog, Reply, Request, VERSION};
+use oprc_types::wire::{Answer, Op, Operation as _, ReadCatalog, Reply, Request, VERSION};
 
 /// The state that all parts of [`crate::Mesh`] share.
 pub(crate) struct MeshNode {
@@ -154,12 +154,9 @@ impl MeshNode {
                 known_revision: known.revision,
                 accepts_changes,
             });
-            let read = match self.call(node, via, read, deadline).await {
-                Ok(Answer::Catalog(read)) => read,
-                Ok(_) => {
-                    tracing::warn!(%node, "a host answered another operation than reading the catalog");
-                    break;
-                }
+            let answer = self.call(node, via, read, deadline).await;
+            let read = match answer.and_then(ReadCatalog::parse_answer) {
+                Ok(read) => read,
                 Err(problem) => {
                     tracing::debug!(%node, %problem, "reading the catalog failed");
                     break;

@@ -257,7 +257,7 @@ fn panicked() -> Problem {
 #[cfg(test)]
 mod tests {
     use oprc_types::wire::{
-        Empty, Invoke, ReadEvents, ReadInvocation, ReadLogs, ReadResponse, WaitingCaller,
+        Invoke, ReadEvents, ReadInvocation, ReadLogs, ReadResponse, ReadStatus, WaitingCaller,
         WriteUpload,
     };
 
@@ -315,7 +315,7 @@ mod tests {
         assert_eq!(waiting.each_ref().map(Vec::len), [REQUESTS_MAX; 3]);
         assert!(
             permits
-                .try_acquire(Some(&Op::ReadStatus(Empty {})))
+                .try_acquire(Some(&Op::ReadStatus(ReadStatus {})))
                 .is_some()
         );
         drop(waiting);

@@ -11,7 +11,7 @@ use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::wire::{
-    Answer, CatalogRead, ClassAddress, Empty, Leadership, NodeStatus, Op, ReadField,
+    Answer, CatalogRead, Leadership, ListVersions, NodeStatus, Op, ReadField, ReadStatus,
 };
 use tokio::sync::Barrier;
 use tokio::time::Instant;
@@ -116,7 +116,7 @@ async fn until_node_is(mesh: &Mesh, alive: bool) {
 
 async fn check_results(mesh: &Mesh) {
     let status = mesh
-        .call(NODE, Op::ReadStatus(Empty {}), soon(30_000))
+        .call(NODE, Op::ReadStatus(ReadStatus {}), soon(30_000))
         .await
         .unwrap();
     assert!(matches!(status, Answer::Status(status) if status.version == "fine"));
@@ -137,7 +137,7 @@ async fn check_results(mesh: &Mesh) {
     );
 
     let never = mesh
-        .call(NODE, Op::ListVersions(ClassAddress::default()), soon(50))
+        .call(NODE, Op::ListVersions(ListVersions::default()), soon(50))
         .await
         .unwrap_err();
     assert_eq!(
@@ -146,7 +146,7 @@ async fn check_results(mesh: &Mesh) {
     );
 
     let unknown = mesh
-        .call(NodeId(99), Op::ReadStatus(Empty {}), soon(30_000))
+        .call(NodeId(99), Op::ReadStatus(ReadStatus {}), soon(30_000))
         .await
         .unwrap_err();
     assert_eq!(
@@ -263,7 +263,7 @@ async fn lost_host_fails_its_calls_before_their_deadline() {
             gateway
                 .call(
                     NODE,
-                    Op::ListVersions(ClassAddress::default()),
+                    Op::ListVersions(ListVersions::default()),
                     soon(120_000),
                 )
                 .await
@@ -337,7 +337,7 @@ async fn last_reply_of_a_stopping_host_arrives() {
     let host = host_with(&endpoint, handler.clone()).await;
     let gateway = gateway(&endpoint).await;
     until_node_is(&gateway, true).await;
-    let call = gateway.call(NODE, Op::ReadStatus(Empty {}), soon(60_000));
+    let call = gateway.call(NODE, Op::ReadStatus(ReadStatus {}), soon(60_000));
     let stop = async {
         handler.0.wait().await;
         host.close().await;

@@ -9,7 +9,7 @@ use oprc_mesh::{Mesh, MeshConfig, OperationHandler};
 use oprc_types::catalog::{CatalogView, Grid, Node, PartitionInfo};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{Answer, CatalogRead, Empty, Leadership, NodeStatus, Op};
+use oprc_types::wire::{Answer, CatalogRead, Leadership, NodeStatus, Op, ReadStatus};
 use tokio::time::Instant;
 
 use crate::common::{eventually, exclusive_zenoh, free_endpoint, soon};
@@ -130,7 +130,7 @@ async fn gateway_calls_the_leader_through_a_follower_or_is_cut_off() {
     let (leader, _) = member(LEADER.node, &endpoint).await;
     eventually("there is a detour", || !gateway.is_cut_off()).await;
     let request = |_: &CatalogView| ClusterRequest {
-        op: Op::ReadStatus(Empty {}),
+        op: Op::ReadStatus(ReadStatus {}),
         idempotency: Idempotency::None,
     };
     client

@@ -10,7 +10,7 @@ use oprc_mesh::testing::{Faults, LocalNetwork, LocalPeers};
 use oprc_mesh::{PeerNetwork as _, Priority};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{ClassAddress, Op};
+use oprc_types::wire::{ListVersions, Op, ReadStatus};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -158,7 +158,7 @@ async fn calls_fail_as_on_a_real_mesh() {
     let _two = join(&network, TWO);
     assert_eq!(name_of(&*one, TWO).await.unwrap(), TWO.to_string());
 
-    let never = Op::ListVersions(ClassAddress::default());
+    let never = Op::ListVersions(ListVersions::default());
     let late = one.call(TWO, never.clone(), soon(20)).await.unwrap_err();
     assert_eq!(
         (late.kind(), late.execution()),
@@ -183,7 +183,7 @@ async fn calls_fail_as_on_a_real_mesh() {
         ..Faults::default()
     });
     let lost = one
-        .call(TWO, Op::ReadStatus(oprc_types::wire::Empty {}), soon(20))
+        .call(TWO, Op::ReadStatus(ReadStatus {}), soon(20))
         .await
         .unwrap_err();
     assert_eq!(lost.execution(), Execution::Unknown);

@@ -21,19 +21,19 @@ pub struct BackupRequest {
 pub enum BackupStep {
     /// Commit nothing until the next step, but for a second at most.
     #[prost(message, tag = "10")]
-    Pause(Empty),
+    Pause(PauseCommits),
     /// Keep the states of the logs that the host leads, and commit again. All hosts must have paused before.
     #[prost(message, tag = "11")]
-    KeepStates(Empty),
+    KeepStates(KeepStates),
     /// Read a piece of a kept state.
     #[prost(message, tag = "12")]
     ReadPiece(ReadPiece),
     /// Like [`Self::Pause`], for a mark of the archive. A backup in progress continues.
     #[prost(message, tag = "13")]
-    PauseForMark(Empty),
+    PauseForMark(PauseForMark),
     /// Like [`Self::KeepStates`], but only report the states.
     #[prost(message, tag = "14")]
-    Mark(Empty),
+    Mark(MarkStates),
     /// Read committed entries of a log.
     #[prost(message, tag = "15")]
     ReadEntries(ReadEntries),
@@ -41,6 +41,22 @@ pub enum BackupStep {
     #[prost(message, tag = "16")]
     PinEntries(PinEntries),
 }
+
+/// Pauses the commits of a host for a backup.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct PauseCommits {}
+
+/// Ends the pause, and keeps the states as they were during it.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct KeepStates {}
+
+/// Pauses the commits of a host for a restore point of the archive.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct PauseForMark {}
+
+/// Ends the pause, and only reports the states as they were during it.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct MarkStates {}
 
 /// Reads the records of a log's state that follow a key.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -34,6 +34,14 @@ impl fmt::Debug for ChangeConfig {
     }
 }
 
+/// Reads the configuration of a class, without its secrets.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ReadConfig {
+    /// The name of the class.
+    #[prost(string, tag = "1")]
+    pub class: String,
+}
+
 /// The configuration of a class.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ConfigRead {

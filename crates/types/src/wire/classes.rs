@@ -4,14 +4,6 @@ use bytes::Bytes;
 
 use crate::catalog::{Class, ClassSettings};
 
-/// Refers to a class.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct ClassAddress {
-    /// Its name.
-    #[prost(string, tag = "1")]
-    pub class: String,
-}
-
 /// Uploads a chunk of a component. Chunks are sent in order, and offset 0 starts again. The host checks the
 /// digest after the last one.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -165,6 +157,14 @@ pub struct Revision {
     /// The index in the catalog's log.
     #[prost(uint64, tag = "1")]
     pub revision: u64,
+}
+
+/// Lists the deployments of a class.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ListVersions {
+    /// The name of the class.
+    #[prost(string, tag = "1")]
+    pub class: String,
 }
 
 /// The deployments of a class.

@@ -38,6 +38,15 @@ pub struct ReadDeployment {
     pub number: u64,
 }
 
+/// The answer to a deployment.
+#[derive(Debug)]
+pub enum DeployAnswer {
+    /// The class is deployed.
+    Deployed(Box<Deployed>),
+    /// The state of a deployment whose request has set `respond_async`.
+    Accepted(Box<DeploymentStatus>),
+}
+
 /// The state of a deployment, with its result once it has ended.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct DeploymentStatus {

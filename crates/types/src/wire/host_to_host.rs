@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{ChecksumRead, Deployed, Empty, ReadChecksum, SendState};
+use super::{ChecksumRead, Deployed, ReadChecksum, SendState};
 use crate::catalog::HostStart;
 
 /// A request of one host to another.
@@ -57,7 +57,7 @@ pub enum PeerOperation {
     /// Ask which groups can do without the replicas of the requesting host, whose files are damaged. Sent to all hosts,
     /// answered by [`RebuildPermits`].
     #[prost(message, tag = "17")]
-    Rebuild(Empty),
+    Rebuild(RequestRebuild),
 }
 
 /// The response to a [`PeerRequest`].
@@ -199,6 +199,10 @@ pub struct LeaveGroup {
     #[prost(uint64, tag = "1")]
     pub group: u64,
 }
+
+/// Asks for permits to delete the damaged databases of the requesting host.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct RequestRebuild {}
 
 /// The reply of one host to a host that wants to delete its damaged databases.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

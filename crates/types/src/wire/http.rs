@@ -93,7 +93,7 @@ pub struct ReadResponse {
     /// See [`ResponseRest::stream`].
     #[prost(uint64, tag = "1")]
     pub stream: u64,
-    /// Waits for the [`HttpResponse`] to an upload instead.
+    /// The request is a [`ReadResponseHead`], which has another answer. Only that type sets this.
     #[prost(bool, tag = "2")]
     pub wants_head: bool,
     /// The class of the handler, for whose shares the request counts.
@@ -102,6 +102,36 @@ pub struct ReadResponse {
     /// Ends the handler instead.
     #[prost(bool, tag = "4")]
     pub cancels: bool,
+}
+
+/// Waits for the [`HttpResponse`] to an upload.
+#[derive(Debug, Clone)]
+pub struct ReadResponseHead {
+    /// See [`ReadResponse::stream`].
+    pub stream: u64,
+    /// See [`ReadResponse::class`].
+    pub class: String,
+}
+
+impl From<ReadResponseHead> for ReadResponse {
+    fn from(request: ReadResponseHead) -> Self {
+        Self {
+            stream: request.stream,
+            wants_head: true,
+            class: request.class,
+            cancels: false,
+        }
+    }
+}
+
+/// Starts a handler for a request whose body follows in pieces.
+#[derive(Debug, Clone)]
+pub struct BeginUpload(pub HandleHttp);
+
+impl From<BeginUpload> for HandleHttp {
+    fn from(request: BeginUpload) -> Self {
+        request.0
+    }
 }
 
 /// The next piece of an upload. The gateway sends one at a time, and repeats none.

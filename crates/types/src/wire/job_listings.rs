@@ -139,6 +139,26 @@ impl JobState {
     }
 }
 
+/// Reads a workflow with its steps.
+#[derive(Debug, Clone)]
+pub struct ReadWorkflow(pub JobRequest);
+
+impl From<ReadWorkflow> for JobRequest {
+    fn from(request: ReadWorkflow) -> Self {
+        request.0
+    }
+}
+
+/// Cancels a task or a workflow.
+#[derive(Debug, Clone)]
+pub struct CancelJob(pub JobRequest);
+
+impl From<CancelJob> for JobRequest {
+    fn from(request: CancelJob) -> Self {
+        request.0
+    }
+}
+
 /// A workflow with its history.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Timeline {

@@ -2,6 +2,8 @@
 //!
 //! They are protobuf. Fields can be added, unknown ones are ignored, and tags never change. The envelope has
 //! a version; a node rejects an envelope with a newer version than its own.
+//!
+//! The type of a request names the type of its answer: see [`Operation`].
 
 mod audit;
 mod backup;
@@ -27,6 +29,7 @@ mod nodes;
 mod object_locks;
 mod objects;
 mod operations;
+mod pairing;
 mod queries;
 mod statistics;
 mod timers;
@@ -36,19 +39,20 @@ mod verification;
 
 pub use audit::{AuditPage, AuditRecord, AuditedOperation, Initiator, ReadAuditLog};
 pub use backup::{
-    BackupRequest, BackupResult, BackupStep, BackupStepResult, EntriesRead, KeptCatalog, KeptState,
-    KeptStates, LogPosition, PinEntries, ReadEntries, ReadPiece, StatePiece,
+    BackupRequest, BackupResult, BackupStep, BackupStepResult, EntriesRead, KeepStates,
+    KeptCatalog, KeptState, KeptStates, LogPosition, MarkStates, PauseCommits, PauseForMark,
+    PinEntries, ReadEntries, ReadPiece, StatePiece,
 };
 pub use call_listings::{CallListing, CallPage, InboxPurged, ListCalls, ListedCall, PurgeInbox};
 pub use calls::{
     AwaitObject, CancelCall, CancelledCall, CancelledState, Header, Invoke, Invoked, PayloadForm,
     TurnAge, WaitingCaller,
 };
-pub use class_config::{ChangeConfig, ConfigRead};
+pub use class_config::{ChangeConfig, ConfigRead, ReadConfig};
 pub use class_storage::{ClassStorage, Quota, StorageLimit};
 pub use classes::{
-    ChangeSuspension, ChunkRead, ChunkStored, ClassAddress, ClassVersions, Deploy, DeployCanary,
-    Deployed, FetchComponent, PreviewDeployment, Promotion, PutChunk, ReadChunk, RemoveClass,
+    ChangeSuspension, ChunkRead, ChunkStored, ClassVersions, Deploy, DeployCanary, Deployed,
+    FetchComponent, ListVersions, PreviewDeployment, Promotion, PutChunk, ReadChunk, RemoveClass,
     Revision, Rollback,
 };
 pub use consistency::Consistency;
@@ -56,7 +60,9 @@ pub use dead_letters::{
     ChangeDeadLetters, DeadLetter, DeadLetterId, DeadLetterPage, DeadLettersChanged,
     ListDeadLetters,
 };
-pub use deployments::{DeploymentStart, DeploymentState, DeploymentStatus, ReadDeployment};
+pub use deployments::{
+    DeployAnswer, DeploymentStart, DeploymentState, DeploymentStatus, ReadDeployment,
+};
 pub use empty::Empty;
 pub use envelope::{Reply, Request, UNKNOWN_OPERATION, VERSION};
 pub use events::{
@@ -67,20 +73,21 @@ pub use guest_logs::{LogLine, LogPage, LogStream, ReadLogs};
 pub use health::{ConditionKind, Health, HealthCondition, Severity};
 pub use host_to_host::{
     BootstrapVote, Deliver, Delivered, Greeting, LeaveGroup, PeerOperation, PeerRequest,
-    PeerResponse, PeerResult, Propose, Proposed, RebuildPermit, RebuildPermits,
+    PeerResponse, PeerResult, Propose, Proposed, RebuildPermit, RebuildPermits, RequestRebuild,
 };
 pub use http::{
-    HandleHttp, HttpHeader, HttpResponse, ReadResponse, ResponsePiece, ResponseRest, UploadState,
-    WriteUpload,
+    BeginUpload, HandleHttp, HttpHeader, HttpResponse, ReadResponse, ReadResponseHead,
+    ResponsePiece, ResponseRest, UploadState, WriteUpload,
 };
 pub use invocations::{FINGERPRINT_BYTES, Invocation, InvocationState, ReadInvocation, Submit};
 pub use job_listings::{
-    Job, JobPage, JobRequest, JobState, KeptSignal, ListJobs, Timeline, TimelineStep,
+    CancelJob, Job, JobPage, JobRequest, JobState, KeptSignal, ListJobs, ReadWorkflow, Timeline,
+    TimelineStep,
 };
 pub use jobs::{Failure, JobKind, Outcome, OutcomeKind, StepKind, TaskRun};
 pub use nodes::{
-    CatalogRead, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog, ReplicaStatus, SetHost,
-    SplitLog, StalledReplica,
+    CatalogRead, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog, ReadStatus,
+    ReplicaStatus, SetHost, SplitLog, StalledReplica,
 };
 pub use object_locks::{
     ChangeObjectLock, EffectState, ListObjectLocks, ObjectLockAction, ObjectLockPage,
@@ -91,14 +98,19 @@ pub use objects::{
     ObjectEntry, ObjectPage, Precondition, ReadField, Tag, WriteMode, WriteObject, Written,
 };
 pub use operations::{Answer, AuditedRequest, Op};
-pub use queries::{Condition, ConditionOperator, QueryCount, QueryMatch, QueryObjects, QueryPage};
-pub use statistics::{CallInterval, ClassStatistics, DurationCount, ErrorCount, MethodStatistics};
+pub use pairing::{Audited, InBackup, InTransaction, Operation, Protocol, answer_to};
+pub use queries::{
+    Condition, ConditionOperator, CountObjects, QueryCount, QueryMatch, QueryObjects, QueryPage,
+};
+pub use statistics::{
+    CallInterval, ClassStatistics, DurationCount, ErrorCount, MethodStatistics, ReadStatistics,
+};
 pub use timers::{CancelTimer, ListTimers, Timer, TimerPage};
 pub use trace::Trace;
 pub use transactions::{
-    Branch, BranchPrepared, CalledInTransaction, DrainPartition, FinishBranch, PrepareBranch,
-    Transaction, TransactionDecision, TransactionRequest, TransactionResult, TransactionStep,
-    TransactionStepResult,
+    Branch, BranchPrepared, CallInTransaction, CalledInTransaction, DrainPartition, FinishBranch,
+    PrepareBranch, ReadDecision, Transaction, TransactionDecision, TransactionRequest,
+    TransactionResult, TransactionStep, TransactionStepResult,
 };
 pub use verification::{
     BeginVerification, BegunVerifications, ChecksumRead, QuarantinedReplica, ReadChecksum,

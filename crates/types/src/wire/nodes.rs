@@ -149,6 +149,10 @@ pub struct LeaderAnnouncement {
     pub stalled: Vec<u64>,
 }
 
+/// Reads the state of a host and its replicas.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct ReadStatus {}
+
 /// The state of one host.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct NodeStatus {

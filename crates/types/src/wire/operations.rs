@@ -1,13 +1,14 @@
-//! The operations of a host and their results.
+//! The operations of a host and their results, as the wire carries them. A new operation also
+//! needs its tags in `envelope.rs`, and a line in `pairing.rs`.
 
 use super::audit::{AuditPage, AuditedOperation, ReadAuditLog};
 use super::backup::{BackupRequest, BackupResult};
 use super::call_listings::{CallPage, InboxPurged, ListCalls, PurgeInbox};
 use super::calls::{AwaitObject, CancelCall, CancelledCall, Invoke, Invoked};
-use super::class_config::{ChangeConfig, ConfigRead};
+use super::class_config::{ChangeConfig, ConfigRead, ReadConfig};
 use super::classes::{
-    ChangeSuspension, ChunkRead, ChunkStored, ClassAddress, ClassVersions, Deploy, DeployCanary,
-    Deployed, FetchComponent, PreviewDeployment, Promotion, PutChunk, ReadChunk, RemoveClass,
+    ChangeSuspension, ChunkRead, ChunkStored, ClassVersions, Deploy, DeployCanary, Deployed,
+    FetchComponent, ListVersions, PreviewDeployment, Promotion, PutChunk, ReadChunk, RemoveClass,
     Revision, Rollback,
 };
 use super::dead_letters::{ChangeDeadLetters, DeadLetterPage, DeadLettersChanged, ListDeadLetters};
@@ -19,14 +20,14 @@ use super::host_to_host::{PeerRequest, PeerResponse};
 use super::http::{HandleHttp, HttpResponse, ReadResponse, ResponsePiece, WriteUpload};
 use super::invocations::{Invocation, ReadInvocation, Submit};
 use super::job_listings::{JobPage, JobRequest, ListJobs, Timeline};
-use super::nodes::{CatalogRead, NodeStatus, ReadCatalog, SetHost, SplitLog};
+use super::nodes::{CatalogRead, NodeStatus, ReadCatalog, ReadStatus, SetHost, SplitLog};
 use super::object_locks::{ChangeObjectLock, ListObjectLocks, ObjectLockPage, ObjectLockStatus};
 use super::objects::{
     FieldPage, FieldRead, ListFields, ListObjects, Object, ObjectAddress, ObjectPage, ReadField,
     WriteObject, Written,
 };
 use super::queries::{QueryCount, QueryObjects, QueryPage};
-use super::statistics::ClassStatistics;
+use super::statistics::{ClassStatistics, ReadStatistics};
 use super::timers::{CancelTimer, ListTimers, TimerPage};
 use super::transactions::{TransactionRequest, TransactionResult};
 use super::verification::{BeginVerification, BegunVerifications};
@@ -68,13 +69,13 @@ pub enum Op {
     RemoveClass(RemoveClass),
     /// List the deployments of a class, oldest first.
     #[prost(message, tag = "19")]
-    ListVersions(ClassAddress),
+    ListVersions(ListVersions),
     /// Read the catalog as this host knows it.
     #[prost(message, tag = "20")]
     ReadCatalog(ReadCatalog),
     /// Read the state of this host and its replicas.
     #[prost(message, tag = "21")]
-    ReadStatus(Empty),
+    ReadStatus(ReadStatus),
     /// A request between hosts about the cluster or a group.
     #[prost(message, tag = "22")]
     Peer(PeerRequest),
@@ -167,7 +168,7 @@ pub enum Op {
     ChangeConfig(ChangeConfig),
     /// Read the configuration of a class, without its secrets.
     #[prost(message, tag = "97")]
-    ReadConfig(ClassAddress),
+    ReadConfig(ReadConfig),
     /// Find one page of a class's objects in the partitions of one log by the values of their fields.
     #[prost(message, tag = "98")]
     QueryObjects(QueryObjects),
@@ -182,7 +183,7 @@ pub enum Op {
     PreviewDeployment(Box<PreviewDeployment>),
     /// Read what this host has measured of the calls of a class.
     #[prost(message, tag = "101")]
-    ReadStatistics(ClassAddress),
+    ReadStatistics(ReadStatistics),
     /// Make a class read-only or quarantine a method, or end that.
     #[prost(message, tag = "103")]
     ChangeSuspension(ChangeSuspension),

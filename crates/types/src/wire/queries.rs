@@ -126,6 +126,16 @@ pub struct QueryMatch {
     pub omitted_bytes: u32,
 }
 
+/// Counts the objects that a query finds.
+#[derive(Debug, Clone)]
+pub struct CountObjects(pub QueryObjects);
+
+impl From<CountObjects> for QueryObjects {
+    fn from(request: CountObjects) -> Self {
+        request.0
+    }
+}
+
 /// The number of objects that a query has found.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct QueryCount {

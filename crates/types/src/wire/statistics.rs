@@ -2,6 +2,14 @@
 
 use super::class_storage::ClassStorage;
 
+/// Reads what a host has measured of the calls of a class.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ReadStatistics {
+    /// The name of the class.
+    #[prost(string, tag = "1")]
+    pub class: String,
+}
+
 /// The calls of a class's methods on one host.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ClassStatistics {

@@ -58,7 +58,7 @@ pub enum TransactionStep {
     Finish(FinishBranch),
     /// Read the decision from the leader of the coordinating partition.
     #[prost(message, tag = "13")]
-    ReadDecision(Empty),
+    ReadDecision(ReadDecision),
     /// End all transactions that a partition coordinates, before its grid is deleted. The request names no transaction.
     #[prost(message, tag = "14")]
     Drain(DrainPartition),
@@ -96,6 +96,16 @@ pub struct Branch {
     /// Number of fields, timers, messages and events that calls have changed.
     #[prost(uint32, tag = "5")]
     pub items: u32,
+}
+
+/// Calls a method or function within a transaction.
+#[derive(Debug, Clone)]
+pub struct CallInTransaction(pub Invoke);
+
+impl From<CallInTransaction> for Invoke {
+    fn from(request: CallInTransaction) -> Self {
+        request.0
+    }
 }
 
 /// The result of a call within a transaction.
@@ -148,6 +158,10 @@ pub struct FinishBranch {
     #[prost(bool, tag = "2")]
     pub is_committed: bool,
 }
+
+/// Reads the [`TransactionDecision`].
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct ReadDecision {}
 
 /// The result of a [`TransactionStep`].
 #[derive(Clone, PartialEq, prost::Message)]

@@ -6,7 +6,7 @@ use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::access::{Action, JWT_CALLER_PREFIX, KEY_CALLER_PREFIX};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::invocation_id::split_invocation_id;
-use oprc_types::wire::{Answer, CallListing, ListCalls, ListedCall, Op, PurgeInbox};
+use oprc_types::wire::{CallListing, ListCalls, ListedCall, PurgeInbox};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -16,7 +16,7 @@ use crate::admin::requests::{partition_groups, send_changes};
 use crate::audit::record;
 use crate::auth::{Caller, Permission};
 use crate::context::Context;
-use crate::error::{ApiError, Result};
+use crate::error::Result;
 use crate::http::{Json, Listing, ListingKind, PageParams, Path, Query};
 use crate::rest::calls::async_id::AsyncInvocationId;
 use crate::rest::objects::whole::ObjectPath;
@@ -198,12 +198,10 @@ async fn list(
             revision,
         };
         let target = object.map_or(Target::Group(read.group), |id| Target::Object(class, id));
-        let op = |revision| Op::ListCalls(list(revision));
         let (state, deadline) = (&context.state, context.deadline.at);
-        let answer = state.call(target, deadline, Idempotency::Safe, op);
-        let Answer::Calls(found) = answer.await? else {
-            return Err(ApiError::unexpected_answer());
-        };
+        let found = state
+            .call(target, deadline, Idempotency::Safe, list)
+            .await?;
         let document = |call| ListedCallDocument::new(class, &context.caller, call);
         let item = |call: ListedCall| (call.position.clone(), document(call));
         let bytes = found.encoded_len();
@@ -229,11 +227,9 @@ pub(crate) async fn purge_inbox(
     context: Context,
     Path(class): Path<ClassName>,
 ) -> Result<Json<PurgedCount>> {
-    let op = |group| {
-        Op::PurgeInbox(PurgeInbox {
-            class: class.to_string(),
-            group,
-        })
+    let op = |group| PurgeInbox {
+        class: class.to_string(),
+        group,
     };
     let groups = partition_groups(&context).await?;
     // the audit log gets one record for all partitions
@@ -241,13 +237,8 @@ pub(crate) async fn purge_inbox(
     let requests = groups
         .into_iter()
         .map(|group| (Target::Group(group), op(group)));
-    let mut count = 0;
-    for answer in send_changes(&context, requests.collect()).await? {
-        match answer {
-            Answer::InboxPurged(purged) => count += purged.count,
-            _ => return Err(ApiError::unexpected_answer()),
-        }
-    }
+    let answers = send_changes(&context, requests.collect()).await?;
+    let count = answers.iter().map(|purged| purged.count).sum();
     // Messages can wait for a class that is not deployed. Without any, its name is probably mistyped.
     if count == 0 {
         context.find_class(&class).await?;

@@ -10,7 +10,7 @@ use oprc_mesh::cluster_client::Target;
 use oprc_types::id::ClassName;
 use oprc_types::json::string_bytes;
 use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
-use oprc_types::wire::{Answer, ChangeDeadLetters, DeadLetter, DeadLetterId, ListDeadLetters, Op};
+use oprc_types::wire::{ChangeDeadLetters, DeadLetter, DeadLetterId, ListDeadLetters};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -167,15 +167,13 @@ pub(crate) async fn list(
     while let Some(read) = pager.next_read() {
         let group = read.group;
         let after = (!read.after.is_empty()).then(|| DeadLetterId::decode(read.after));
-        let op = Op::ListDeadLetters(ListDeadLetters {
+        let op = ListDeadLetters {
             class: class.to_string(),
             group,
             after: after.transpose().map_err(|_| other_listing())?,
             limit: read.limit,
-        });
-        let Answer::DeadLetters(found) = send(&context, Target::Group(group), op).await? else {
-            return Err(ApiError::unexpected_answer());
         };
+        let found = send(&context, Target::Group(group), op).await?;
         let position = |letter: &DeadLetter| letter.id.encode_to_vec().into();
         let item = |letter| (position(&letter), DeadLetterDocument::new(group, letter));
         let bytes = found.encoded_len();
@@ -238,13 +236,11 @@ async fn change(
         let invalid = || ApiError::invalid(format!("{text:?} is not the id of a dead letter"));
         ids.push(GlobalDeadLetterId::parse(text).ok_or_else(invalid)?);
     }
-    let op = |group, letters| {
-        Op::ChangeDeadLetters(ChangeDeadLetters {
-            class: class.to_string(),
-            group,
-            letters,
-            purge,
-        })
+    let op = |group, letters| ChangeDeadLetters {
+        class: class.to_string(),
+        group,
+        letters,
+        purge,
     };
     let groups = partition_groups(context).await?;
     // the audit log gets one record for all partitions
@@ -257,13 +253,8 @@ async fn change(
             requests.push((Target::Group(group), op(group, letters)));
         }
     }
-    let mut count = 0;
-    for answer in send_changes(context, requests).await? {
-        match answer {
-            Answer::DeadLettersChanged(changed) => count += changed.count,
-            _ => return Err(ApiError::unexpected_answer()),
-        }
-    }
+    let answers = send_changes(context, requests).await?;
+    let count = answers.iter().map(|changed| changed.count).sum();
     Ok(Json(DeadLetterCount { count }))
 }
 

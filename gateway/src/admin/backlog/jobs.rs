@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
-use oprc_types::wire::{Answer, Job, JobKind, JobRequest, ListJobs, Op};
+use oprc_types::wire::{CancelJob, Job, JobKind, JobRequest, ListJobs, ReadWorkflow};
 use prost::Message as _;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -13,7 +13,7 @@ use super::pager::Pager;
 use crate::admin::requests::send;
 use crate::audit::record;
 use crate::context::Context;
-use crate::error::{ApiError, Result};
+use crate::error::Result;
 use crate::http::{Json, Listing, ListingKind, PageParams, Path, Query};
 use crate::rest::objects::listing::grid_of;
 use crate::rest::objects::whole::ObjectPath;
@@ -85,7 +85,7 @@ async fn list(
     };
     let mut pager = Pager::new(listing, page, groups)?;
     while let Some(read) = pager.next_read() {
-        let op = Op::ListJobs(ListJobs {
+        let op = ListJobs {
             kind: kind as i32,
             class: class.to_string(),
             object: object.map(ObjectId::to_string),
@@ -93,11 +93,9 @@ async fn list(
             after: read.after,
             limit: read.limit,
             revision: deployed.revision,
-        });
-        let target = object.map_or(Target::Group(read.group), |id| Target::Object(class, id));
-        let Answer::Jobs(found) = send(context, target, op).await? else {
-            return Err(ApiError::unexpected_answer());
         };
+        let target = object.map_or(Target::Group(read.group), |id| Target::Object(class, id));
+        let found = send(context, target, op).await?;
         let item = |job: Job| (job.position.clone(), JobDocument::from(job));
         let bytes = found.encoded_len();
         let items = found.items.into_iter().map(item).collect();
@@ -115,10 +113,8 @@ pub(crate) async fn show(
 ) -> Result<Json<TimelineDocument>> {
     let job = request(&context, &class, &object, JobKind::Workflow, id.as_str()).await?;
     let target = Target::Object(&class, &object);
-    match send(&context, target, Op::ReadWorkflow(job)).await? {
-        Answer::Workflow(timeline) => Ok(Json((*timeline).into())),
-        _ => Err(ApiError::unexpected_answer()),
-    }
+    let timeline = send(&context, target, ReadWorkflow(job)).await?;
+    Ok(Json((*timeline).into()))
 }
 
 /// Cancel a task
@@ -176,13 +172,12 @@ async fn request(
 }
 
 async fn cancel(context: &Context, target: Target<'_>, job: JobRequest) -> Result<StatusCode> {
-    let op = Op::CancelJob(job);
+    let op = CancelJob(job);
     record(context, &op).await?;
     // It is not repeated, because the reply to a cancelled task can start another task with the same key.
     let (state, deadline) = (&context.state, context.deadline.at);
-    let answer = state.call(target, deadline, Idempotency::None, |_| op.clone());
-    match answer.await? {
-        Answer::JobCancelled(_) => Ok(StatusCode::NO_CONTENT),
-        _ => Err(ApiError::unexpected_answer()),
-    }
+    state
+        .call(target, deadline, Idempotency::None, |_| op.clone())
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
 }

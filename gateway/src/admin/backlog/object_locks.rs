@@ -1,11 +1,10 @@
 //! `/classes/{class}/locks`: shows, retries and releases durable turns. A turn that calls others holds its object until it is finished.
 
-use oprc_mesh::cluster_client::Target;
+use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{
-    Answer, ChangeObjectLock, ListObjectLocks, ObjectLockAction, ObjectLockStatus, Op,
-    WaitingCaller,
+    ChangeObjectLock, ListObjectLocks, ObjectLockAction, ObjectLockStatus, WaitingCaller,
 };
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
@@ -13,7 +12,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::pager::Pager;
 use super::turn_effects::TurnEffectsDocument;
-use crate::admin::requests::{send, send_changes};
+use crate::admin::requests::send;
 use crate::admin::text::non_empty;
 use crate::audit::record;
 use crate::context::Context;
@@ -113,17 +112,14 @@ pub(crate) async fn list(
     let groups = partitions.map(|partition| partition.group).collect();
     let mut pager = Pager::new(ListingKind::ObjectLock, &page, groups)?;
     while let Some(read) = pager.next_read() {
-        let op = Op::ListObjectLocks(ListObjectLocks {
+        let op = ListObjectLocks {
             class: class.to_string(),
             group: read.group,
             after: String::from_utf8(read.after.into()).map_err(|_| other_listing())?,
             limit: read.limit,
             object: None,
-        });
-        let Answer::ObjectLocks(found) = send(&context, Target::Group(read.group), op).await?
-        else {
-            return Err(ApiError::unexpected_answer());
         };
+        let found = send(&context, Target::Group(read.group), op).await?;
         let item = |turn: ObjectLockStatus| (turn.object.clone().into(), turn.into());
         let bytes = found.encoded_len();
         let items = found.items.into_iter().map(item).collect();
@@ -136,16 +132,14 @@ pub(crate) async fn list(
 #[utoipa::path(get, path = "/api/v1/classes/{class}/locks/{id}", operation_id = "showObjectLock",
     responses((status = 200, description = "The turn.", body = ObjectLockDocument)))]
 pub(crate) async fn show(context: Context, Path((class, object)): ObjectPath) -> TurnResult {
-    let op = Op::ListObjectLocks(ListObjectLocks {
+    let op = ListObjectLocks {
         class: class.to_string(),
         object: Some(object.to_string()),
         limit: 1,
         ..ListObjectLocks::default()
-    });
-    let target = Target::Object(&class, &object);
-    let Answer::ObjectLocks(mut found) = send(&context, target, op).await? else {
-        return Err(ApiError::unexpected_answer());
     };
+    let target = Target::Object(&class, &object);
+    let mut found = send(&context, target, op).await?;
     let not_held = || ApiError::new(Code::NotFound, format!("no turn holds {class}/{object}"));
     Ok(Json(found.items.pop().ok_or_else(not_held)?.into()))
 }
@@ -196,18 +190,21 @@ async fn change(
     action: ObjectLockAction,
     repeats_calls: bool,
 ) -> TurnResult {
-    let op = Op::ChangeObjectLock(ChangeObjectLock {
+    let op = ChangeObjectLock {
         class: class.to_string(),
         object: object.to_string(),
         action: action as i32,
         repeats_calls,
-    });
+    };
     record(context, &op).await?;
-    let change = (Target::Object(class, object), op);
-    match send_changes(context, vec![change]).await?.pop() {
-        Some(Answer::ObjectLockChanged(held)) => Ok(Json(ObjectLockDocument::from(*held))),
-        _ => Err(ApiError::unexpected_answer()),
-    }
+    let target = Target::Object(class, object);
+    let held = context
+        .state
+        .call(target, context.deadline.at, Idempotency::Idempotent, |_| {
+            op.clone()
+        })
+        .await?;
+    Ok(Json(ObjectLockDocument::from(*held)))
 }
 
 #[cfg(test)]

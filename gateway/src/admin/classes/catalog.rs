@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Response};
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::access::Action;
 use oprc_types::id::ClassName;
-use oprc_types::wire::{Answer, ClassAddress, Op, RemoveClass};
+use oprc_types::wire::{ListVersions, RemoveClass};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -15,7 +15,7 @@ use crate::admin::requests::{await_revision, send};
 use crate::audit::change_catalog;
 use crate::auth::Permission;
 use crate::context::Context;
-use crate::error::{ApiError, Result};
+use crate::error::Result;
 use crate::http::{Json, Listing, ListingKind, PageParams, Path, Query, other_listing};
 
 /// Which classes to list.
@@ -76,10 +76,8 @@ pub(crate) async fn versions(
         text => text.parse().map_err(|_| other_listing())?,
     };
     let class = class.to_string();
-    let op = Op::ListVersions(ClassAddress { class });
-    let Answer::Versions(versions) = send(&context, Target::Catalog, op).await? else {
-        return Err(ApiError::unexpected_answer());
-    };
+    let op = ListVersions { class };
+    let versions = send(&context, Target::Catalog, op).await?;
     let mut matching = versions.items.iter().filter(|class| class.version > after);
     let items = matching.by_ref().take(page.limit).map(Into::into).collect();
     let more = matching.next().is_some();
@@ -111,15 +109,13 @@ pub(crate) async fn remove(
         // it can leave transactions incomplete in other classes
         context.check(Permission::Everywhere(Action::Admin))?;
     }
-    let op = Op::RemoveClass(RemoveClass {
+    let op = RemoveClass {
         class: class.to_string(),
         purge,
         keeps_suspended: !context.caller.is_admin(),
         force,
-    });
-    let Answer::Removed(removed) = change_catalog(&context, op, Idempotency::None).await? else {
-        return Err(ApiError::unexpected_answer());
     };
+    let removed = change_catalog(&context, op, Idempotency::None).await?;
     await_revision(&context, removed.revision, None).await;
     Ok(StatusCode::NO_CONTENT)
 }

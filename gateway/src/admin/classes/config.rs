@@ -9,7 +9,7 @@ use oprc_types::catalog::{ConfigEntry, ConfigValue};
 use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use oprc_types::limits::{CONFIG_BYTES_MAX, CONFIG_VALUES_MAX};
-use oprc_types::wire::{Answer, ChangeConfig, ClassAddress, Op};
+use oprc_types::wire::{ChangeConfig, ReadConfig};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -88,11 +88,9 @@ pub(crate) async fn secrets(
 
 async fn read(context: &Context, class: &ClassName) -> Result<Vec<ConfigEntry>> {
     let class = class.to_string();
-    let op = Op::ReadConfig(ClassAddress { class });
-    match send(context, Target::Catalog, op).await? {
-        Answer::Config(read) => Ok(read.items),
-        _ => Err(ApiError::unexpected_answer()),
-    }
+    let op = ReadConfig { class };
+    let read = send(context, Target::Catalog, op).await?;
+    Ok(read.items)
 }
 
 /// Set or remove values of a class's configuration
@@ -141,10 +139,7 @@ async fn change(
             None => change.removed.push(name),
         }
     }
-    let answer = change_catalog(context, Op::ChangeConfig(change), Idempotency::None);
-    let Answer::ConfigChanged(changed) = answer.await? else {
-        return Err(ApiError::unexpected_answer());
-    };
+    let changed = change_catalog(context, change, Idempotency::None).await?;
     await_revision(context, changed.revision, None).await;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use oprc_types::error::Code;
 use oprc_types::id::ClassName;
 use oprc_types::limits::STATISTICS_INTERVAL_MS;
-use oprc_types::wire::{Answer, CallInterval, ClassAddress, ClassStatistics, Op, StorageLimit};
+use oprc_types::wire::{CallInterval, ClassStatistics, ReadStatistics, StorageLimit};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -163,12 +163,12 @@ pub(crate) async fn read(
 ) -> Result<Json<StatisticsDocument>> {
     context.find_class(&class).await?;
     let class = class.to_string();
-    let op = Op::ReadStatistics(ClassAddress { class });
+    let op = ReadStatistics { class };
     let (mut hosts, mut missing) = (Vec::new(), Vec::new());
     for (host, answer) in ask_hosts(&context, context.state.live_hosts(), &op, TIMEOUT).await {
         match answer {
-            Ok(Answer::Statistics(statistics)) => hosts.push(statistics),
-            _ => missing.push(host.to_string()),
+            Ok(statistics) => hosts.push(statistics),
+            Err(_) => missing.push(host.to_string()),
         }
     }
     Ok(Json(StatisticsDocument {

@@ -3,12 +3,12 @@
 use axum::http::StatusCode;
 use oprc_mesh::cluster_client::Idempotency;
 use oprc_types::id::{ClassName, MethodName};
-use oprc_types::wire::{Answer, ChangeSuspension, Op};
+use oprc_types::wire::ChangeSuspension;
 
 use crate::admin::requests::await_revision;
 use crate::audit::change_catalog;
 use crate::context::Context;
-use crate::error::{ApiError, Result};
+use crate::error::Result;
 use crate::http::Path;
 
 type MethodPath = Path<(ClassName, MethodName)>;
@@ -55,15 +55,12 @@ async fn change(
         Err(_) if !suspended => name.to_string(),
         _ => catalog.exported_name(class, None, name).to_string(),
     });
-    let op = Op::ChangeSuspension(ChangeSuspension {
+    let op = ChangeSuspension {
         class: class.to_string(),
         method,
         suspended,
-    });
-    let answer = change_catalog(context, op, Idempotency::Idempotent);
-    let Answer::SuspensionChanged(changed) = answer.await? else {
-        return Err(ApiError::unexpected_answer());
     };
+    let changed = change_catalog(context, op, Idempotency::Idempotent).await?;
     await_revision(context, changed.revision, None).await;
     Ok(StatusCode::NO_CONTENT)
 }

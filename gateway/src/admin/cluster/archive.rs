@@ -7,11 +7,11 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{BackupStep, BackupStepResult, Empty, LogPosition, PinEntries, ReadEntries};
+use oprc_types::wire::{LogPosition, MarkStates, PauseForMark, PinEntries, ReadEntries};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
-use super::backup::{MarkDocument, STEP_MAX, operation, piece_response, step_result, take_states};
+use super::backup::{MarkDocument, STEP_MAX, operation, piece_response, take_states};
 use crate::admin::requests::ask_hosts;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
@@ -45,8 +45,8 @@ struct ArchivedEntry {
     responses((status = 200, description = "The mark.", body = MarkDocument)))]
 pub(crate) async fn mark(context: Context) -> Result<Json<MarkDocument>> {
     let number = rand::random();
-    let pause = operation(number, BackupStep::PauseForMark(Empty {}));
-    let report = operation(number, BackupStep::Mark(Empty {}));
+    let pause = operation(number, PauseForMark {});
+    let report = operation(number, MarkStates {});
     take_states(&context, &pause, &report).await.map(Json)
 }
 
@@ -58,7 +58,7 @@ pub(crate) async fn mark(context: Context) -> Result<Json<MarkDocument>> {
 pub(crate) async fn pin(context: Context, Json(request): Json<PinRequest>) -> Result<StatusCode> {
     let position = |ArchivedEntry { log, index }| LogPosition { log, index };
     let archived = request.logs.into_iter().map(position).collect();
-    let pin = operation(0, BackupStep::PinEntries(PinEntries { archived }));
+    let pin = operation(0, PinEntries { archived });
     let mut failure = Problem::new(Code::Unavailable, "no host is reachable");
     for (_, answer) in ask_hosts(&context, context.state.live_hosts(), &pin, STEP_MAX).await {
         match answer {
@@ -97,16 +97,13 @@ pub(crate) async fn read(context: Context, Query(range): Query<EntryRange>) -> R
     if range.first > range.last {
         return Err(ApiError::invalid("`first` must be at most `last`"));
     }
-    let step = BackupStep::ReadEntries(ReadEntries {
+    let step = ReadEntries {
         log: range.log,
         first: range.first,
         last: range.last,
         term_before: range.term,
-    });
-    let (mesh, deadline) = (&context.state.mesh, context.deadline.at);
-    let answer = mesh.call(host, operation(0, step), deadline).await?;
-    let Some(BackupStepResult::Entries(read)) = step_result(answer) else {
-        return Err(ApiError::unexpected_answer());
     };
+    let (mesh, deadline) = (&context.state.mesh, context.deadline.at);
+    let read = mesh.request(host, operation(0, step), deadline).await?;
     piece_response(read.entries, read.last.to_string())
 }

@@ -17,7 +17,8 @@ use oprc_types::catalog::CATALOG_GROUP;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{Digest, NodeId};
 use oprc_types::wire::{
-    Answer, BackupRequest, BackupStep, BackupStepResult, Empty, KeptState, Op, ReadChunk, ReadPiece,
+    ChunkRead, InBackup, KeepStates, KeptState, KeptStates, Operation, PauseCommits, ReadChunk,
+    ReadPiece,
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -89,12 +90,12 @@ pub struct MarkedLog {
 #[utoipa::path(post, path = "/api/v1/cluster/backup", operation_id = "createBackup",
     responses((status = 201, description = "The states that can be read.", body = BackupDocument)))]
 pub(crate) async fn create(context: Context) -> Result<(StatusCode, Json<BackupDocument>)> {
-    record(&context, &operation(0, BackupStep::Pause(Empty {}))).await?;
+    record(&context, &operation(0, PauseCommits {})).await?;
     let mut attempts = 1;
     loop {
         let backup = u64::from(rand::random::<u32>());
-        let pause = operation(backup, BackupStep::Pause(Empty {}));
-        let keep = operation(backup, BackupStep::KeepStates(Empty {}));
+        let pause = operation(backup, PauseCommits {});
+        let keep = operation(backup, KeepStates {});
         match take_states(&context, &pause, &keep).await {
             Ok(mark) => return Ok((StatusCode::CREATED, Json(BackupDocument { backup, mark }))),
             Err(error) if attempts == ATTEMPTS_MAX => return Err(error),
@@ -104,17 +105,8 @@ pub(crate) async fn create(context: Context) -> Result<(StatusCode, Json<BackupD
     }
 }
 
-pub(super) fn operation(backup: u64, step: BackupStep) -> Op {
-    let step = Some(step);
-    Op::Backup(BackupRequest { backup, step })
-}
-
-/// What a host has answered to a step; `None` for the answer to another operation.
-pub(super) fn step_result(answer: Answer) -> Option<BackupStepResult> {
-    match answer {
-        Answer::Backup(answer) => answer.result,
-        _ => None,
-    }
+pub(super) fn operation<S>(backup: u64, step: S) -> InBackup<S> {
+    InBackup { backup, step }
 }
 
 /// The leaders of all logs, or all reachable hosts if a leader is unknown. Commits wait for the slowest of these hosts, so mere followers
@@ -132,8 +124,8 @@ fn hosts_to_pause(directory: &Directory) -> BTreeSet<NodeId> {
 /// Lets the leaders pause, and then report their states in the step `report`.
 pub(super) async fn take_states(
     context: &Context,
-    pause: &Op,
-    report: &Op,
+    pause: &impl Operation,
+    report: &impl Operation<Answer = KeptStates>,
 ) -> Result<MarkDocument> {
     let hosts = hosts_to_pause(context.state.mesh.directory());
     let mut answers = ask_hosts(context, hosts, pause, STEP_MAX).await;
@@ -143,8 +135,8 @@ pub(super) async fn take_states(
     let (mut logs, mut catalog) = (BTreeMap::new(), None);
     let mut failure = Problem::new(Code::Unavailable, "a log has no leader at the moment");
     for (host, answer) in ask_hosts(context, paused, report, STEP_MAX).await {
-        match answer.map(step_result) {
-            Ok(Some(BackupStepResult::Kept(kept))) => {
+        match answer {
+            Ok(kept) => {
                 let document = |state: &KeptState| MarkedLog {
                     log: state.log,
                     host: host.to_string(),
@@ -154,7 +146,6 @@ pub(super) async fn take_states(
                 logs.extend(kept.logs.iter().map(|state| (state.log, document(state))));
                 catalog = catalog.or(kept.catalog);
             }
-            Ok(_) => return Err(ApiError::unexpected_answer()),
             Err(problem) => failure = problem,
         }
     }
@@ -232,20 +223,19 @@ async fn read_state(context: &Context, params: PieceParams) -> Result<Response> 
         Some(digest) => Bytes::copy_from_slice(digest.parse::<Digest>()?.as_bytes()),
         None => Bytes::new(),
     };
-    let step = BackupStep::ReadPiece(ReadPiece { log, after, known });
+    let step = ReadPiece { log, after, known };
     let (mesh, deadline) = (&context.state.mesh, context.deadline.at);
-    let answer = mesh.call(host, operation(backup, step), deadline).await?;
-    let Some(BackupStepResult::Piece(piece)) = step_result(answer) else {
-        return Err(ApiError::unexpected_answer());
-    };
+    let piece = mesh
+        .request(host, operation(backup, step), deadline)
+        .await?;
     piece_response(piece.records, URL_SAFE_NO_PAD.encode(&piece.last_key))
 }
 
 async fn read_component(context: &Context, digest: Digest, offset: u64) -> Result<Response> {
-    let op = Op::ReadChunk(ReadChunk {
+    let op = ReadChunk {
         digest: Bytes::copy_from_slice(digest.as_bytes()),
         offset,
-    });
+    };
     let mut answer = send(context, Target::Catalog, op.clone()).await;
     // The leader may not have fetched the component yet, or its file may be damaged or unreadable.
     if matches!(&answer, Err(error) if matches!(error.problem().kind(), Code::NotFound | Code::Internal))
@@ -256,17 +246,15 @@ async fn read_component(context: &Context, digest: Digest, offset: u64) -> Resul
                 .hint("start the stopped hosts, deploy the component again with --dry-run, or purge the class that has used it")
         });
     }
-    let Answer::ChunkRead(chunk) = answer? else {
-        return Err(ApiError::unexpected_answer());
-    };
+    let chunk = answer?;
     let end = (!chunk.data.is_empty()).then(|| (offset + chunk.data.len() as u64).to_string());
     piece_response(chunk.data, end.unwrap_or_default())
 }
 
 /// Asks all hosts at once, so that a stalled one does not hide the others.
-async fn first_answer(context: &Context, op: &Op) -> Option<Answer> {
+async fn first_answer(context: &Context, op: &ReadChunk) -> Option<ChunkRead> {
     let state = &context.state;
-    let ask = |host| state.mesh.call(host, op.clone(), context.deadline.at);
+    let ask = |host| state.mesh.request(host, op.clone(), context.deadline.at);
     let answers: FuturesUnordered<_> = state.live_hosts().into_iter().map(ask).collect();
     answers.filter_map(|answer| ready(answer.ok())).next().await
 }

@@ -6,14 +6,14 @@ use std::time::Duration;
 use oprc_mesh::cluster_client::Idempotency;
 use oprc_types::catalog::{CatalogView, Node, NodeState};
 use oprc_types::id::NodeId;
-use oprc_types::wire::{Answer, Empty, NodeStatus, Op, SetHost};
+use oprc_types::wire::{NodeStatus, ReadStatus, SetHost};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::admin::requests::{ask_hosts, await_revision};
 use crate::audit::change_catalog;
 use crate::context::Context;
-use crate::error::{ApiError, Result};
+use crate::error::Result;
 use crate::http::{Json, Path};
 
 /// Timeout for the status of a host.
@@ -65,13 +65,11 @@ async fn change(
 ) -> NodeResult {
     // The reply of the catalog cannot tell this: an earlier attempt of this request may have made the change.
     let before = context.state.catalog().node(node).map(Node::state);
-    let op = Op::SetHost(SetHost {
+    let op = SetHost {
         node: node.0,
         state: wanted as i32,
-    });
-    let Answer::HostSet(set) = change_catalog(context, op, Idempotency::Idempotent).await? else {
-        return Err(ApiError::unexpected_answer());
     };
+    let set = change_catalog(context, op, Idempotency::Idempotent).await?;
     await_revision(context, set.revision, None).await;
     Ok(Json(NodeStateDocument {
         id: node.to_string(),
@@ -82,12 +80,11 @@ async fn change(
 
 /// Returns the status of each of these hosts that responds in time.
 pub(super) async fn read_statuses(context: &Context, hosts: BTreeSet<NodeId>) -> Reports {
-    let answers = ask_hosts(context, hosts, &Op::ReadStatus(Empty {}), STATUS_TIMEOUT).await;
-    let status = |(host, answer)| match answer {
-        Ok(Answer::Status(status)) => Some((host, status)),
-        _ => None,
-    };
-    answers.into_iter().filter_map(status).collect()
+    let answers = ask_hosts(context, hosts, &ReadStatus {}, STATUS_TIMEOUT).await;
+    answers
+        .into_iter()
+        .filter_map(|(host, status)| Some((host, status.ok()?)))
+        .collect()
 }
 
 /// The size in bytes of each log that a host has measured. Each partition counts with its largest replica: hosts compact

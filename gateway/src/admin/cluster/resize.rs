@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use oprc_mesh::cluster_client::Idempotency;
 use oprc_types::catalog::{CatalogView, PartitionInfo};
 use oprc_types::error::Code;
-use oprc_types::wire::{Answer, Op, SplitLog};
+use oprc_types::wire::SplitLog;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -43,10 +43,8 @@ pub(crate) async fn split(
     let view = context.state.catalog();
     let log = find_partition(&view, &params.partition)?.log;
     let partitions = view.partitions().filter(|info| info.log == log).count() as u64;
-    let op = Op::SplitLog(SplitLog { log, partitions });
-    let Answer::LogSplit(_) = change_catalog(&context, op, Idempotency::Idempotent).await? else {
-        return Err(ApiError::unexpected_answer());
-    };
+    let op = SplitLog { log, partitions };
+    change_catalog(&context, op, Idempotency::Idempotent).await?;
     let begun = BegunSplitDocument { log, partitions };
     Ok((StatusCode::ACCEPTED, Json(begun)))
 }

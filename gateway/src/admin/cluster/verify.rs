@@ -3,9 +3,7 @@
 use axum::http::StatusCode;
 use oprc_types::error::Code;
 use oprc_types::id::NodeId;
-use oprc_types::wire::{
-    Answer, BeginVerification, Op, TrustedReplica, Verification, VerificationResult,
-};
+use oprc_types::wire::{BeginVerification, TrustedReplica, Verification, VerificationResult};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use utoipa::{IntoParams, ToSchema};
@@ -107,14 +105,13 @@ pub(crate) async fn begin(
             return Err(ApiError::invalid(detail));
         }
     };
-    let op = Op::VerifyReplicas(BeginVerification { trusted });
+    let op = BeginVerification { trusted };
     record(&context, &op).await?;
     let (mut begun, mut failure) = (Vec::new(), None);
     let timeout = context.deadline.at.duration_since(Instant::now());
     for (_, answer) in ask_hosts(&context, hosts, &op, timeout).await {
         match answer {
-            Ok(Answer::VerificationsBegun(answer)) => begun.extend(answer.items),
-            Ok(_) => return Err(ApiError::unexpected_answer()),
+            Ok(answer) => begun.extend(answer.items),
             Err(problem) => failure = Some(problem),
         }
     }

@@ -12,7 +12,7 @@ use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::error::Code;
 use oprc_types::id::NodeId;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, COMPONENT_CHUNK_BYTES, KIB};
-use oprc_types::wire::{Answer, Op, PutChunk};
+use oprc_types::wire::PutChunk;
 use sha2::{Digest as _, Sha256};
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -74,18 +74,16 @@ impl Component {
     pub(super) async fn send(&self, context: &Context, host: NodeId) -> Result<()> {
         let upload = Uuid::now_v7().simple().to_string();
         for (index, chunk) in self.content.chunks(COMPONENT_CHUNK_BYTES).enumerate() {
-            let op = Op::PutChunk(PutChunk {
+            let op = PutChunk {
                 digest: self.digest.clone(),
                 size: self.content.len() as u64,
                 offset: (index * COMPONENT_CHUNK_BYTES) as u64,
                 data: self.content.slice_ref(chunk),
                 upload: upload.clone(),
-            });
+            };
             let answer = context.call(Target::Node(host), Idempotency::None, |_| op.clone());
-            match answer.await? {
-                Answer::ChunkStored(stored) if stored.complete => return Ok(()),
-                Answer::ChunkStored(_) => {}
-                _ => return Err(ApiError::unexpected_answer()),
+            if answer.await?.complete {
+                return Ok(());
             }
         }
         let detail = "the host did not complete the component after its last chunk";

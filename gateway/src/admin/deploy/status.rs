@@ -9,7 +9,7 @@ use oprc_mesh::cluster_client::Target;
 use oprc_types::catalog::NodeState;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, NodeId};
-use oprc_types::wire::{Answer, DeploymentState, DeploymentStatus, Op, ReadDeployment};
+use oprc_types::wire::{DeploymentState, DeploymentStatus, ReadDeployment};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -82,13 +82,12 @@ pub(crate) async fn read(
     // any other host may still run the deployment, also if it is unreachable
     let host = catalog.node(id.host);
     let is_removed = host.is_none_or(|host| host.state() == NodeState::Removed);
-    let op = Op::ReadDeployment(ReadDeployment {
+    let op = ReadDeployment {
         class: class.to_string(),
         number: id.number,
-    });
+    };
     let status = match send(&context, Target::Node(id.host), op).await {
-        Ok(Answer::Deployment(status)) => status,
-        Ok(_) => return Err(ApiError::unexpected_answer()),
+        Ok(status) => status,
         Err(error) if error.problem().kind() != Code::Unavailable => return Err(error),
         Err(_) if is_removed => Box::new(DeploymentStatus {
             state: DeploymentState::Lost.into(),

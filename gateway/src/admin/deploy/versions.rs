@@ -16,7 +16,7 @@ use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, NodeId};
 use oprc_types::limits::{DEADLINE_MS_MAX, DEPLOY_MS_MAX};
 use oprc_types::wire::{
-    Answer, Deploy, DeployCanary, Deployed, Op, PreviewDeployment, Promotion, Rollback,
+    Deploy, DeployAnswer, DeployCanary, Deployed, Operation, PreviewDeployment, Promotion, Rollback,
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout, timeout_at};
@@ -92,26 +92,34 @@ pub(crate) async fn deploy(
         force: options.force,
         respond_async,
     };
-    let op = audited(&context, operation(deploy, options))?;
-    let deployment = Box::pin(deploy_on_any_host(&context, &upload, component, &op));
-    let (host, answer) = unless_stopped(&context, deployment).await?;
+    let (host, answer) = match options.canary {
+        canary_percent if options.dry_run => {
+            let op = Box::new(PreviewDeployment {
+                deploy,
+                canary_percent,
+            });
+            let (_, checked) = send_deployment(&context, &upload, component, op).await?;
+            let view = context.state.catalog();
+            let preview = DeploymentPreview::new(view.class(class.as_str()), &checked.class);
+            return Ok(Json(DeployOutcome::Preview(preview)).into_response());
+        }
+        Some(percent) => {
+            let op = Box::new(DeployCanary { deploy, percent });
+            send_deployment(&context, &upload, component, op).await?
+        }
+        None => send_deployment(&context, &upload, component, Box::new(deploy)).await?,
+    };
 
     // the default deadline can have passed during the upload and the compilation
     let context = with_time(&context, DEADLINE_MS_MAX);
     match answer {
-        Answer::Deployed(checked) if options.dry_run => {
-            let view = context.state.catalog();
-            let preview = DeploymentPreview::new(view.class(class.as_str()), &checked.class);
-            Ok(Json(DeployOutcome::Preview(preview)).into_response())
-        }
-        Answer::Deployed(deployed) => Ok(respond(&context, &deployed, Some(host)).await),
-        Answer::Deployment(state) => {
+        DeployAnswer::Deployed(deployed) => Ok(respond(&context, &deployed, Some(host)).await),
+        DeployAnswer::Accepted(state) => {
             let number = state.number;
             let id = DeploymentId { host, number };
             let state = status::respond(&context, &class, id, state).await;
             accepted(state, format!("/api/v1/classes/{class}/deployments/{id}"))
         }
-        _ => Err(ApiError::unexpected_answer()),
     }
 }
 
@@ -120,26 +128,27 @@ fn with_time(context: &Context, ms: u64) -> Context {
     context.until(context.deadline.with_default_ms(ms))
 }
 
-fn operation(deploy: Deploy, options: DeployOptions) -> Op {
-    match options.canary {
-        canary_percent if options.dry_run => Op::PreviewDeployment(Box::new(PreviewDeployment {
-            deploy,
-            canary_percent,
-        })),
-        Some(percent) => Op::DeployCanary(Box::new(DeployCanary { deploy, percent })),
-        None => Op::Deploy(Box::new(deploy)),
-    }
+/// Runs [`deploy_on_any_host`] with a description for the audit log, until the gateway stops.
+async fn send_deployment<O: Operation>(
+    context: &Context,
+    upload: &Context,
+    component: Component,
+    op: O,
+) -> Result<(NodeId, O::Answer)> {
+    let op = audited(context, op)?;
+    let deployment = Box::pin(deploy_on_any_host(context, upload, component, &op));
+    unless_stopped(context, deployment).await
 }
 
 /// Sends the component and then `op` to the catalog's leader, or to another host if that one fails. Returns the host with its answer.
 ///
 /// `upload` is the request with the deadline for sending the component.
-async fn deploy_on_any_host(
+async fn deploy_on_any_host<O: Operation>(
     context: &Context,
     upload: &Context,
     component: Component,
-    op: &Op,
-) -> Result<(NodeId, Answer)> {
+    op: &O,
+) -> Result<(NodeId, O::Answer)> {
     let (cluster, upload_deadline) = (&context.state.cluster, upload.deadline.at);
     let mut failed_hosts = BTreeSet::new();
     loop {
@@ -227,11 +236,11 @@ pub(crate) async fn roll_back(
         let detail = "to = 0 is not allowed: the first version is 1";
         return Err(ApiError::invalid(detail));
     }
-    let op = Op::RollBack(Rollback {
+    let op = Rollback {
         class: class.to_string(),
         version,
         scopes: context.caller.deployment_scopes(),
-    });
+    };
     redeploy(&context, op).await
 }
 
@@ -240,16 +249,17 @@ pub(crate) async fn roll_back(
     responses((status = 201, description = "The canary was promoted.", body = DeployResult)))]
 pub(crate) async fn promote(context: Context, Path(class): Path<ClassName>) -> Result<Response> {
     let (class, scopes) = (class.to_string(), context.caller.deployment_scopes());
-    redeploy(&context, Op::Promote(Promotion { class, scopes })).await
+    redeploy(&context, Promotion { class, scopes }).await
 }
 
 /// Deploys a component that the cluster already has.
-async fn redeploy(context: &Context, op: Op) -> Result<Response> {
+async fn redeploy(
+    context: &Context,
+    op: impl Operation<Answer = Box<Deployed>>,
+) -> Result<Response> {
     // a host may have to fetch and compile the component first
     let context = with_time(context, DEPLOY_MS_MAX);
     let answer = Box::pin(change_catalog(&context, op, Idempotency::None));
-    match unless_stopped(&context, answer).await? {
-        Answer::Deployed(deployed) => Ok(respond(&context, &deployed, None).await),
-        _ => Err(ApiError::unexpected_answer()),
-    }
+    let deployed = unless_stopped(&context, answer).await?;
+    Ok(respond(&context, &deployed, None).await)
 }

@@ -10,9 +10,7 @@ use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::access::Action;
 use oprc_types::error::{Code, Execution, excerpt};
 use oprc_types::limits::{DEADLINE_MS_DEFAULT, INVOCATION_WAIT_MS_MAX};
-use oprc_types::wire::{
-    Answer, Consistency, Invocation, Invoked, Op, PayloadForm, ReadInvocation, Submit,
-};
+use oprc_types::wire::{Consistency, Invocation, Invoked, PayloadForm, ReadInvocation, Submit};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
@@ -39,18 +37,14 @@ pub(crate) async fn submit(
     request.id.add_caller(context.caller.name());
     let MethodAddress { class, object, .. } = request.address;
     let id = &request.id.invocation;
-    let operation = |revision| {
-        Op::Submit(Submit {
-            invoke: request.invoke(&method, None, Consistency::Lease, revision),
-        })
+    let operation = |revision| Submit {
+        invoke: request.invoke(&method, None, Consistency::Lease, revision),
     };
     let target = Target::Invocation(class, object, id);
     let answer = context.call(target, Idempotency::Idempotent, operation);
-    let Answer::Submitted(invocation) = answer.await.map_err(|error| error.invocation(id))? else {
-        return Err(ApiError::unexpected_answer());
-    };
+    let invocation = answer.await.map_err(|error| error.invocation(id))?;
     let id = AsyncInvocationId::new(class, object, id, &invocation.fingerprint);
-    Ok((id.ok_or_else(ApiError::unexpected_answer)?, invocation))
+    Ok((id.ok_or_else(ApiError::malformed_answer)?, invocation))
 }
 
 /// Submits a call and responds with 202 and the URL of its state.
@@ -99,11 +93,9 @@ pub(crate) async fn cancel(
     context: Context,
     Path(id): Path<AsyncInvocationId>,
 ) -> Result<Json<InvocationDocument>> {
-    let operation = |revision| {
-        Op::ReadInvocation(ReadInvocation {
-            cancel: true,
-            ..read_request(&id, revision)
-        })
+    let operation = |revision| ReadInvocation {
+        cancel: true,
+        ..read_request(&id, revision)
     };
     if id.belongs_to(context.caller.name()) {
         context.check(Permission::InClass(Action::Call, &id.class))?;
@@ -113,13 +105,10 @@ pub(crate) async fn cancel(
         return Err(of_another_caller());
     }
     let target = Target::Invocation(&id.class, id.object.as_ref(), &id.invocation);
-    match context
+    let invocation = context
         .call(target, Idempotency::Idempotent, operation)
-        .await?
-    {
-        Answer::Invocation(invocation) => Ok(Json(InvocationDocument::new(&id, &invocation))),
-        _ => Err(ApiError::unexpected_answer()),
-    }
+        .await?;
+    Ok(Json(InvocationDocument::new(&id, &invocation)))
 }
 
 /// Returns the state of a call once it has finished, or after `wait`. A request that waits counts as an open stream, not as a running
@@ -163,18 +152,15 @@ async fn read_state(
     let target = Target::Invocation(&id.class, id.object.as_ref(), &id.invocation);
     let operation = |revision| {
         let wait = wait_until.saturating_duration_since(Instant::now());
-        Op::ReadInvocation(ReadInvocation {
+        ReadInvocation {
             wait_ms: wait.as_millis() as u64,
             ..read_request(id, revision)
-        })
+        }
     };
-    let read = context
+    context
         .state
-        .call(target, deadline, Idempotency::Safe, operation);
-    match read.await? {
-        Answer::Invocation(invocation) => Ok(invocation),
-        _ => Err(ApiError::unexpected_answer()),
-    }
+        .call(target, deadline, Idempotency::Safe, operation)
+        .await
 }
 
 /// A request for the present state of a call.

@@ -8,7 +8,7 @@ use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{CatalogView, Class, MethodKind};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
-use oprc_types::wire::{Answer, Consistency, Header, Invoke, Invoked, Op, PayloadForm};
+use oprc_types::wire::{Consistency, Header, Invoke, Invoked, Operation as _, PayloadForm};
 use tokio::time::Instant;
 
 use crate::context::Context;
@@ -202,17 +202,15 @@ impl InvocationRequest<'_> {
                 invoke.class_id = class_id;
                 invoke.is_from_outside = false;
             }
-            let op = Op::Invoke(invoke);
+            let op = invoke.into_op();
             ClusterRequest { op, idempotency }
         };
         let start = Instant::now();
         let call = async {
             let _permit = self.context.admit_call(class)?;
             let deadline = self.context.call_deadline(class);
-            match state.cluster.call(target, deadline, request).await? {
-                Answer::Invoked(invoked) => Ok(invoked),
-                _ => Err(ApiError::unexpected_answer()),
-            }
+            let answer = state.cluster.call(target, deadline, request).await?;
+            Invoke::parse_answer(answer).map_err(ApiError::from)
         };
         let result = call.await;
         let code = result.as_ref().err().map(|error| error.problem().kind());

@@ -5,12 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::{ClassName, NodeId};
-use oprc_types::wire::{Answer, Op, ReadResponse, ResponseRest};
+use oprc_types::wire::{Operation, ReadResponse, ResponseRest};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::context::Context;
-use crate::error::{ApiError, Result};
+use crate::error::Result;
 use crate::limits::CallerSlot;
 
 /// How long the gateway tries to cancel a handler. Otherwise the host ends it, because its response is not read.
@@ -54,10 +54,8 @@ impl HandlerGuard {
         let Some(rest) = self.rest else {
             return Ok(None);
         };
-        let read = Op::ReadResponse(self.read_request(rest));
-        let Answer::ResponseRead(piece) = send(&self.context, rest, read).await? else {
-            return Err(ApiError::unexpected_answer());
-        };
+        let read = self.read_request(rest);
+        let piece = send(&self.context, rest, read).await?;
         self.set_rest(piece.has_more.then_some(rest));
         Ok(Some(piece.data))
     }
@@ -84,14 +82,18 @@ impl Drop for HandlerGuard {
         let context = self.context.until(Instant::now() + CANCEL_TIME_MAX);
         let slot = self.slot.take();
         self.context.state.spawn(async move {
-            drop(send(&context, rest, Op::ReadResponse(cancellation)).await);
+            drop(send(&context, rest, cancellation).await);
             drop(slot);
         });
     }
 }
 
 /// Sends an operation to the host of the handler, once.
-pub(super) async fn send(context: &Context, rest: ResponseRest, op: Op) -> Result<Answer> {
+pub(super) async fn send<O: Operation>(
+    context: &Context,
+    rest: ResponseRest,
+    op: O,
+) -> Result<O::Answer> {
     let host = Target::Node(NodeId(rest.node));
     context.call(host, Idempotency::None, |_| op.clone()).await
 }

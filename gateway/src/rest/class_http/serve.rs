@@ -21,7 +21,7 @@ use oprc_types::limits::{
     CLASS_HTTP_HEADERS_BYTES_MAX, CLASS_HTTP_HEADERS_MAX, CLASS_HTTP_PATH_BYTES_MAX,
     REQUEST_BYTES_MAX,
 };
-use oprc_types::wire::{Answer, HandleHttp, HttpHeader, HttpResponse, Op};
+use oprc_types::wire::{HandleHttp, HttpHeader, HttpResponse};
 
 use super::confinement::{confine, request_headers};
 use super::guard::HandlerGuard;
@@ -106,17 +106,14 @@ pub(crate) async fn serve(
 
 /// Sends a request with its whole body to any host.
 async fn forward_whole(mut handler: HandlerGuard, request: HandleHttp) -> Result<StreamedResponse> {
-    let operation = |revision| {
-        Op::HandleHttp(HandleHttp {
-            revision,
-            ..request.clone()
-        })
+    let operation = |revision| HandleHttp {
+        revision,
+        ..request.clone()
     };
     let (context, class) = (handler.context.clone(), handler.class.clone());
-    let answer = context.call(Target::Function(&class), Idempotency::None, operation);
-    let Answer::HttpHandled(head) = answer.await? else {
-        return Err(ApiError::unexpected_answer());
-    };
+    let head = context
+        .call(Target::Function(&class), Idempotency::None, operation)
+        .await?;
     handler.set_rest(head.rest);
     Ok(StreamedResponse::new(
         context,
@@ -218,7 +215,7 @@ fn listed_in_connection(headers: &HeaderMap) -> HashSet<HeaderName> {
 /// The handler's response. `Content-Length` is computed from the body, except for HEAD: there the handler
 /// states the length that a GET would have.
 fn to_response(response: HttpResponse, method: &Method) -> Result<Response> {
-    let malformed = ApiError::unexpected_answer;
+    let malformed = ApiError::malformed_answer;
     let status = u16::try_from(response.status)
         .ok()
         .and_then(|status| StatusCode::from_u16(status).ok());

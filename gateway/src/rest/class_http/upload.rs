@@ -19,8 +19,8 @@ use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 use oprc_types::limits::{KIB, MIB_U64, UPLOAD_PIECE_BYTES_MAX};
 use oprc_types::wire::{
-    Answer, HandleHttp, HttpHeader, HttpResponse, Op, ReadResponse, ResponseRest, UploadState,
-    WriteUpload,
+    BeginUpload, Empty, HandleHttp, HttpHeader, HttpResponse, ReadResponseHead, ResponseRest,
+    UploadState, WriteUpload,
 };
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -114,7 +114,7 @@ pub(super) async fn upload(
         match parts.recv().await.transpose()? {
             Some(ResponsePart::Data(data)) => Ok(Some((data, parts))),
             Some(ResponsePart::End) => Ok(None),
-            Some(ResponsePart::Head(_)) | None => Err(ApiError::unexpected_answer()),
+            Some(ResponsePart::Head(_)) | None => Err(ApiError::malformed_answer()),
         }
     });
     Ok(StreamedResponse::new(context, class, head, rest))
@@ -169,20 +169,15 @@ impl Upload {
     /// body is still unread.
     async fn begin(&self, request: HandleHttp) -> Result<HttpResponse> {
         let operation = |revision| {
-            Op::BeginUpload(HandleHttp {
+            BeginUpload(HandleHttp {
                 revision,
                 ..request.clone()
             })
         };
         let target = Target::Function(&self.class);
-        match self
-            .context
+        self.context
             .call(target, Idempotency::None, operation)
-            .await?
-        {
-            Answer::HttpHandled(response) => Ok(response),
-            _ => Err(ApiError::unexpected_answer()),
-        }
+            .await
     }
 
     /// Sends the client's body to the handler, as far as the handler reads it.
@@ -232,15 +227,12 @@ impl Upload {
     }
 
     async fn read_head(&self, rest: ResponseRest) -> Result<HttpResponse> {
-        let operation = Op::ReadResponse(ReadResponse {
+        let operation = ReadResponseHead {
             stream: rest.stream,
-            wants_head: true,
             class: self.class.as_str().to_owned(),
-            cancels: false,
-        });
+        };
         match send(&self.context, rest, operation).await {
-            Ok(Answer::HttpHandled(response)) => Ok(response),
-            Ok(_) => Err(ApiError::unexpected_answer()),
+            Ok(response) => Ok(response),
             // the read has not run, but the handler has
             Err(error) if error.problem().execution() == Execution::NotRun => {
                 Err(error.execution(Execution::Unknown))
@@ -249,14 +241,14 @@ impl Upload {
         }
     }
 
-    async fn write(&self, rest: ResponseRest, data: Bytes, state: UploadState) -> Result<Answer> {
+    async fn write(&self, rest: ResponseRest, data: Bytes, state: UploadState) -> Result<Empty> {
         let write = WriteUpload {
             stream: rest.stream,
             data,
             state: state.into(),
             class: self.class.as_str().to_owned(),
         };
-        send(&self.context, rest, Op::WriteUpload(write)).await
+        send(&self.context, rest, write).await
     }
 
     /// Waits until the client has room for `part`. Drops it if the client is gone.

@@ -11,13 +11,13 @@ use oprc_mesh::listings::{PARALLEL_QUERIES_MAX, PartialAnswer, Staleness, read_p
 use oprc_types::id::ClassName;
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::limits::QUERY_COUNT_MAX;
-use oprc_types::wire::{Answer, Consistency, Op, QueryCount, QueryObjects};
+use oprc_types::wire::{Consistency, CountObjects, QueryCount, QueryObjects};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::query::{ClassQuery, WhereParam, index_not_ready};
 use crate::context::Context;
-use crate::error::{ApiError, Result};
+use crate::error::Result;
 use crate::http::{ConsistencyParam, Json, Path, Query, with_staleness};
 
 /// The number of objects that a query finds.
@@ -101,16 +101,16 @@ async fn count_in_log(
 ) -> Result<QueryCount> {
     let target = Target::partition_read(class, group, query.consistency());
     let operation = |revision| {
-        Op::CountObjects(QueryObjects {
+        CountObjects(QueryObjects {
             revision,
             ..query.clone()
         })
     };
-    match context.call(target, Idempotency::Safe, operation).await? {
-        Answer::Counted(counted) if counted.is_built => Ok(counted),
-        Answer::Counted(_) => Err(index_not_ready(class, &query)),
-        _ => Err(ApiError::unexpected_answer()),
+    let counted = context.call(target, Idempotency::Safe, operation).await?;
+    if !counted.is_built {
+        return Err(index_not_ready(class, &query));
     }
+    Ok(counted)
 }
 
 /// A count over all partitions. It does no I/O.

@@ -10,8 +10,7 @@ use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
 use oprc_types::limits::FIELD_KEY_BYTES_MAX;
 use oprc_types::wire::{
-    Answer, Consistency, FieldPage, FieldRead, FieldWrite, ListFields, Op, Precondition, ReadField,
-    WriteMode,
+    Consistency, FieldPage, FieldRead, FieldWrite, ListFields, Precondition, ReadField, WriteMode,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -53,21 +52,16 @@ pub(crate) async fn fetch(
     consistency: Option<Consistency>,
 ) -> Result<FieldRead> {
     let consistency = context.state.consistency(consistency);
-    let operation = |revision| {
-        Op::ReadField(ReadField {
-            class: class.to_string(),
-            object: object.to_string(),
-            key: key.to_string(),
-            consistency: consistency as i32,
-            revision,
-            class_id: 0,
-        })
+    let operation = |revision| ReadField {
+        class: class.to_string(),
+        object: object.to_string(),
+        key: key.to_string(),
+        consistency: consistency as i32,
+        revision,
+        class_id: 0,
     };
     let target = Target::object_read(class, object, consistency);
-    match context.call(target, Idempotency::Safe, operation).await? {
-        Answer::Field(field) => Ok(field),
-        _ => Err(ApiError::unexpected_answer()),
-    }
+    context.call(target, Idempotency::Safe, operation).await
 }
 
 /// Set a field to the bytes of the body, whatever its media type; create the object if needed
@@ -192,21 +186,16 @@ pub(crate) async fn fetch_page(
     }
     page.check_after(FIELD_KEY_BYTES_MAX)?;
     let consistency = context.state.consistency(page.consistency);
-    let operation = |revision| {
-        Op::ListFields(ListFields {
-            class: class.to_string(),
-            object: object.to_string(),
-            prefix: page.prefix.clone(),
-            after: page.after.clone(),
-            limit: page.limit as u32,
-            consistency: consistency as i32,
-            revision,
-            class_id: 0,
-        })
+    let operation = |revision| ListFields {
+        class: class.to_string(),
+        object: object.to_string(),
+        prefix: page.prefix.clone(),
+        after: page.after.clone(),
+        limit: page.limit as u32,
+        consistency: consistency as i32,
+        revision,
+        class_id: 0,
     };
     let target = Target::object_read(class, object, consistency);
-    match context.call(target, Idempotency::Safe, operation).await? {
-        Answer::Fields(page) => Ok(page),
-        _ => Err(ApiError::unexpected_answer()),
-    }
+    context.call(target, Idempotency::Safe, operation).await
 }

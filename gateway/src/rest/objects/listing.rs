@@ -6,7 +6,7 @@ use oprc_types::catalog::{CatalogView, Class, Grid};
 use oprc_types::error::Code;
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::OBJECT_ID_BYTES_MAX;
-use oprc_types::wire::{Answer, ListObjects, ObjectEntry, ObjectPage, Op, QueryMatch};
+use oprc_types::wire::{ListObjects, ObjectEntry, QueryMatch};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -102,22 +102,14 @@ async fn list_partition(
     query: ListObjects,
 ) -> Result<ItemPage<ObjectEntry>> {
     let target = Target::partition_read(class, query.group, query.consistency());
-    let operation = |revision| {
-        Op::ListObjects(ListObjects {
-            revision,
-            ..query.clone()
-        })
+    let operation = |revision| ListObjects {
+        revision,
+        ..query.clone()
     };
-    match context.call(target, Idempotency::Safe, operation).await? {
-        Answer::Objects(ObjectPage {
-            items,
-            more,
-            stale_ms,
-        }) => Ok(ItemPage {
-            items,
-            more,
-            stale_ms,
-        }),
-        _ => Err(ApiError::unexpected_answer()),
-    }
+    let page = context.call(target, Idempotency::Safe, operation).await?;
+    Ok(ItemPage {
+        items: page.items,
+        more: page.more,
+        stale_ms: page.stale_ms,
+    })
 }

@@ -8,7 +8,7 @@ use oprc_mesh::listings::{ItemPage, find_page, partition_sets};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 use oprc_types::indexes::ObjectQuery;
-use oprc_types::wire::{Answer, Consistency, Op, QueryMatch, QueryObjects, QueryPage};
+use oprc_types::wire::{Consistency, QueryMatch, QueryObjects, QueryPage};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -213,14 +213,9 @@ pub(crate) async fn query_log(
     query: QueryObjects,
 ) -> Result<QueryPage> {
     let target = Target::partition_read(class, group, query.consistency());
-    let operation = |revision| {
-        Op::QueryObjects(QueryObjects {
-            revision,
-            ..query.clone()
-        })
+    let operation = |revision| QueryObjects {
+        revision,
+        ..query.clone()
     };
-    match context.call(target, Idempotency::Safe, operation).await? {
-        Answer::Matches(page) => Ok(page),
-        _ => Err(ApiError::unexpected_answer()),
-    }
+    context.call(target, Idempotency::Safe, operation).await
 }

@@ -3,13 +3,13 @@
 use axum::http::StatusCode;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::{ClassName, FieldKey, ObjectId};
-use oprc_types::wire::{Answer, CancelTimer, ListTimers, Op, Timer};
+use oprc_types::wire::{CancelTimer, ListTimers, Timer};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::whole::ObjectPath;
 use crate::context::Context;
-use crate::error::{ApiError, Result};
+use crate::error::Result;
 use crate::http::{Json, Listing, ListingKind, PageParams, Path, Query};
 
 /// A message with a name that is not due yet.
@@ -47,19 +47,15 @@ pub(crate) async fn list(
     Query(page): Query<PageParams>,
 ) -> Result<Json<Listing<TimerDocument>>> {
     let page = page.page(ListingKind::Timer)?;
-    let operation = |revision| {
-        Op::ListTimers(ListTimers {
-            class: class.to_string(),
-            object: object.to_string(),
-            after: page.after.clone(),
-            limit: page.limit as u32,
-            revision,
-        })
+    let operation = |revision| ListTimers {
+        class: class.to_string(),
+        object: object.to_string(),
+        after: page.after.clone(),
+        limit: page.limit as u32,
+        revision,
     };
     let target = Target::Object(&class, &object);
-    let Answer::Timers(page) = context.call(target, Idempotency::Safe, operation).await? else {
-        return Err(ApiError::unexpected_answer());
-    };
+    let page = context.call(target, Idempotency::Safe, operation).await?;
     let items = page.items.into_iter().map(TimerDocument::from).collect();
     let name = |last: &TimerDocument| last.name.clone();
     Ok(Json(Listing::page(
@@ -77,17 +73,13 @@ pub(crate) async fn cancel(
     context: Context,
     Path((class, object, name)): Path<(ClassName, ObjectId, FieldKey)>,
 ) -> Result<StatusCode> {
-    let operation = |revision| {
-        Op::CancelTimer(CancelTimer {
-            class: class.to_string(),
-            object: object.to_string(),
-            name: name.to_string(),
-            revision,
-        })
+    let operation = |revision| CancelTimer {
+        class: class.to_string(),
+        object: object.to_string(),
+        name: name.to_string(),
+        revision,
     };
     let target = Target::Object(&class, &object);
-    match context.call(target, Idempotency::None, operation).await? {
-        Answer::TimerCancelled(_) => Ok(StatusCode::NO_CONTENT),
-        _ => Err(ApiError::unexpected_answer()),
-    }
+    context.call(target, Idempotency::None, operation).await?;
+    Ok(StatusCode::NO_CONTENT)
 }

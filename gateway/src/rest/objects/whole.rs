@@ -10,8 +10,8 @@ use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::KIB;
 use oprc_types::wire::{
-    Answer, Consistency, FieldWrite, Object, ObjectAddress, Op, Precondition, Tag, WriteMode,
-    WriteObject, Written,
+    Consistency, FieldWrite, Object, ObjectAddress, Precondition, Tag, WriteMode, WriteObject,
+    Written,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -55,19 +55,14 @@ pub(crate) async fn fetch(
     consistency: Option<Consistency>,
 ) -> Result<Object> {
     let consistency = context.state.consistency(consistency);
-    let operation = |revision| {
-        Op::ReadObject(ObjectAddress {
-            class: class.to_string(),
-            object: object.to_string(),
-            consistency: consistency as i32,
-            revision,
-        })
+    let operation = |revision| ObjectAddress {
+        class: class.to_string(),
+        object: object.to_string(),
+        consistency: consistency as i32,
+        revision,
     };
     let target = Target::object_read(class, object, consistency);
-    match context.call(target, Idempotency::Safe, operation).await? {
-        Answer::Object(found) => Ok(found),
-        _ => Err(ApiError::unexpected_answer()),
-    }
+    context.call(target, Idempotency::Safe, operation).await
 }
 
 /// The response to a read: `full` with the `ETag` and the age of the data, or 304 if the client has this version.
@@ -162,7 +157,7 @@ fn respond_with_version(
     written: &Written,
     id: IdempotencyKey,
 ) -> Result<Response> {
-    let tag = written.tag.ok_or_else(ApiError::unexpected_answer)?;
+    let tag = written.tag.ok_or_else(ApiError::malformed_answer)?;
     let status = if written.created {
         StatusCode::CREATED
     } else {
@@ -230,30 +225,24 @@ pub(crate) async fn apply_write(
     id: &IdempotencyKey,
 ) -> Result<Written> {
     let fields = with_detached_values(write.fields);
-    let operation = |revision| {
-        Op::WriteObject(WriteObject {
-            class: class.to_string(),
-            object: object.to_string(),
-            precondition: write.precondition.clone(),
-            mode: write.mode as i32,
-            fields: fields.clone(),
-            expires_at_ms: write.expires_at_ms.clone(),
-            revision,
-            invocation: id.invocation.clone(),
-            keyed: id.from_client,
-            consistency: context.state.consistency(None) as i32,
-            class_id: 0,
-        })
+    let operation = |revision| WriteObject {
+        class: class.to_string(),
+        object: object.to_string(),
+        precondition: write.precondition.clone(),
+        mode: write.mode as i32,
+        fields: fields.clone(),
+        expires_at_ms: write.expires_at_ms.clone(),
+        revision,
+        invocation: id.invocation.clone(),
+        keyed: id.from_client,
+        consistency: context.state.consistency(None) as i32,
+        class_id: 0,
     };
     let target = Target::Object(class, object);
-    match context
+    context
         .call(target, Idempotency::Idempotent, operation)
         .await
-    {
-        Ok(Answer::Written(written)) => Ok(written),
-        Ok(_) => Err(ApiError::unexpected_answer()),
-        Err(error) => Err(error.invocation(&id.invocation)),
-    }
+        .map_err(|error| error.invocation(&id.invocation))
 }
 
 #[cfg(test)]

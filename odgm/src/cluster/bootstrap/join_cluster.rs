@@ -10,7 +10,7 @@ use oprc_types::catalog::{CLUSTER_VERSION, Founding, Node};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 use oprc_types::limits::DEFAULT_GRID_PARTITIONS;
-use oprc_types::wire::{BootstrapVote, Greeting, PeerOperation, PeerResult};
+use oprc_types::wire::{BootstrapVote, Greeting, Operation, PeerOperation};
 use tokio::time::Instant;
 
 use super::decision::{BootstrapDecision, Pledge, decide};
@@ -18,7 +18,7 @@ use crate::catalog::{is_rolled_back, old_copy};
 use crate::catalog_client::Catalog;
 use crate::config::{JoinConfig, OdgmConfig};
 use crate::error::OdgmError;
-use crate::peers::{PeerClient, unexpected_reply};
+use crate::peers::PeerClient;
 use crate::raft::{Group, RaftRpc};
 use crate::storage::cluster_identity::ClusterIdentity;
 use crate::storage::random_id;
@@ -109,7 +109,7 @@ async fn poll_for_rejection(bootstrap: &Bootstrap) -> String {
         let Some(host) = (!others.is_empty()).then(|| others[turn % others.len()]) else {
             continue;
         };
-        let hello = PeerOperation::Hello(bootstrap.identity.greeting());
+        let hello = bootstrap.identity.greeting();
         let reply = bootstrap.request_greeting(host, hello).await;
         if let Err(problem) = reply
             && problem.kind() == Code::Conflict
@@ -238,7 +238,7 @@ impl Bootstrap {
     /// Exchanges greetings with all other hosts.
     async fn greet_all(&self) -> PeerReplies {
         let hello = self.identity.greeting();
-        let greet = |host| self.request_greeting(host, PeerOperation::Hello(hello));
+        let greet = |host| self.request_greeting(host, hello);
         let requests = self.peers.others().into_iter().map(greet);
         let mut replies = PeerReplies::default();
         for reply in join_all(requests).await {
@@ -262,19 +262,16 @@ impl Bootstrap {
     async fn request_greeting(
         &self,
         host: NodeId,
-        operation: PeerOperation,
+        operation: impl Operation<PeerOperation, Answer = Greeting>,
     ) -> Result<Greeting, Problem> {
         let deadline = Instant::now() + REQUEST;
-        match self.peers.request(host, operation, deadline).await? {
-            PeerResult::Greeting(greeting) => Ok(greeting),
-            _ => Err(unexpected_reply(host)),
-        }
+        self.peers.request(host, operation, deadline).await
     }
 
     /// Requests or withdraws pledges to this host.
     async fn send_pledges(&self, pledges: impl Iterator<Item = Pledge>, withdraw: bool) {
         let requests = pledges.map(|Pledge { host, attempt }| {
-            let pledge = PeerOperation::Pledge(BootstrapVote { attempt, withdraw });
+            let pledge = BootstrapVote { attempt, withdraw };
             self.request_greeting(NodeId(host), pledge)
         });
         join_all(requests).await;

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use oprc_mesh::{DatagramReceiver, Mesh, MeshConfig, OperationHandler, PeerNetwork, Priority};
 use oprc_types::error::Problem;
 use oprc_types::id::NodeId;
-use oprc_types::wire::{Answer, CatalogRead, Empty, NodeStatus, Op};
+use oprc_types::wire::{Answer, CatalogRead, NodeStatus, Op, ReadStatus};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -252,7 +252,7 @@ pub(crate) async fn until_alive(peers: &dyn PeerNetwork, node: NodeId, alive: bo
 /// Reads the name of `node`.
 pub(crate) async fn name_of(peers: &dyn PeerNetwork, node: NodeId) -> Result<String, Problem> {
     match peers
-        .call(node, Op::ReadStatus(Empty {}), soon(30_000))
+        .call(node, Op::ReadStatus(ReadStatus {}), soon(30_000))
         .await?
     {
         Answer::Status(status) => Ok(status.version),

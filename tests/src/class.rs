@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use bytes::Bytes;
-use oprc_types::canary::CallTarget;
 use oprc_types::catalog;
+use oprc_types::catalog::CallTarget;
 use serde_json::{Value, json};
 
 use crate::{Call, Http, Ingress, Reply, eventually};

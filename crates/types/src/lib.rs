@@ -13,7 +13,6 @@ const _: Option<&str> = option_env!("OPRC_CHECKOUT");
 
 pub mod access;
 pub mod audit;
-pub mod canary;
 pub mod catalog;
 pub mod clock;
 pub mod egress;

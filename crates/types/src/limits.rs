@@ -98,6 +98,8 @@ pub const COUNT_STEP_MAX: u32 = 10_000;
 
 /// Longest time after which a class can delete its objects; longer is `invalid`.
 pub const EXPIRE_AFTER_HOURS_MAX: u32 = 10 * 366 * 24;
+/// Most methods that a manifest can list under one key.
+pub(crate) const LISTED_METHODS_MAX: usize = 1_024;
 /// Schedules of a class; more is `invalid`.
 pub const CLASS_SCHEDULES_MAX: usize = 32;
 /// Bytes of a cron expression; more is `invalid`. Lists of all values of all five fields fit.

@@ -20,8 +20,9 @@ use crate::error::{Code, Problem};
 use crate::id::{ClassName, MethodName};
 use crate::indexes::{IndexTable, check_index_tables};
 use crate::limits::{
-    ALLOWED_CLASSES_MAX, EXPIRE_AFTER_HOURS_MAX, GRID_PARTITIONS_MAX, LIMIT_SETTINGS, LimitSetting,
-    MANIFEST_BYTES_MAX, MANIFEST_DEPTH_MAX, MESSAGE_ATTEMPTS_MAX, MIB,
+    ALLOWED_CLASSES_MAX, EXPIRE_AFTER_HOURS_MAX, GRID_PARTITIONS_MAX, LIMIT_SETTINGS,
+    LISTED_METHODS_MAX, LimitSetting, MANIFEST_BYTES_MAX, MANIFEST_DEPTH_MAX, MESSAGE_ATTEMPTS_MAX,
+    MIB,
 };
 use crate::mcp::McpTable;
 use crate::rate_limits::check_burst;
@@ -33,8 +34,6 @@ use crate::web_socket_methods::SocketTable;
 const PARSER_STACK_BYTES: usize = 16 * MIB;
 /// The name of the shared grid.
 pub const DEFAULT_GRID: &str = "default";
-/// Most methods that a manifest can list under one key.
-pub(crate) const LISTED_METHODS_MAX: usize = 1_024;
 /// Most replicas of a partition.
 const REPLICAS_MAX: u32 = 7;
 

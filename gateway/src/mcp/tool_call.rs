@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{Class, McpObject, Method, MethodKind};
+use oprc_types::catalog::{CallTarget, Class, McpObject, Method, MethodKind};
 use oprc_types::error::Code;
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::mcp::{KEY_ARGUMENT, OBJECT_ARGUMENT};

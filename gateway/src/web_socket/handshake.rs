@@ -7,7 +7,7 @@ use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::response::Response;
 use oprc_types::access::Action;
-use oprc_types::canary::CallTarget;
+use oprc_types::catalog::CallTarget;
 use oprc_types::error::Code;
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::KIB;

@@ -1,6 +1,6 @@
 //! Classes: listing, description, versions, canaries and removal.
 
-use oprc_types::canary::CallTarget;
+use oprc_types::catalog::CallTarget;
 use oprc_types::id::Digest;
 use reqwest::Method;
 use serde_json::json as value;

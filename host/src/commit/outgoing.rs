@@ -1,8 +1,7 @@
 //! Turns the message of a guest into that of a commit.
 
 use oprc_odgm::{JobAddress, Message, MessageKind, OutgoingMessage, PageRange, ReplyAddress};
-use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{CatalogView, Class, MethodKind};
+use oprc_types::catalog::{CallTarget, CatalogView, Class, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::limits::WORKFLOW_BYTES_MAX;
 use oprc_types::wire::JobKind;

@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use oprc_odgm::Odgm;
 use oprc_types::access::{ClassPatterns, Team};
-use oprc_types::canary::CallTarget;
 use oprc_types::catalog::{
-    CatalogView, Class, ClassAccess, ClassList, ClassSettings, ConfigEntry, InstancePolicy,
-    merge_config,
+    CallTarget, CatalogView, Class, ClassAccess, ClassList, ClassSettings, ConfigEntry,
+    InstancePolicy, merge_config,
 };
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::{Code, Problem};

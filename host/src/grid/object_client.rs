@@ -11,8 +11,7 @@ use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Targ
 use oprc_mesh::listings::{ItemPage, PartialAnswer, find_page, merge_pages, partition_sets};
 use oprc_odgm::Odgm;
 use oprc_telemetry::trace::in_current_span;
-use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{CatalogView, Class, NodeState};
+use oprc_types::catalog::{CallTarget, CatalogView, Class, NodeState};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, FieldKey, NodeId, ObjectId};
 use oprc_types::indexes::ObjectQuery;

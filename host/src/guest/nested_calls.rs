@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use oprc_telemetry::trace::{TRACEPARENT, TRACESTATE};
 use oprc_types::access::Team;
-use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{CatalogView, Class, ClassUse};
+use oprc_types::catalog::{CallTarget, CatalogView, Class, ClassUse};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::ObjectId;
 use oprc_types::limits::KIB;

@@ -8,8 +8,7 @@ use oprc_odgm::{
     StoredResult,
 };
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
-use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{CatalogView, Class, ClassSettings, MethodKind};
+use oprc_types::catalog::{CallTarget, CatalogView, Class, ClassSettings, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
 use oprc_types::wire::{Invoke, Invoked, Outcome, PayloadForm, TurnEffects};

@@ -1,7 +1,7 @@
 //! Deletes an object of a class with `expire_after_hours` when its timer has fired.
 
 use oprc_odgm::{EXPIRY_TIMER, Message, PageRange};
-use oprc_types::canary::CallTarget;
+use oprc_types::catalog::CallTarget;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::wire::{JobKind, Precondition, WriteMode, WriteObject};

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use oprc_odgm::{Commit, ObjectLock};
-use oprc_types::canary::CallTarget;
+use oprc_types::catalog::CallTarget;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::{ObjectLockState, ObjectLockStatus};
 use tokio::time::{Instant, timeout, timeout_at};

@@ -8,8 +8,7 @@ use oprc_odgm::{
     PendingInvocation, StoredOutcome, StoredResult,
 };
 use oprc_telemetry::trace::Span;
-use oprc_types::canary::CallTarget;
-use oprc_types::catalog::MethodKind;
+use oprc_types::catalog::{CallTarget, MethodKind};
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::limits::{PENDING_ASYNC_BYTES_MAX, PENDING_ASYNC_CALLS_MAX};

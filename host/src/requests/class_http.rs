@@ -4,8 +4,7 @@ use std::future::pending;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use oprc_types::canary::CallTarget;
-use oprc_types::catalog::HTTP_HANDLER_METHOD;
+use oprc_types::catalog::{CallTarget, HTTP_HANDLER_METHOD};
 use oprc_types::error::Problem;
 use oprc_types::id::{ClassName, MethodName};
 use oprc_types::wire::{HandleHttp, HttpResponse, Invoke, PayloadForm};

@@ -1,7 +1,7 @@
 //! A call of a method or function: decides whether it runs as a turn, on a snapshot, or without an object.
 
 use oprc_telemetry::trace::{Span, SpanKind};
-use oprc_types::canary::CallTarget;
+use oprc_types::catalog::CallTarget;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Consistency, Invoke, Invoked};

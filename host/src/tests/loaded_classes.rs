@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use crate::tests::support::upload;
 use futures::FutureExt as _;
-use oprc_types::canary::CallTarget;
-use oprc_types::catalog::Method;
+use oprc_types::catalog::{CallTarget, Method};
 use oprc_types::id::{ClassName, Digest, ObjectId};
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{Invoke, WriteObject};

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use oprc_mesh::Mesh;
 use oprc_odgm::{Odgm, Partition};
-use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{CatalogView, Class, ClassLimits};
+use oprc_types::catalog::{CallTarget, CatalogView, Class, ClassLimits};
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::id::{ClassName, NodeId, ObjectId};
 use tokio::sync::watch;

@@ -5,8 +5,7 @@
 //! that partitions reject commits of the old one. A canary has its own version number, and keeps it when it
 //! is promoted.
 
-use oprc_types::canary::CANARY_PERCENT_MAX;
-use oprc_types::catalog::{Canary, Class};
+use oprc_types::catalog::{CANARY_PERCENT_MAX, Canary, Class};
 use oprc_types::error::{Code, Problem};
 use oprc_types::wire::Deployed;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use oprc_gateway::documents::DeployResult;
-use oprc_types::canary::CANARY_PERCENT_MAX;
+use oprc_types::catalog::CANARY_PERCENT_MAX;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::ClassName;
 use oprc_types::limits::{COMPONENT_BYTES_MAX, DEPLOY_MS_MAX, MANIFEST_BYTES_MAX};

@@ -37,7 +37,7 @@ pub struct Class {
     /// When it was deployed, in milliseconds since the Unix epoch, by the clock of the deploying host.
     #[prost(uint64, tag = "10")]
     pub deployed_at_ms: u64,
-    /// A version that serves some of the objects, at the same revision; see [`crate::canary`].
+    /// A version that serves some of the objects, at the same revision; see [`crate::catalog`].
     #[prost(message, optional, boxed, tag = "11")]
     pub canary: Option<Box<Canary>>,
     /// Since when each of the schedules in the settings has its times, in their order and in milliseconds since
@@ -58,7 +58,7 @@ pub struct Class {
 /// A version of a class that serves a percentage of its objects.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Canary {
-    /// 1 to [`crate::canary::CANARY_PERCENT_MAX`].
+    /// 1 to [`crate::catalog::CANARY_PERCENT_MAX`].
     #[prost(uint32, tag = "1")]
     pub percent: u32,
     /// The class as these objects see it. Id, name, grid and revision are those of the class; the version is

@@ -10,8 +10,7 @@ use super::method_names::position_like;
 use super::settings::ClassSettings;
 use crate::error::{Code, Problem};
 use crate::id::{ClassName, MethodName};
-use crate::limits::KIB;
-use crate::manifest::LISTED_METHODS_MAX;
+use crate::limits::{KIB, LISTED_METHODS_MAX};
 use crate::text::truncated;
 
 /// Classes in one section.

@@ -3,10 +3,10 @@
 //! A name is translated once, where it enters: in the gateway, in a guest's call or message, and in a deployment. All rules
 //! compare exact names, and a host runs only exact names. So a spelling that was not translated fails, and bypasses no rule.
 
+use super::canary::CallTarget;
 use super::class::{Class, Method};
 use super::settings::ClassSettings;
 use super::view::CatalogView;
-use crate::canary::CallTarget;
 use crate::id::{ClassName, MethodName, ObjectId};
 use crate::loose_names;
 

@@ -3,6 +3,7 @@
 //! The catalog's Raft group in `odgm` decides about changes; all hosts and gateways hold a copy. The types
 //! are sent and stored as protobuf, so their tags never change.
 
+mod canary;
 mod class;
 mod class_access;
 mod class_config;
@@ -22,6 +23,7 @@ mod suspension;
 mod view;
 mod view_encoding;
 
+pub use canary::{CANARY_PERCENT_MAX, CallTarget};
 pub use class::{Canary, Class, Method, Param};
 pub use class_access::{ClassAccess, ClassUse};
 pub use class_config::{

@@ -3,10 +3,10 @@
 //! Each export can run as a method or as a function. A function has no transaction, and ends with its caller. So a caller could
 //! keep the first effects of a method, and skip the rest. Outside callers therefore get only the functions that the manifest lists.
 
+use super::canary::CallTarget;
 use super::class::Class;
 use super::class_access::ClassAccess;
 use super::view::CatalogView;
-use crate::canary::CallTarget;
 use crate::error::{Code, Execution, Problem};
 use crate::id::{ClassName, MethodName, ObjectId};
 

@@ -59,7 +59,7 @@ pub struct DeployCanary {
     /// The class and its new component.
     #[prost(message, required, tag = "1")]
     pub deploy: Deploy,
-    /// 1 to [`crate::canary::CANARY_PERCENT_MAX`].
+    /// 1 to [`crate::catalog::CANARY_PERCENT_MAX`].
     #[prost(uint32, tag = "2")]
     pub percent: u32,
 }

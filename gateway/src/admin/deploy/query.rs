@@ -4,7 +4,7 @@
 //! parser for `oprc.toml`.
 
 use axum::http::Uri;
-use oprc_types::canary::CANARY_PERCENT_MAX;
+use oprc_types::catalog::CANARY_PERCENT_MAX;
 use oprc_types::limits::{LIMIT_SETTINGS, LimitSetting};
 use oprc_types::manifest::{DEFAULT_GRID, Manifest};
 use serde::Deserialize;

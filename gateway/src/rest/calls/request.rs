@@ -4,8 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use oprc_mesh::cluster_client::{ClusterRequest, Idempotency, Target};
-use oprc_types::canary::CallTarget;
-use oprc_types::catalog::{CatalogView, Class, MethodKind};
+use oprc_types::catalog::{CallTarget, CatalogView, Class, MethodKind};
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::{ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Consistency, Header, Invoke, Invoked, Operation as _, PayloadForm};

@@ -14,7 +14,7 @@ use futures::stream;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_telemetry::trace::Span;
 use oprc_types::access::Action;
-use oprc_types::canary::CallTarget;
+use oprc_types::catalog::CallTarget;
 use oprc_types::error::{Code, Execution};
 use oprc_types::id::ClassName;
 use oprc_types::limits::{KIB, MIB_U64, UPLOAD_PIECE_BYTES_MAX};

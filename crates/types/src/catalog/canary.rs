@@ -5,7 +5,7 @@
 
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::catalog::Class;
+use super::class::Class;
 use crate::id::ObjectId;
 
 /// The largest percentage of a canary. More than that is a deployment.

@@ -10,9 +10,9 @@ use oprc_types::wire::{Precondition, Tag};
 use utoipa::IntoParams;
 use utoipa::openapi::path::{Parameter, ParameterIn};
 
+use super::header_parameter::header;
 use super::response::header_value;
 use crate::error::{ApiError, Result};
-use crate::openapi::header;
 
 /// Maximum of tags in one condition; more are `invalid`.
 const TAGS_MAX: usize = 64;

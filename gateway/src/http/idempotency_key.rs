@@ -13,10 +13,10 @@ use utoipa::IntoParams;
 use utoipa::openapi::path::{Parameter, ParameterIn};
 use uuid::Builder;
 
+use super::header_parameter::header;
 use super::response::header_value;
 use crate::context::Context;
 use crate::error::{ApiError, IDEMPOTENCY_REPLAYED, INVOCATION_ID, Result};
-use crate::openapi::header;
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const CHARS_MAX: usize = 256;

@@ -4,6 +4,7 @@ pub(crate) mod authority;
 pub(crate) mod body;
 pub(crate) mod dot_segments;
 pub(crate) mod etag;
+pub(crate) mod header_parameter;
 pub(crate) mod idempotency_key;
 mod json;
 pub(crate) mod media_type;

@@ -11,5 +11,4 @@ mod wit_examples;
 mod wit_schemas;
 
 pub(crate) use self::gateway_document::{Document, base};
-pub(crate) use self::parameters::header;
 pub(crate) use self::wit_schemas::{SchemaCollector, SchemaDirection};

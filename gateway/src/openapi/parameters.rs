@@ -1,23 +1,7 @@
-//! The descriptions of the parameters in paths and of headers, which many operations have.
+//! The descriptions of the parameters in paths and of response headers, which operations share.
 
 use oprc_types::id::{FIELD_KEY_PATTERN, METHOD_NAME_PATTERN, NAME_PATTERN, OBJECT_ID_PATTERN};
 use serde_json::{Value, json};
-use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
-use utoipa::openapi::{ObjectBuilder, Required, Type};
-
-/// An optional request header whose value matches `pattern`.
-pub(crate) fn header(name: &str, pattern: &str, description: &str) -> Parameter {
-    let schema = ObjectBuilder::new()
-        .schema_type(Type::String)
-        .pattern(Some(pattern));
-    ParameterBuilder::new()
-        .name(name)
-        .parameter_in(ParameterIn::Header)
-        .required(Required::False)
-        .description(Some(description))
-        .schema(Some(schema))
-        .build()
-}
 
 /// The parameter with this name in a path.
 pub(super) fn in_path(name: &str) -> Value {

@@ -20,13 +20,13 @@ use super::request::{InvocationRequest, MethodAddress};
 use crate::auth::Permission;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
+use crate::http::header_parameter::header;
 use crate::http::{
     ConsistencyParam, IdempotencyKey, JSON, JsonText, OCTETS, Octets, Prefer, Query, accepted_form,
     body_form, bytes, json_text, path, prefers_async, with_staleness,
 };
 use crate::logs;
 use crate::metrics::Protocol;
-use crate::openapi::header;
 
 /// Response header with the object's version after the call.
 const VERSION: HeaderName = HeaderName::from_static("oprc-version");

@@ -1,5 +1,4 @@
-//! The errors of all commands, and how they are printed: `error: ...` on standard error, a hint if there is
-//! one, and an exit code.
+//! The errors of all commands. Each has a text with a hint, a JSON document and an exit code.
 
 use std::error::Error;
 use std::fmt::{self, Write as _};
@@ -12,7 +11,6 @@ use reqwest::Url;
 use serde_json::{Value, json};
 
 use crate::problem::{self, Problem};
-use crate::terminal::message;
 
 const EXIT_FAILURE: u8 = 1;
 /// The same as clap's for a command line that does not parse.
@@ -118,13 +116,8 @@ impl Failure {
         )
     }
 
-    /// Prints the error and returns the exit code. A closed pipe on standard output is a success, as in `oprc
-    /// ls C | head`.
-    pub(crate) fn report(&self, as_json: bool) -> ExitCode {
-        if matches!(self, Self::Write(error) if error.kind() == io::ErrorKind::BrokenPipe) {
-            return ExitCode::SUCCESS;
-        }
-        self.print(as_json);
+    /// The exit code of a process that ends with this error.
+    pub(crate) fn exit_code(&self) -> ExitCode {
         ExitCode::from(if matches!(self, Self::Usage(_)) {
             EXIT_USAGE
         } else {
@@ -132,16 +125,8 @@ impl Failure {
         })
     }
 
-    /// Prints the error, for a command that continues after it.
-    pub(crate) fn print(&self, as_json: bool) {
-        if as_json {
-            message::document(&self.document());
-        } else {
-            message::print(&self.text());
-        }
-    }
-
-    fn text(&self) -> String {
+    /// The error for people: `error: ...`, and a hint if there is one.
+    pub(crate) fn text(&self) -> String {
         if let Self::Problem(problem) = self {
             return format!("error: {}\n", problem::text(problem));
         }
@@ -153,7 +138,7 @@ impl Failure {
     }
 
     /// The server's problem document unchanged, or a document of the same form.
-    fn document(&self) -> Value {
+    pub(crate) fn document(&self) -> Value {
         match self {
             Self::Problem(problem) => problem.document(),
             _ => json!({ "code": self.code(), "detail": self.with_sources(), "hint": self.hint() }),

@@ -19,6 +19,7 @@ mod download;
 mod failure;
 mod problem;
 mod project;
+mod quoting;
 mod server;
 mod settings;
 mod telemetry;
@@ -26,6 +27,7 @@ mod terminal;
 #[cfg(test)]
 mod testing;
 
+use std::io;
 use std::process::ExitCode;
 
 use mimalloc::MiMalloc;
@@ -35,6 +37,7 @@ use crate::client::crypto_provider;
 use crate::command_line::Cli;
 use crate::failure::{Failure, Result, during};
 use crate::server::{compiler_program, panic_hook, zenoh_threads};
+use crate::terminal::message;
 
 /// A durable turn takes a sixth less processor time with mimalloc than with the C library's allocator.
 #[global_allocator]
@@ -62,7 +65,7 @@ fn main() -> ExitCode {
     panic_hook::abort_on_mesh_panic();
     let cli = match Cli::read() {
         Ok(cli) => cli,
-        Err(failure) => return failure.report(false),
+        Err(failure) => return report(&failure, false),
     };
     let json = cli.prints_json;
     let can_restart = cli.is_server();
@@ -73,8 +76,8 @@ fn main() -> ExitCode {
     });
     match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Failure::Restart(_)) if can_restart => compiler_program::restart().report(json),
-        Err(failure) => failure.report(json),
+        Err(Failure::Restart(_)) if can_restart => report(&compiler_program::restart(), json),
+        Err(failure) => report(&failure, json),
     }
 }
 
@@ -84,4 +87,14 @@ fn runtime() -> Result<Runtime> {
         .event_interval(TASKS_PER_IO_POLL)
         .build()
         .map_err(during("starting threads"))
+}
+
+/// Prints the error that ends the process, and returns the exit code. A closed pipe on standard
+/// output is a success, as in `oprc ls C | head`.
+fn report(failure: &Failure, as_json: bool) -> ExitCode {
+    if matches!(failure, Failure::Write(error) if error.kind() == io::ErrorKind::BrokenPipe) {
+        return ExitCode::SUCCESS;
+    }
+    message::failure(failure, as_json);
+    failure.exit_code()
 }

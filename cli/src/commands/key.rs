@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use oprc_gateway::documents::{
     CreateKeyRequest, KeyDocument, LimitsDocument, Listing, TokenDocument,
 };
-use oprc_types::access::{Scope, Scopes, Token};
+use oprc_types::access::{Scope, Scopes};
 use oprc_types::id::KeyName;
 use oprc_types::limits::{BURST, CALLS_PER_S, CONCURRENCY, LimitSetting, PAYLOAD_KIB};
 use reqwest::Method;
@@ -15,7 +15,8 @@ use serde_json::json;
 
 use crate::arguments::duration;
 use crate::client::{Client, ClientArgs, Remote, class_names};
-use crate::failure::{Failure, Result, during};
+use crate::failure::{Failure, Result};
+use crate::server::authentication::new_token;
 use crate::terminal::relative_time::{age, expiry};
 use crate::terminal::{message, output};
 
@@ -106,11 +107,6 @@ pub(crate) async fn run(command: KeyCommand) -> Result<()> {
         KeyCommand::Revoke(command) => command.run(revoke).await,
         KeyCommand::Token => output::line(new_token()?.reveal()),
     }
-}
-
-/// Generates a random token.
-pub(crate) fn new_token() -> Result<Token> {
-    oprc_gateway::new_token().map_err(during("reading random numbers from the system"))
 }
 
 async fn create(client: &Client, args: CreateKeyArgs) -> Result<()> {

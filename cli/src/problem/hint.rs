@@ -2,7 +2,7 @@
 //! interface.
 
 use super::document::Problem;
-use crate::terminal::shell_word::shell_word;
+use crate::quoting::shell_word;
 
 /// What helps to solve the problem; empty if the problem says all.
 pub(super) fn for_problem(problem: &Problem) -> String {

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use super::document::Problem;
 use super::hint;
-use crate::terminal::output::lines_below;
+use crate::quoting::lines_below;
 
 /// The problem in one or more lines, without a line end.
 pub(crate) fn text(problem: &Problem) -> String {

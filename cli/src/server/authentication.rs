@@ -13,8 +13,7 @@ use oprc_types::rate_limits::RateLimits;
 
 use super::jwt::JwtArgs;
 use super::secret_file;
-use crate::commands::key::new_token;
-use crate::failure::{Failure, Result};
+use crate::failure::{Failure, Result, during};
 
 /// File with the root token in the data directory of `oprc up`.
 const ROOT_KEY: &str = "root-key";
@@ -171,6 +170,11 @@ fn create(file: &Path) -> Result<Token> {
     };
     written().map_err(|error| Failure::operation(format!("writing {}", file.display()), error))?;
     Ok(token)
+}
+
+/// Generates a random token.
+pub(crate) fn new_token() -> Result<Token> {
+    oprc_gateway::new_token().map_err(during("reading random numbers from the system"))
 }
 
 #[cfg(test)]

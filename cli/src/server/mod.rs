@@ -1,6 +1,6 @@
 //! The commands that run a server: `up`, `host`, `gateway` and `router`.
 
-mod authentication;
+pub(crate) mod authentication;
 pub(crate) mod command;
 pub(crate) mod compiler_program;
 pub(crate) mod default_data_dir;

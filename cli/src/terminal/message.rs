@@ -10,6 +10,8 @@ use clap::builder::styling::{AnsiColor, Style};
 use oprc_types::printable::printable;
 use serde_json::Value;
 
+use crate::failure::Failure;
+
 /// Prints a message. On a terminal, the labels `error:`, `warning:`, `hint:` and `note:` at the beginning of a line are
 /// colored, like those of errors about wrong usage.
 pub(crate) fn print(text: &str) {
@@ -35,8 +37,17 @@ pub(crate) fn print(text: &str) {
     }
 }
 
+/// Prints the error of a command.
+pub(crate) fn failure(failure: &Failure, as_json: bool) {
+    if as_json {
+        document(&failure.document());
+    } else {
+        print(&failure.text());
+    }
+}
+
 /// Prints a JSON document: unchanged, unless standard error is a terminal.
-pub(crate) fn document(document: &Value) {
+fn document(document: &Value) {
     let text = document.to_string();
     if io::stderr().is_terminal() {
         eprintln!("{}", printable(&text));

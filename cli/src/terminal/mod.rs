@@ -3,5 +3,4 @@
 pub(crate) mod message;
 pub(crate) mod output;
 pub(crate) mod relative_time;
-pub(crate) mod shell_word;
 pub(crate) mod standard_input;

@@ -96,11 +96,6 @@ pub(crate) fn line(text: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns each line of `text` after a line break and two spaces, to be appended to a headline.
-pub(crate) fn lines_below(text: &str) -> String {
-    text.lines().flat_map(|line| ["\n  ", line]).collect()
-}
-
 /// Prints a prompt and leaves the cursor behind it.
 pub(crate) fn prompt(text: &str) -> Result<()> {
     let mut stdout = io::stdout().lock();

@@ -19,6 +19,7 @@ use crate::client::Client;
 use crate::commands::class::describe::read_class;
 use crate::commands::objects::set::exact_value;
 use crate::failure::{Failure, Result};
+use crate::terminal::message;
 use crate::terminal::output::counted;
 
 /// Objects that are written at the same time.
@@ -136,7 +137,7 @@ async fn restore(
         (0, 0) => return Ok(()),
         (0, _) => return Err(unchanged),
         (_, 0) => {}
-        _ => unchanged.print(client.prints_json),
+        _ => message::failure(&unchanged, client.prints_json),
     }
     Err(Failure::Unsuccessful(
         format!("{} of the objects could not be restored", counts.failed),
@@ -184,7 +185,10 @@ impl ObjectWriter {
                     } else {
                         format!("{object} is restored only in part")
                     };
-                    Failure::operation(operation, failure).print(self.client.prints_json);
+                    message::failure(
+                        &Failure::operation(operation, failure),
+                        self.client.prints_json,
+                    );
                     Progress::Failed
                 }
             });

@@ -11,6 +11,7 @@ use super::locks;
 use crate::arguments::address::{class_path, method_text};
 use crate::client::Client;
 use crate::failure::Result;
+use crate::quoting::lines_below;
 use crate::terminal::output::{self, counted};
 use crate::terminal::relative_time::age;
 
@@ -69,7 +70,7 @@ fn causes(letters: &[DeadLetterDocument]) -> String {
         let error = problem.error.as_deref().map(RawValue::get);
         let cause = error.or(problem.backtrace.as_deref())?;
         seen.insert(cause)
-            .then(|| format!("\n\n{id}: {}{}", problem.detail, output::lines_below(cause)))
+            .then(|| format!("\n\n{id}: {}{}", problem.detail, lines_below(cause)))
     });
     paragraphs.collect()
 }

@@ -60,7 +60,7 @@ pub(super) async fn run(client: &Client, args: ClassUpgradeArgs) -> Result<()> {
             match result {
                 Ok(_) => upgraded += 1,
                 Err(failure) if concerns_one_object(&failure) => {
-                    failure.print(client.prints_json);
+                    message::failure(&failure, client.prints_json);
                     failed += 1;
                 }
                 Err(failure) => return Err(failure),

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 
 use crate::client::Client;
 use crate::commands::objects::logs::{self, LogsArgs};
+use crate::terminal::message;
 
 /// Follows the output of the current classes until the sender of `classes` is dropped. Leaves out the failure of the
 /// invocation in `reported`.
@@ -28,7 +29,7 @@ pub(super) async fn follow(
         tokio::select! {
             result = try_join_all(current.iter().map(&follow_class)) => if let Err(failure) = result {
                 // a class was removed, for example; the next deployment brings it back
-                failure.print(client.prints_json);
+                message::failure(&failure, client.prints_json);
             },
             _ = classes.wait_for(|other| *other != current) => continue,
         }

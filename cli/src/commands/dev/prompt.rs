@@ -80,7 +80,7 @@ pub(super) async fn run(
                 reported.send_replace(problem.invocation.clone());
             }
             let failure = with_suggestion(failure, client).await;
-            failure.print(client.prints_json);
+            message::failure(&failure, client.prints_json);
         }
         if has_prompt {
             sleep(OUTPUT_DELAY).await;

@@ -51,7 +51,7 @@ pub(super) async fn run(
                 deployed.send_replace(names);
             }
             Err(failure) => {
-                failure.print(client.prints_json);
+                message::failure(&failure, client.prints_json);
                 deployed.send_modify(|_| ()); // the receivers learn of the attempt
             }
         }

@@ -11,6 +11,7 @@ use oprc_types::limits::{LOG_TAIL_DEFAULT, LOG_TAIL_MAX};
 use crate::arguments::address::{class_path, method_text};
 use crate::client::{Client, Event, Request, follow_events, parse_json};
 use crate::failure::Result;
+use crate::quoting::lines_below;
 use crate::terminal::{message, output};
 
 /// `oprc logs`.
@@ -93,7 +94,7 @@ pub(crate) fn shown(line: &LogLineDocument, class: Option<&ClassName>) -> String
     let class = class.map(|class| format!("{class}/")).unwrap_or_default();
     let of = method_text(line.object.as_deref(), &line.method);
     let text = line.text.replace('\n', "\n  ");
-    let stack = output::lines_below(line.backtrace.as_deref().unwrap_or_default());
+    let stack = lines_below(line.backtrace.as_deref().unwrap_or_default());
     format!("{time} {class}{of} {}: {text}{stack}", line.stream)
 }
 

@@ -15,8 +15,8 @@ use crate::backup_store::BackupStore;
 use crate::client::Client;
 use crate::commands::cluster::status::{raft_groups, read_cluster};
 use crate::failure::{Failure, Result};
+use crate::quoting::shell_word;
 use crate::terminal::relative_time::age;
-use crate::terminal::shell_word::shell_word;
 
 const VERSIONS: &str = "versions";
 const BACKUP: &str = "backup";

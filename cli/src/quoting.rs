@@ -1,4 +1,4 @@
-//! Words of the commands that oprc prints for a user to run.
+//! Quotes text within a message: as a word of a command that the user can run, or as a block.
 
 use std::borrow::Cow;
 
@@ -11,4 +11,9 @@ pub(crate) fn shell_word(text: &str) -> Cow<'_, str> {
         return Cow::Borrowed(text);
     }
     Cow::Owned(format!("'{}'", text.replace('\'', r"'\''")))
+}
+
+/// Returns each line of `text` after a line break and two spaces, to be appended to a headline.
+pub(crate) fn lines_below(text: &str) -> String {
+    text.lines().flat_map(|line| ["\n  ", line]).collect()
 }

@@ -9,9 +9,9 @@ use std::thread;
 
 use tempfile::TempDir;
 
+use crate::failure_output::tail;
 use crate::process::{spawn, tied};
 use crate::requirements::require;
-use crate::runtime::tail;
 
 /// Names of the program, in the order in which they are searched.
 const NAMES: [&str; 4] = [

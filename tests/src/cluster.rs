@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use crate::binary::oprc;
 use crate::cluster_plan::{DEFAULT_LEASE, Plan};
+use crate::failure_output::{ShowOnPanic, tail};
 use crate::files::tool_dir;
 use crate::links::{Links, Party};
-use crate::runtime::{ShowOnPanic, tail};
 use crate::test_dirs::Place;
 use crate::zenoh_client::SecretFile;
 use crate::{Cli, Http, Ingress, PATIENCE, Process, STOP_PATIENCE, within};

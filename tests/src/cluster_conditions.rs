@@ -4,8 +4,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
+use crate::failure_output::ShowOnPanic;
 use crate::http::Ingress as _;
-use crate::runtime::ShowOnPanic;
 use crate::{ClusterStatus, PATIENCE, within};
 
 /// How long a cluster may take to settle. It elects leaders, catches up and moves replicas for a few groups at a time.

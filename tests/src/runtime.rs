@@ -1,17 +1,12 @@
-//! Runs tests: a shared runtime, waits for conditions, and logs after a failure.
+//! Runs tests on a shared runtime, each against the kind of server that it asks for.
 
 use std::future::Future;
 use std::panic;
 use std::sync::{LazyLock, Mutex, MutexGuard, Once, PoisonError};
-use std::time::{Duration, Instant};
 
 use tokio::runtime::Runtime;
 
 use crate::{Kind, Server};
-
-/// How long a test waits for a condition. It is generous, because the machine may be busy, and only failing tests wait
-/// this long.
-pub const PATIENCE: Duration = Duration::from_mins(1);
 
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
     tokio::runtime::Builder::new_multi_thread()
@@ -67,57 +62,6 @@ pub fn run_on<F: Future<Output = ()>>(kind: Kind, test: impl FnOnce(Server) -> F
         let _logs_on_panic = server.show_logs_on_panic();
         test(server.clone()).await;
     });
-}
-
-/// Waits until `condition` returns a value.
-///
-/// # Panics
-/// If it has not done so within [`PATIENCE`]; the message says `what` was waited for.
-pub async fn eventually<T, F: Future<Output = Option<T>>>(
-    what: &str,
-    condition: impl FnMut() -> F,
-) -> T {
-    within(PATIENCE, what, condition).await
-}
-
-/// The same with another timeout.
-///
-/// # Panics
-/// If it has not done so within `patience`.
-pub async fn within<T, F: Future<Output = Option<T>>>(
-    patience: Duration,
-    what: &str,
-    mut condition: impl FnMut() -> F,
-) -> T {
-    let end = Instant::now() + patience;
-    loop {
-        if let Some(value) = condition().await {
-            return value;
-        }
-        assert!(
-            Instant::now() < end,
-            "timed out after {patience:?} waiting until: {what}"
-        );
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
-
-/// Calls its function if the test fails.
-pub(crate) struct ShowOnPanic<F: Fn()>(pub(crate) F);
-
-impl<F: Fn()> Drop for ShowOnPanic<F> {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            (self.0)();
-        }
-    }
-}
-
-/// The last lines of a log.
-pub(crate) fn tail(log: &str) -> String {
-    const LINES: usize = 40;
-    let lines: Vec<_> = log.lines().collect();
-    lines[lines.len().saturating_sub(LINES)..].join("\n")
 }
 
 /// What a test of [`embedded!`](crate::embedded) or [`both!`](crate::both) takes: the shared [`Server`], or the [`Kind`] of a server

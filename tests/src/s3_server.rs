@@ -6,8 +6,8 @@ use crate::files::tool_dir;
 use crate::http::Http;
 use crate::process::Process;
 use crate::requirements::require;
-use crate::runtime::{PATIENCE, within};
 use crate::test_dirs::free_port;
+use crate::waiting::{PATIENCE, within};
 
 /// While moto does not check signatures, it reads only the service and the region from this header.
 const UNSIGNED: &str = "AWS4-HMAC-SHA256 Credential=test/20260101/us-east-1/s3/aws4_request";

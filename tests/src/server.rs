@@ -9,8 +9,9 @@ use std::time::Duration;
 use oprc_mesh::testing::ForeignClient;
 use tokio::sync::OnceCell;
 
-use crate::runtime::{PATIENCE, tail};
+use crate::failure_output::tail;
 use crate::test_dirs::Place;
+use crate::waiting::PATIENCE;
 use crate::zenoh_client::{SecretFile, ZenohClient};
 use crate::{Cli, Http, Ingress, Process, Proxy, eventually, free_port};
 

@@ -7,12 +7,14 @@
 
 mod history;
 mod model;
+mod operation;
 mod search;
 #[cfg(test)]
 mod simulation_tests;
 #[cfg(test)]
 mod tests;
 
-pub use history::{History, Operation, Pending};
+pub use history::{History, Pending};
 pub use model::{Action, Outcome, Seen, State};
+pub use operation::Operation;
 pub use search::{Violation, check};

@@ -11,8 +11,8 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 
-use super::history::Operation;
 use super::model::{Action, Outcome, State, Step, step};
+use super::operation::Operation;
 
 /// The search gives up after this many positions, which take some hundred MiB. A typical history needs about one
 /// position for each operation.

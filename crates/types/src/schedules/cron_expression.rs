@@ -1,72 +1,34 @@
 //! Cron expressions with five fields, as in POSIX `crontab`, with steps and names.
+//!
+//! `croner` parses them and finds their times. It only sees local times, so its results depend on
+//! no clock and no time zone. The catalog stores expressions as text, whose meaning must not change.
+//! This module therefore keeps to the dialect of Vixie cron where that of `croner` differs.
 
-use jiff::civil::{Date, DateTime};
+use croner::parser::CronParser;
+use croner::{Cron, YEAR_UPPER_LIMIT};
+use jiff::civil::{DateTime, date};
 
-/// Days of each month, in a leap year.
-const MONTH_DAYS: [u8; 12] = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-/// Sunday, written as the last day of the week.
-const SUNDAY_LAST: u8 = 7;
+/// The name, the first value and the last value of each field.
+const FIELDS: [(&str, u8, u8); 5] = [
+    ("minute", 0, 59),
+    ("hour", 0, 23),
+    ("day of the month", 1, 31),
+    ("month", 1, 12),
+    ("day of the week", 0, 7),
+];
+/// Where the check that an expression has any time begins. Each date falls on each day of the week
+/// within 40 years, so a search that finds nothing ends soon, at the last year of `croner`.
+const CHECK_START: DateTime = date(YEAR_UPPER_LIMIT as i16 - 41, 1, 1).at(0, 0, 0, 0);
 
-const MINUTE: Field = Field {
-    name: "minute",
-    first: 0,
-    last: 59,
-    names: &[],
-};
-const HOUR: Field = Field {
-    name: "hour",
-    first: 0,
-    last: 23,
-    names: &[],
-};
-const DAY: Field = Field {
-    name: "day of the month",
-    first: 1,
-    last: 31,
-    names: &[],
-};
-const MONTH: Field = Field {
-    name: "month",
-    first: 1,
-    last: 12,
-    names: &[
-        "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
-    ],
-};
-const WEEKDAY: Field = Field {
-    name: "day of the week",
-    first: 0,
-    last: SUNDAY_LAST,
-    names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"],
-};
-
-/// One of the five fields.
-struct Field {
-    name: &'static str,
-    first: u8,
-    last: u8,
-    /// Names of the values, from `first` on.
-    names: &'static [&'static str],
-}
-
-/// A parsed expression. Each number has one bit for each value that matches.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct CronExpression {
-    minutes: u64,
-    hours: u64,
-    days: u64,
-    months: u64,
-    /// Sunday is 0.
-    weekdays: u64,
-    /// A date matches if its day of the month or its day of the week does. Otherwise both must match.
-    either_day: bool,
-}
+/// A parsed expression that matches at least once in 40 years.
+#[derive(Debug, Clone)]
+pub(super) struct CronExpression(Cron);
 
 impl CronExpression {
     /// Parses an expression such as `*/15 8-18 * * mon-fri`.
     ///
     /// # Errors
-    /// What is wrong, and what is allowed.
+    /// What is wrong.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let fields: Vec<&str> = text.split_ascii_whitespace().collect();
         let [minute, hour, day, month, weekday] = fields[..] else {
@@ -75,177 +37,70 @@ impl CronExpression {
                 fields.len()
             ));
         };
-        let weekdays = WEEKDAY.parse(weekday)?;
-        let sunday = weekdays >> SUNDAY_LAST;
-        let expression = Self {
-            minutes: MINUTE.parse(minute)?,
-            hours: HOUR.parse(hour)?,
-            days: DAY.parse(day)?,
-            months: MONTH.parse(month)?,
-            weekdays: (weekdays | sunday) & !(1_u64 << SUNDAY_LAST),
-            either_day: !day.starts_with('*') && !weekday.starts_with('*'),
-        };
-        if expression.has_dates() {
-            Ok(expression)
-        } else {
-            Err(format!("no month in {month:?} has a day in {day:?}"))
+        for (field, (name, first, last)) in fields.iter().zip(FIELDS) {
+            if let Some(word) = unsupported_word(field, last) {
+                return Err(format!(
+                    "{name}: {word:?} is not allowed; it may be {first} to {last}"
+                ));
+            }
         }
-    }
 
-    /// Whether some date can match.
-    fn has_dates(&self) -> bool {
-        let first_day = self.days.trailing_zeros();
-        let mut months = (1_u8..).zip(MONTH_DAYS);
-        self.either_day
-            || months.any(|(month, days)| has(self.months, month) && first_day <= u32::from(days))
+        // Both day fields must match if one begins with a star, also if a step follows the star.
+        let needs_both_days = day.starts_with('*') || weekday.starts_with('*');
+        let weekdays: Vec<String> = weekday.split(',').map(with_sunday_as_number).collect();
+        let expression = CronParser::builder()
+            .dom_and_dow(needs_both_days)
+            .build()
+            .parse(&[minute, hour, day, month, &weekdays.join(",")].join(" "))
+            .map(Self)
+            .map_err(|error| error.to_string())?;
+
+        if expression.next(CHECK_START).is_none() {
+            return Err(format!("no month in {month:?} has a day in {day:?}"));
+        }
+        Ok(expression)
     }
 
     /// Whether it matches in every hour of a day.
     pub(super) fn has_every_hour(&self) -> bool {
-        self.hours == (1 << 24) - 1
+        (0..24).all(|hour| matches!(self.0.pattern.hour_match(hour), Ok(true)))
     }
 
-    /// The first matching minute that does not begin before the minute of `from`.
+    /// The first matching minute that does not begin before the minute of `from`. The search ends
+    /// with `None` at the year [`YEAR_UPPER_LIMIT`].
     pub(super) fn next(&self, from: DateTime) -> Option<DateTime> {
-        let mut date = from.date();
-        let mut earliest = (from.hour(), from.minute());
-        loop {
-            let has_month = has(self.months, date.month());
-            if has_month
-                && self.has_date(date)
-                && let Some((hour, minute)) = self.next_time(earliest)
-            {
-                return Some(date.at(hour, minute, 0, 0));
-            }
-            let last = if has_month {
-                date
-            } else {
-                date.last_of_month()
-            };
-            date = last.tomorrow().ok()?;
-            earliest = (0, 0);
-        }
-    }
-
-    fn has_date(&self, date: Date) -> bool {
-        let has_day = has(self.days, date.day());
-        let has_weekday = has(self.weekdays, date.weekday().to_sunday_zero_offset());
-        if self.either_day {
-            has_day || has_weekday
-        } else {
-            has_day && has_weekday
-        }
-    }
-
-    /// The first matching hour and minute of a day, not before `earliest`.
-    fn next_time(&self, earliest: (i8, i8)) -> Option<(i8, i8)> {
-        let (first_hour, first_minute) = earliest;
-        (first_hour..24)
-            .filter(|hour| has(self.hours, *hour))
-            .find_map(|hour| {
-                let from = if hour == first_hour { first_minute } else { 0 };
-                let minute = (from..60).find(|minute| has(self.minutes, *minute))?;
-                Some((hour, minute))
-            })
+        let minute = from.date().at(from.hour(), from.minute(), 0, 0);
+        self.0.find_next_occurrence(&minute, true).ok()
     }
 }
 
-fn has<N>(values: u64, value: N) -> bool
-where
-    u64: std::ops::Shr<N, Output = u64>,
-{
-    (values >> value) & 1 == 1
+/// Finds a word of a field that is neither a star, a name, nor a number up to `last`.
+///
+/// `croner` would accept extensions such as `L` and `5#2`. It would also accept `*/90` for the
+/// minute, which does not mean every 90 minutes.
+fn unsupported_word(field: &str, last: u8) -> Option<&str> {
+    let is_supported = |word: &str| match word.as_bytes() {
+        b"*" => true,
+        [b'0'..=b'9'] | [b'0'..=b'9', _] => word.parse().is_ok_and(|number: u8| number <= last),
+        name => name.len() == 3 && name.iter().all(u8::is_ascii_alphabetic),
+    };
+    field
+        .split([',', '-', '/'])
+        .find(|word| !is_supported(word))
 }
 
-impl Field {
-    /// Parses a list of values, ranges and steps. Returns one bit for each value.
-    fn parse(&self, text: &str) -> Result<u64, String> {
-        let mut values = 0_u64;
-        for part in text.split(',') {
-            let (range, step) = match part.split_once('/') {
-                Some((range, step)) => (range, Some(step)),
-                None => (part, None),
-            };
-            let (first, last) = self.parse_range(range, step.is_some())?;
-            let step = step.map_or(Ok(1), |step| self.parse_step(step))?;
-            for value in (first..=last).step_by(usize::from(step)) {
-                values |= 1_u64 << value;
-            }
+/// Writes Sunday at the end of a range as 7, or as 0 if the range also begins with it. `croner`
+/// would reject `5-0`, and take `0-sun` for the whole week.
+fn with_sunday_as_number(part: &str) -> String {
+    let is_sunday = |day: &str| day.parse() == Ok(0_u8) || day.eq_ignore_ascii_case("sun");
+    let (range, step) = part.split_at(part.find('/').unwrap_or(part.len()));
+    match range.split_once('-') {
+        Some((first, last)) if is_sunday(last) => {
+            let last = if is_sunday(first) { 0 } else { 7 };
+            format!("{first}-{last}{step}")
         }
-        Ok(values)
+        _ => part.to_owned(),
     }
-
-    fn parse_range(&self, text: &str, has_step: bool) -> Result<(u8, u8), String> {
-        if text == "*" {
-            return Ok((self.first, self.last));
-        }
-        let Some((first, last)) = text.split_once('-') else {
-            let value = self.parse_value(text)?;
-            return if has_step {
-                Err(format!(
-                    "{}: a step needs a range or a star, as in {value}-{}/2",
-                    self.name, self.last
-                ))
-            } else {
-                Ok((value, value))
-            };
-        };
-        let mut range = (self.parse_value(first)?, self.parse_value(last)?);
-        // Sunday is 0 and 7: at the end of a range that begins later, it is 7.
-        if range.0 > 0 && range.1 == 0 && self.names.first() == Some(&"sun") {
-            range.1 = self.last;
-        }
-        if range.0 <= range.1 {
-            Ok(range)
-        } else {
-            Err(format!(
-                "{}: the range {text} ends before it begins",
-                self.name
-            ))
-        }
-    }
-
-    fn parse_value(&self, text: &str) -> Result<u8, String> {
-        let value = match self
-            .names
-            .iter()
-            .position(|name| name.eq_ignore_ascii_case(text))
-        {
-            Some(position) => u8::try_from(position)
-                .ok()
-                .map(|position| position + self.first),
-            None => parse_number(text),
-        };
-        value
-            .filter(|value| (self.first..=self.last).contains(value))
-            .ok_or_else(|| {
-                let names = match self.names {
-                    [first, .., last] => format!(", or {first} to {last}"),
-                    _ => String::new(),
-                };
-                format!(
-                    "{}: {text:?} is not allowed; it may be {} to {}{names}",
-                    self.name, self.first, self.last
-                )
-            })
-    }
-
-    fn parse_step(&self, text: &str) -> Result<u8, String> {
-        parse_number(text)
-            .filter(|step| (1..=self.last).contains(step))
-            .ok_or_else(|| {
-                format!(
-                    "{}: the step {text:?} is not allowed; it may be 1 to {}",
-                    self.name, self.last
-                )
-            })
-    }
-}
-
-/// Parses one or two digits. `u8::from_str` would also accept a sign.
-fn parse_number(text: &str) -> Option<u8> {
-    let is_number = (1..=2).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit());
-    text.parse().ok().filter(|_| is_number)
 }
 
 #[cfg(test)]
@@ -255,7 +110,7 @@ mod tests {
     /// The first `count` times from the beginning of 2026 on, which was a Thursday.
     fn times(text: &str, count: usize) -> Vec<String> {
         let expression = CronExpression::parse(text).unwrap();
-        let mut from = Date::constant(2026, 1, 1).at(0, 0, 0, 0);
+        let mut from = date(2026, 1, 1).at(0, 0, 0, 0);
         let next = || {
             let found = expression.next(from).unwrap();
             from = found
@@ -339,6 +194,8 @@ mod tests {
             ("sat-sun", "0,6"),
             ("5-0", "0,5,6"),
             ("sun-sun", "0"),
+            ("0-sun", "0"),
+            ("1-0/3", "0,1,4"),
             ("mon-sun", "0-6"),
         ] {
             assert_eq!(
@@ -360,18 +217,23 @@ mod tests {
                 "minute: \"60\" is not allowed; it may be 0 to 59",
             ),
             ("* 24 * * *", "0 to 23"),
-            ("* * 0 * *", "1 to 31"),
+            ("* * 0 * *", "out of bounds"),
             ("* * 32 * *", "1 to 31"),
-            ("* * * 13 *", "1 to 12, or jan to dec"),
-            ("* * * * 8", "0 to 7, or sun to sat"),
+            ("* * * 13 *", "1 to 12"),
+            ("* * * * 8", "0 to 7"),
             ("+1 * * * *", "\"+1\""),
             ("001 * * * *", "\"001\""),
             ("1, * * * *", "\"\""),
-            ("5-1 * * * *", "ends before it begins"),
-            ("*/0 * * * *", "the step \"0\""),
-            ("*/60 * * * *", "it may be 1 to 59"),
-            ("5/10 * * * *", "5-59/2"),
-            ("* * * jan-may/x *", "the step \"x\""),
+            ("5-1 * * * *", "Range out of bounds"),
+            ("*/0 * * * *", "Step cannot be zero"),
+            ("*/60 * * * *", "\"60\" is not allowed"),
+            ("5/10 * * * *", "X-Y/10"),
+            ("* * * jan-may/x *", "month: \"x\""),
+            ("0 0 L * *", "\"L\""),
+            ("0 0 15W * *", "\"15W\""),
+            ("0 0 ? * *", "\"?\""),
+            ("0 0 * * 5#2", "\"5#2\""),
+            ("0 0 1 * +mon", "\"+mon\""),
             ("0 0 31 2,4 *", "no month in \"2,4\" has a day in \"31\""),
         ] {
             let found = CronExpression::parse(text).unwrap_err();

@@ -52,7 +52,7 @@ impl Timetable {
     }
 
     /// The first time after `after_ms`, both in milliseconds since the Unix epoch. `None` if it is beyond the
-    /// year 9999.
+    /// year 4999.
     pub fn next_after(&self, after_ms: u64) -> Option<u64> {
         let minute_s = i64::try_from(after_ms / MINUTE_MS)
             .ok()?

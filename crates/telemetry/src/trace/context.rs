@@ -1,12 +1,15 @@
 //! Parses and writes the W3C trace context (Trace Context, Level 1: <https://www.w3.org/TR/trace-context/>)
-//! as headers and as a mesh message.
+//! as headers and as a mesh message. OpenTelemetry's propagator parses the headers.
 
-use opentelemetry::trace::{SpanContext, SpanId, TraceFlags, TraceId, TraceState};
+use opentelemetry::Context;
+use opentelemetry::propagation::{Extractor, TextMapPropagator as _};
+use opentelemetry::trace::{SpanContext, TraceContextExt as _, TraceFlags};
+use opentelemetry_sdk::propagation::TraceContextPropagator;
 
 use oprc_types::wire;
 
-/// Length of a `traceparent` header of version 0: version, trace id, span id and flags, with separators.
-const TRACEPARENT_BYTES: usize = 55;
+/// Digits of the fields of a `traceparent`: version, trace id, span id and flags.
+const FIELD_DIGITS: [usize; 4] = [2, 32, 16, 2];
 /// Length of a `tracestate` that must be passed on. A longer one is omitted, which the specification allows.
 const TRACESTATE_BYTES_MAX: usize = 512;
 
@@ -28,23 +31,23 @@ impl TraceParent {
         mut traceparents: impl Iterator<Item = &'h [u8]>,
         tracestates: impl Iterator<Item = &'h [u8]>,
     ) -> Self {
-        let Some(header) = traceparents.next() else {
+        let Some(Ok(traceparent)) = traceparents.next().map(str::from_utf8) else {
             return Self::Absent;
         };
-        let parsed = parse_traceparent(header).filter(|_| traceparents.next().is_none());
-        let Some((trace, span, flags)) = parsed else {
+        if traceparents.next().is_some() || !has_exact_fields(traceparent) {
             return Self::Absent;
-        };
-        if !flags.is_sampled() {
-            return Self::Unsampled;
         }
-        Self::Sampled(SpanContext::new(
-            trace,
-            span,
-            flags,
-            true,
-            parse_tracestate(tracestates),
-        ))
+
+        let headers = TraceHeaders {
+            traceparent,
+            tracestate: join_tracestates(tracestates),
+        };
+        let context = TraceContextPropagator::new().extract_with_context(&Context::new(), &headers);
+        match context.span().span_context() {
+            parent if !parent.is_valid() => Self::Absent,
+            parent if parent.is_sampled() => Self::Sampled(parent.clone()),
+            _ => Self::Unsampled,
+        }
     }
 
     /// Parses a stored `traceparent`.
@@ -56,44 +59,41 @@ impl TraceParent {
     }
 }
 
-/// Parses a `traceparent`; `None` if it is malformed. Of a later version only the known part is parsed, as
-/// the specification requires.
-fn parse_traceparent(header: &[u8]) -> Option<(TraceId, SpanId, TraceFlags)> {
-    let head = header.get(..TRACEPARENT_BYTES)?;
-    let parts: Vec<&[u8]> = head.split(|byte| *byte == b'-').collect();
-    let [version, trace, span, flags] = parts.as_slice() else {
-        return None;
-    };
-    let rest = &header[TRACEPARENT_BYTES..];
-    let version = parse_hex::<2>(version)?;
-    let is_valid_rest = if version == 0 {
-        rest.is_empty()
-    } else {
-        rest.first().is_none_or(|byte| *byte == b'-')
-    };
-    if version == 0xff || !is_valid_rest {
-        return None;
-    }
-    let trace = parse_hex::<32>(trace)?;
-    let span = parse_hex::<16>(span)?;
-    // only the flag `sampled` is defined
-    let flags = TraceFlags::new(parse_hex::<2>(flags)? as u8 & 1);
-    (trace != 0 && span != 0).then(|| (TraceId::from(trace), SpanId::from(span as u64), flags))
+/// The headers of a request, as the propagator reads them.
+struct TraceHeaders<'h> {
+    traceparent: &'h str,
+    tracestate: String,
 }
 
-/// Parses exactly `DIGITS` lower-case hexadecimal digits.
-fn parse_hex<const DIGITS: usize>(text: &[u8]) -> Option<u128> {
-    if text.len() != DIGITS
-        || !text
-            .iter()
-            .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
-    {
-        return None;
+impl Extractor for TraceHeaders<'_> {
+    fn get(&self, key: &str) -> Option<&str> {
+        match key {
+            "traceparent" => Some(self.traceparent),
+            "tracestate" => Some(&self.tracestate),
+            _ => None,
+        }
     }
-    u128::from_str_radix(std::str::from_utf8(text).ok()?, 16).ok()
+
+    fn keys(&self) -> Vec<&str> {
+        vec!["traceparent", "tracestate"]
+    }
 }
 
-fn parse_tracestate<'h>(tracestates: impl Iterator<Item = &'h [u8]>) -> TraceState {
+/// Whether each field has its number of lower-case hexadecimal digits. Only a later version may
+/// have more fields. The propagator does not check this, and would accept a truncated id.
+fn has_exact_fields(traceparent: &str) -> bool {
+    let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    let mut fields = traceparent.split('-');
+    let are_exact = FIELD_DIGITS.into_iter().all(|digits| {
+        fields
+            .next()
+            .is_some_and(|field| field.len() == digits && field.bytes().all(is_digit))
+    });
+    are_exact && (fields.next().is_none() || !traceparent.starts_with("00"))
+}
+
+/// Joins the headers into one list. It is empty if it would be too long, or a member has no key.
+fn join_tracestates<'h>(tracestates: impl Iterator<Item = &'h [u8]>) -> String {
     let lists: Vec<&str> = tracestates
         .filter_map(|list| std::str::from_utf8(list).ok())
         .collect();
@@ -101,9 +101,9 @@ fn parse_tracestate<'h>(tracestates: impl Iterator<Item = &'h [u8]>) -> TraceSta
     // the opentelemetry crate accepts members without a key
     let has_key = |member: &str| member.trim().is_empty() || !member.trim().starts_with('=');
     if list.len() > TRACESTATE_BYTES_MAX || !list.split(',').all(has_key) {
-        return TraceState::default();
+        return String::new();
     }
-    list.parse().unwrap_or_default()
+    list
 }
 
 /// The context as a `traceparent` header.
@@ -130,8 +130,9 @@ pub(super) fn to_wire(context: &SpanContext) -> wire::Trace {
 /// The context of a mesh message; `None` if it has no trace id.
 pub(super) fn from_wire(trace: &wire::Trace) -> Option<SpanContext> {
     let id = u128::from(trace.id_high) << 64 | u128::from(trace.id_low);
-    let state =
-        parse_tracestate(std::iter::once(trace.state.as_bytes()).filter(|state| !state.is_empty()));
+    let state = join_tracestates(std::iter::once(trace.state.as_bytes()))
+        .parse()
+        .unwrap_or_default();
     let is_valid = id != 0 && trace.parent_span != 0;
     is_valid.then(|| {
         SpanContext::new(

@@ -1,5 +1,9 @@
 //! Entity tags and conditional requests (RFC 9110, section 13). The tag of an object is
 //! `"<incarnation>.<version>"` and always strong.
+//!
+//! `IfMatch` and `IfNoneMatch` of the crate `headers` do not fit. They compare a list with one tag,
+//! but do not return its tags, which a write must send to the object's host. They also accept any
+//! text as a list, so a tag without its quotes would look like a conflict instead of `invalid`.
 
 use axum::extract::FromRequestParts;
 use axum::http::header::{GetAll, IF_MATCH, IF_NONE_MATCH};

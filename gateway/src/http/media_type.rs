@@ -3,6 +3,7 @@
 use axum::http::header::{ACCEPT, CONTENT_ENCODING, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
 use bytes::Bytes;
+use mime::Mime;
 use oprc_types::json::without_byte_order_mark;
 use oprc_types::wire::PayloadForm;
 
@@ -16,6 +17,9 @@ const TEXT: &str = "text/plain";
 const NAME_CHARS_SHOWN_MAX: usize = 40;
 
 /// Returns the media type of the body, in lower case and without parameters; empty if there is none.
+///
+/// No parameter matters, so this also accepts malformed ones, such as in `application/json; utf-8`.
+/// `headers::ContentType` would reject them.
 pub(crate) fn content_type(headers: &HeaderMap) -> String {
     let value = headers
         .get(CONTENT_TYPE)
@@ -128,7 +132,9 @@ pub(crate) fn expect_no_encoding(headers: &HeaderMap) -> Result<()> {
 
 fn is_json(media_type: &str) -> bool {
     matches!(media_type, "" | "application/json" | FORM | TEXT)
-        || (media_type.starts_with("application/") && media_type.ends_with("+json"))
+        || media_type.parse().is_ok_and(|parsed: Mime| {
+            parsed.type_() == mime::APPLICATION && parsed.suffix() == Some(mime::JSON)
+        })
 }
 
 /// Returns the form that the client prefers for the result (RFC 9110, 12.5.1). It is raw if the client
@@ -136,57 +142,65 @@ fn is_json(media_type: &str) -> bool {
 pub(crate) fn accepted_form(headers: &HeaderMap) -> PayloadForm {
     let mut json = AcceptPreference::default();
     let mut raw = AcceptPreference::default();
-    for value in headers.get_all(ACCEPT) {
-        for range in value.to_str().unwrap_or_default().split(',') {
-            let mut parts = range.split(';');
-            let media_range = parts.next().unwrap_or_default().trim();
-            let quality = parts.find_map(quality).unwrap_or(1_000);
-            json.consider(media_range, "application/json", quality);
-            raw.consider(media_range, "application/octet-stream", quality);
-        }
+    for range in accepted_ranges(headers) {
+        json.consider(&range, &mime::APPLICATION_JSON);
+        raw.consider(&range, &mime::APPLICATION_OCTET_STREAM);
     }
-    let prefers_raw = raw.quality > json.quality
-        || (raw.quality == json.quality && raw.specificity > json.specificity);
-    if prefers_raw && raw.quality > 0 {
+    if raw > json && raw.quality > 0.0 {
         PayloadForm::Raw
     } else {
         PayloadForm::Json
     }
 }
 
-/// The preference that the most specific matching media range gives a type.
-#[derive(Default)]
+/// Whether `Accept` names server-sent events.
+pub(crate) fn accepts_event_stream(headers: &HeaderMap) -> bool {
+    accepted_ranges(headers).any(|range| range.essence_str() == "text/event-stream")
+}
+
+/// Returns the well-formed media ranges of `Accept`.
+fn accepted_ranges(headers: &HeaderMap) -> impl Iterator<Item = Mime> {
+    headers
+        .get_all(ACCEPT)
+        .into_iter()
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|list| list.split(','))
+        // RFC 9110 allows white space around a range and before a semicolon, but `mime` does not.
+        .filter_map(|range| range.replace([' ', '\t'], "").parse().ok())
+}
+
+/// The preference that the most specific matching media range gives a type. Preferences compare by
+/// their quality first.
+#[derive(Default, PartialEq, PartialOrd)]
 struct AcceptPreference {
+    quality: f32,
     specificity: u8,
-    quality: u16,
 }
 
 impl AcceptPreference {
-    fn consider(&mut self, range: &str, media_type: &str, quality: u16) {
-        let specificity = match range {
-            _ if range.eq_ignore_ascii_case(media_type) => 3,
-            _ if range.eq_ignore_ascii_case("application/*") => 2,
+    fn consider(&mut self, range: &Mime, media_type: &Mime) {
+        let specificity = match range.essence_str() {
+            essence if essence == media_type.essence_str() => 3,
+            "application/*" => 2,
             "*/*" => 1,
             _ => return,
         };
         if specificity >= self.specificity {
             *self = Self {
+                quality: quality(range),
                 specificity,
-                quality,
             };
         }
     }
 }
 
-/// Parses the parameter `q`, such as `q=0.5`, in thousandths.
-fn quality(parameter: &str) -> Option<u16> {
-    let (name, value) = parameter.split_once('=')?;
-    if !name.trim().eq_ignore_ascii_case("q") {
-        return None;
-    }
-    let (whole, fraction) = value.trim().split_once('.').unwrap_or((value.trim(), ""));
-    let thousandths = format!("{whole}{fraction:0<3.3}").parse::<u16>().ok()?;
-    Some(thousandths.min(1_000))
+/// Returns the parameter `q` of a range; 1 if it has no valid one.
+fn quality(range: &Mime) -> f32 {
+    range
+        .get_param("q")
+        .and_then(|value| value.as_str().parse().ok())
+        .filter(|quality| (0.0..=1.0).contains(quality))
+        .unwrap_or(1.0)
 }
 
 #[cfg(test)]
@@ -208,6 +222,7 @@ mod tests {
             "application/json",
             "Application/JSON; charset=utf-8",
             "application/x-www-form-urlencoded",
+            "application/json; utf-8",
             "text/plain;charset=UTF-8",
             "application/cloudevents+json",
             " application/json ",
@@ -318,6 +333,8 @@ mod tests {
                 "application/*;q=0.1, application/octet-stream;q=0.2",
                 PayloadForm::Raw,
             ),
+            ("Application/Octet-Stream ; Q=0.5", PayloadForm::Raw),
+            ("application/octet-stream ; Q=0", PayloadForm::Json),
             ("text/html", PayloadForm::Json),
             ("nonsense;;;q=", PayloadForm::Json),
             ("", PayloadForm::Json),

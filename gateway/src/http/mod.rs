@@ -21,7 +21,7 @@ pub(crate) use self::etag::{ReadCondition, ReadConditions, WriteCondition};
 pub(crate) use self::idempotency_key::IdempotencyKey;
 pub(crate) use self::json::{Json, JsonText};
 pub(crate) use self::media_type::{
-    accepted_form, body_form, content_type, expect_no_encoding, json_text,
+    accepted_form, accepts_event_stream, body_form, content_type, expect_no_encoding, json_text,
 };
 pub(crate) use self::page::{Listing, Page, PageParams};
 pub(crate) use self::page_token::{ListingKind, other_listing};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::HeaderMap;
-use axum::http::header::{ACCEPT, CACHE_CONTROL};
+use axum::http::header::CACHE_CONTROL;
 use axum::response::{IntoResponse, Response};
 use oprc_types::id::{ClassName, ObjectId};
 use oprc_types::limits::{LOG_TAIL_DEFAULT, LOG_TAIL_MAX};
@@ -16,7 +16,7 @@ use super::hosts::{newest_lines, read_hosts};
 use super::line::{LogLineDocument, merge_newest};
 use crate::context::Context;
 use crate::error::{ApiError, Result};
-use crate::http::{Json, Path, Query};
+use crate::http::{Json, Path, Query, accepts_event_stream};
 
 /// Timeout for the lines of a host.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -89,14 +89,6 @@ pub(crate) async fn read(
     let document = Json(LogLineList { items, missing });
     // log lines may contain secrets
     Ok(([(CACHE_CONTROL, "no-store")], document).into_response())
-}
-
-fn accepts_event_stream(headers: &HeaderMap) -> bool {
-    headers.get_all(ACCEPT).iter().any(|value| {
-        let ranges = value.to_str().unwrap_or_default().split(',');
-        let mut types = ranges.filter_map(|range| range.split(';').next());
-        types.any(|name| name.trim().eq_ignore_ascii_case("text/event-stream"))
-    })
 }
 
 #[cfg(test)]

@@ -52,6 +52,7 @@ pub(crate) const RUST: Template = Template {
         "vendor/oprc-sdk/src/bytes.rs",
         "vendor/oprc-sdk/src/class.rs",
         "vendor/oprc-sdk/src/config.rs",
+        "vendor/oprc-sdk/src/event.rs",
         "vendor/oprc-sdk/src/field.rs",
         "vendor/oprc-sdk/src/field_list.rs",
         "vendor/oprc-sdk/src/field_map.rs",

@@ -31,6 +31,7 @@ mod bindings {
 mod bytes;
 mod class;
 mod config;
+mod event;
 mod field;
 mod field_list;
 mod field_map;
@@ -54,6 +55,7 @@ pub use class::{
     wit_name,
 };
 pub use config::config;
+pub use event::emit;
 pub use field::Field;
 pub use field_list::FieldList;
 pub use field_map::FieldMap;
@@ -62,24 +64,8 @@ pub use query::{FoundObject, Page, Query};
 /// Any JSON value.
 pub use serde_json::Value as Json;
 
-use serde::Serialize;
-
 /// False in a unit test, where the interfaces of `oprc:odgm` do not exist.
 const IS_COMPONENT: bool = cfg!(target_family = "wasm");
-
-/// Publishes an event with the changes of this method. The value is sent as JSON.
-///
-/// # Panics
-/// If the value has no JSON form. This ends the call.
-pub fn emit(topic: &str, value: &impl Serialize) {
-    emit_bytes(topic, &storage::to_json(topic, value));
-}
-
-fn emit_bytes(topic: &str, payload: &[u8]) {
-    if IS_COMPONENT {
-        bindings::oprc::odgm::events::emit(topic, payload);
-    }
-}
 
 /// Ends the call. Unlike a panic, it names no line of the SDK in its message.
 fn abort(message: &str) -> ! {

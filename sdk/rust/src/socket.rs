@@ -2,7 +2,8 @@
 //! connection; with none, the message is for all. In a task, they are sent at once, as its output.
 
 use crate::bindings::oprc::odgm::tasks;
-use crate::{emit_bytes, storage, task};
+use crate::event::emit_bytes;
+use crate::{storage, task};
 
 /// Sends a text message.
 pub fn send_text(connection: Option<&str>, text: &str) {

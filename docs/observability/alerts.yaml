@@ -184,7 +184,6 @@ groups:
           summary: "A turn on {{ $labels.instance }} has held its object for more than two minutes"
           description: "Later calls of the object wait or fail. `oprc call locks ls CLASS` shows why the turn is not finished."
 
-
       - alert: OprcTlsNotReloaded
         expr: increase(oprc_gateway_tls_reloads_total{result="failed"}[1h]) > 0
         labels: { severity: warning }

@@ -1,6 +1,6 @@
 // What an operator should look at, from the state of the cluster.
 
-import { h, link } from './dom.js';
+import { h, link } from "./dom.js";
 
 /** Replicas that are further behind do not catch up by themselves soon. */
 const LAG_MAX = 10_000;
@@ -8,34 +8,64 @@ const LAG_MAX = 10_000;
 /** A list of the alerts, most urgent first. */
 export function alerts(cluster) {
   const found = [...ofHosts(cluster.nodes), ...ofLogs(cluster)];
-  found.push(...[...cluster.warnings, ...cluster.suspended, ...(cluster.exceeded_quotas ?? [])].map((text) => ['warning', text]));
-  if (!found.length) return h('p', { class: 'answer good' }, 'No alerts about hosts and replicas. For calls, see ', link('Failures', 'failures'), '.');
-  const tones = ['bad', 'warning'];
+  found.push(
+    ...[...cluster.warnings, ...cluster.suspended, ...(cluster.exceeded_quotas ?? [])].map(
+      (text) => ["warning", text],
+    ),
+  );
+  if (!found.length) {
+    return h(
+      "p",
+      { class: "answer good" },
+      "No alerts about hosts and replicas. For calls, see ",
+      link("Failures", "failures"),
+      ".",
+    );
+  }
+  const tones = ["bad", "warning"];
   found.sort(([one], [other]) => tones.indexOf(one) - tones.indexOf(other));
-  return h('ul', { class: 'cards', 'aria-label': 'Alerts' }, found.map(([tone, text]) => h('li', { class: `answer ${tone}` }, text)));
+  return h(
+    "ul",
+    { class: "cards", "aria-label": "Alerts" },
+    found.map(([tone, text]) => h("li", { class: `answer ${tone}` }, text)),
+  );
 }
 
 function ofHosts(nodes) {
-  const urgent = ['lost', 'down', 'failed'];
+  const urgent = ["lost", "down", "failed"];
   const alert = ({ id, state, reason, conditions }) => {
-    const text = `Host ${id} is ${conditions && state === 'alive' ? 'unhealthy' : state}${reason ? `: ${reason}` : ''}`;
-    if (urgent.includes(state)) return [['bad', text]];
-    return reason ? [['warning', text]] : [];
+    const text = `Host ${id} is ${conditions && state === "alive" ? "unhealthy" : state}${reason ? `: ${reason}` : ""}`;
+    if (urgent.includes(state)) return [["bad", text]];
+    return reason ? [["warning", text]] : [];
   };
   return nodes.flatMap(alert);
 }
 
 function ofLogs({ catalog, partitions }) {
   // partitions with the same group share a log
-  const groups = new Map([['the catalog', catalog], ...partitions.map((partition) => [`log ${partition.group}`, partition])]);
-  return [...groups].flatMap(([name, { leader, replicas, verification }]) => [
-    !leader && ['bad', `There is no leader of ${name}, so requests to it fail.`],
-    ['differs', 'undecided'].includes(verification?.result) && ['bad', `The replicas of ${name} differ.`],
-    ...replicas.flatMap(({ node, lag, halted, quarantined, stalled }) => [
-      halted && ['bad', `Host ${node} no longer serves ${name}: ${halted}`],
-      quarantined && ['warning', `Host ${node} rebuilds its replica of ${name}, which differed from the others.`],
-      stalled && !halted && ['bad', `Host ${node} does not catch up in ${name}.`],
-      lag > LAG_MAX && ['warning', `Host ${node} is ${lag.toLocaleString()} entries behind in ${name}.`],
-    ]),
-  ].filter(Boolean));
+  const groups = new Map([
+    ["the catalog", catalog],
+    ...partitions.map((partition) => [`log ${partition.group}`, partition]),
+  ]);
+  return [...groups].flatMap(([name, { leader, replicas, verification }]) =>
+    [
+      !leader && ["bad", `There is no leader of ${name}, so requests to it fail.`],
+      ["differs", "undecided"].includes(verification?.result) && [
+        "bad",
+        `The replicas of ${name} differ.`,
+      ],
+      ...replicas.flatMap(({ node, lag, halted, quarantined, stalled }) => [
+        halted && ["bad", `Host ${node} no longer serves ${name}: ${halted}`],
+        quarantined && [
+          "warning",
+          `Host ${node} rebuilds its replica of ${name}, which differed from the others.`,
+        ],
+        stalled && !halted && ["bad", `Host ${node} does not catch up in ${name}.`],
+        lag > LAG_MAX && [
+          "warning",
+          `Host ${node} is ${lag.toLocaleString()} entries behind in ${name}.`,
+        ],
+      ]),
+    ].filter(Boolean),
+  );
 }

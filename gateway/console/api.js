@@ -1,6 +1,6 @@
 // Requests to the public REST interface, and its event streams.
 
-const KEY = 'oprc-key';
+const KEY = "oprc-key";
 /** Pause before a lost gateway or event stream is tried again. */
 const RECONNECT_MS = 1000;
 
@@ -23,11 +23,14 @@ export class ApiError extends Error {
 /** A request got no response. It may have had its effect. */
 export class NoResponse extends Error {
   constructor() {
-    super('The gateway does not respond.');
+    super("The gateway does not respond.");
   }
 }
 
-/** Gets the event `lost` when a request gets no response, and `found` when the gateway is ready again. */
+/**
+ * Gets the event `lost` when a request gets no response, and `found` when the gateway is ready
+ * again.
+ */
 export const connection = new EventTarget();
 let isLost = false;
 
@@ -36,42 +39,61 @@ const pause = () => new Promise((resolve) => setTimeout(resolve, RECONNECT_MS));
 async function reconnect() {
   if (isLost) return;
   isLost = true;
-  connection.dispatchEvent(new Event('lost'));
+  connection.dispatchEvent(new Event("lost"));
   do await pause();
-  while (!(await fetch('/readyz', { cache: 'no-store' }).then(({ ok }) => ok, () => false)));
+  while (
+    !(await fetch("/readyz", { cache: "no-store" }).then(
+      ({ ok }) => ok,
+      () => false,
+    ))
+  );
   isLost = false;
-  connection.dispatchEvent(new Event('found'));
+  connection.dispatchEvent(new Event("found"));
 }
 
 /**
- * A path below `/api/v1`. The names become segments. `query` can contain empty values, which are left out, and arrays for repeated
- * parameters.
+ * A path below `/api/v1`. The names become segments. `query` can contain empty values, which are
+ * left out, and arrays for repeated parameters.
  */
 export function path(names, query = {}) {
   // The browser would resolve these, and send the request to another resource.
-  if (names.some((name) => name === '.' || name === '..')) throw new Error('The console cannot use the names . and ..');
-  const all = Object.entries(query).flatMap(([name, values]) => [values].flat().map((value) => [name, value]));
-  const given = all.filter(([, value]) => value != null && value !== '');
+  if (names.some((name) => name === "." || name === "..")) {
+    throw new Error("The console cannot use the names . and ..");
+  }
+  const all = Object.entries(query).flatMap(([name, values]) =>
+    [values].flat().map((value) => [name, value]),
+  );
+  const given = all.filter(([, value]) => value != null && value !== "");
   const search = new URLSearchParams(given).toString();
   // Proxies would resolve the dots in a name such as `../a`.
-  const segment = (name) => encodeURIComponent(String(name).replace(/(?<=^|[/\\])\.\.(?=$|[/\\;])/g, '..\x7f'));
-  return `/api/v1/${names.map(segment).join('/')}${search && '?'}${search}`;
+  const segment = (name) =>
+    encodeURIComponent(String(name).replace(/(?<=^|[/\\])\.\.(?=$|[/\\;])/g, "..\x7f"));
+  return `/api/v1/${names.map(segment).join("/")}${search && "?"}${search}`;
 }
 
 /** Parses JSON. A number that JavaScript would change, such as a large `u64`, keeps its text. */
 export function parse(text) {
   const exact = (_, value, { source }) =>
-    typeof value === 'number' && String(value) !== source ? JSON.rawJSON(source) : value;
+    typeof value === "number" && String(value) !== source ? JSON.rawJSON(source) : value;
   return JSON.parse(text, exact);
 }
 
-/** Sends a request. `body` is a form, or becomes JSON. Returns the response, or throws an `ApiError` or `NoResponse`. */
+/**
+ * Sends a request. `body` is a form, or becomes JSON. Returns the response, or throws an `ApiError`
+ * or `NoResponse`.
+ */
 export async function send(method, url, { body, headers = {}, signal } = {}) {
   const all = { ...headers };
   if (key.get()) all.authorization = `Bearer ${key.get()}`;
   const isJson = body !== undefined && !(body instanceof FormData);
-  if (isJson) all['content-type'] = 'application/json';
-  const request = new Request(url, { method, headers: all, signal, cache: 'no-store', body: isJson ? JSON.stringify(body) : body });
+  if (isJson) all["content-type"] = "application/json";
+  const request = new Request(url, {
+    method,
+    headers: all,
+    signal,
+    cache: "no-store",
+    body: isJson ? JSON.stringify(body) : body,
+  });
   const response = await fetch(request).catch((error) => {
     if (signal?.aborted) throw error;
     reconnect();
@@ -89,21 +111,25 @@ export async function send(method, url, { body, headers = {}, signal } = {}) {
 }
 
 /** Reads a JSON document. */
-export const get = async (url, signal) => parse(await (await send('GET', url, { signal })).text());
+export const get = async (url, signal) => parse(await (await send("GET", url, { signal })).text());
 
 /**
- * Reads an event stream until `signal` aborts it, and opens it again after failures. `url` gets the id of the last event, if there was
- * one. `onEvent` gets the name of each event and its data, and `open` at the beginning of each stream.
+ * Reads an event stream until `signal` aborts it, and opens it again after failures. `url` gets the
+ * id of the last event, if there was one. `onEvent` gets the name of each event and its data, and
+ * `open` at the beginning of each stream.
  */
 export async function follow(url, onEvent, signal) {
   let last;
   while (!signal.aborted) {
     try {
-      const response = await send('GET', url(last), { headers: { accept: 'text/event-stream' }, signal });
+      const response = await send("GET", url(last), {
+        headers: { accept: "text/event-stream" },
+        signal,
+      });
       for await (const { id, name, data } of blocks(response.body)) {
         last = id ?? last;
         if (data) onEvent(name, parse(data));
-        else if (name === 'open') onEvent(name);
+        else if (name === "open") onEvent(name);
       }
     } catch (error) {
       if (signal.aborted) return;
@@ -114,18 +140,18 @@ export async function follow(url, onEvent, signal) {
 }
 
 /**
- * The blocks of an event stream. The first one has no event, but the time after which to reconnect. The gateway writes at most one line of
- * data to each, and ends lines with `\n`.
+ * The blocks of an event stream. The first one has no event, but the time after which to reconnect.
+ * The gateway writes at most one line of data to each, and ends lines with `\n`.
  */
 async function* blocks(body) {
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
-  let rest = '';
+  let rest = "";
   for (let read = await reader.read(); !read.done; read = await reader.read()) {
-    const complete = (rest + read.value).split('\n\n');
+    const complete = (rest + read.value).split("\n\n");
     rest = complete.pop();
     for (const block of complete) {
-      const lines = block.split('\n').map((line) => line.split(/: ?(.*)/s));
-      const { id, retry, event = retry ? 'open' : 'message', data } = Object.fromEntries(lines);
+      const lines = block.split("\n").map((line) => line.split(/: ?(.*)/s));
+      const { id, retry, event = retry ? "open" : "message", data } = Object.fromEntries(lines);
       yield { id, name: event, data };
     }
   }

@@ -1,33 +1,44 @@
 // Shows the page that the address names, and asks for a key if the gateway needs one.
 
-import { NoResponse, connection, key } from './api.js';
-import { audit } from './audit.js';
-import { classPage, classes } from './classes.js';
-import { failure, h } from './dom.js';
-import { failures } from './failures.js';
-import { workflowPage } from './jobs.js';
-import { keys } from './keys.js';
-import { object } from './object.js';
-import { overview } from './overview.js';
+import { NoResponse, connection, key } from "./api.js";
+import { audit } from "./audit.js";
+import { classPage, classes } from "./classes.js";
+import { failure, h } from "./dom.js";
+import { failures } from "./failures.js";
+import { workflowPage } from "./jobs.js";
+import { keys } from "./keys.js";
+import { object } from "./object.js";
+import { overview } from "./overview.js";
 
-const main = document.getElementById('main');
-const banner = document.getElementById('connection');
-const signOut = document.getElementById('sign-out');
+const main = document.getElementById("main");
+const banner = document.getElementById("connection");
+const signOut = document.getElementById("sign-out");
 /** Ends the streams and requests of the page. */
 let leaving = new AbortController();
 /** Whether the page is to be loaded again when the gateway responds. */
 let awaitsGateway = false;
 
-const SECTIONS = new Map([['', overview], ['classes', classes], ['failures', failures], ['keys', keys], ['audit', audit]]);
+const SECTIONS = new Map([
+  ["", overview],
+  ["classes", classes],
+  ["failures", failures],
+  ["keys", keys],
+  ["audit", audit],
+]);
 
 /** The content of the page with this address, such as `#/classes/Counter/objects/alice`. */
 function load(address, page) {
-  const [section = '', name, part, id, below, workflow] = address.split('/').slice(1).map(decodeURIComponent);
+  const [section = "", name, part, id, below, workflow] = address
+    .split("/")
+    .slice(1)
+    .map(decodeURIComponent);
   markSection(section);
-  if (section === 'classes' && below === 'workflows' && workflow) return workflowPage({ ...page, name, id, workflow });
-  if (section === 'classes' && part === 'objects' && id) return object({ ...page, name, id });
-  if (section === 'classes' && name) return classPage({ ...page, name, part });
-  if (!SECTIONS.has(section)) throw new Error('The console has no such page.');
+  if (section === "classes" && below === "workflows" && workflow) {
+    return workflowPage({ ...page, name, id, workflow });
+  }
+  if (section === "classes" && part === "objects" && id) return object({ ...page, name, id });
+  if (section === "classes" && name) return classPage({ ...page, name, part });
+  if (!SECTIONS.has(section)) throw new Error("The console has no such page.");
   return SECTIONS.get(section)(page);
 }
 
@@ -35,7 +46,7 @@ async function show() {
   leaving.abort();
   leaving = new AbortController();
   const { signal } = leaving;
-  main.setAttribute('aria-busy', 'true');
+  main.setAttribute("aria-busy", "true");
   awaitsGateway = false;
   let content;
   try {
@@ -46,27 +57,36 @@ async function show() {
     content = error.status === 401 ? signIn(error) : unavailable(error);
   }
   if (signal.aborted) return;
-  main.replaceChildren(h('div', {}, content));
-  main.removeAttribute('aria-busy');
-  (main.querySelector('[autofocus]') ?? main).focus({ preventScroll: true });
+  main.replaceChildren(h("div", {}, content));
+  main.removeAttribute("aria-busy");
+  (main.querySelector("[autofocus]") ?? main).focus({ preventScroll: true });
   signOut.hidden = !key.get();
-  document.title = `${main.querySelector('h1').textContent} – oprc`;
+  document.title = `${main.querySelector("h1").textContent} – oprc`;
 }
 
-const unavailable = (error) =>
-  [h('h1', {}, 'This page is not available'), failure(error), h('button', { type: 'button', onclick: show }, 'Try again')];
+const unavailable = (error) => [
+  h("h1", {}, "This page is not available"),
+  failure(error),
+  h("button", { type: "button", onclick: show }, "Try again"),
+];
 
 function markSection(section) {
-  for (const link of document.querySelectorAll('#sections a')) {
-    if (link.hash === `#/${section}`) link.setAttribute('aria-current', 'page');
-    else link.removeAttribute('aria-current');
+  for (const link of document.querySelectorAll("#sections a")) {
+    if (link.hash === `#/${section}`) link.setAttribute("aria-current", "page");
+    else link.removeAttribute("aria-current");
   }
 }
 
 /** Asks for a key after the gateway has rejected a request without a valid one. */
 function signIn(error) {
   // not a password field: the browser must not store the key
-  const token = h('input', { class: 'secret', required: true, autocomplete: 'off', spellcheck: 'false', autofocus: true });
+  const token = h("input", {
+    class: "secret",
+    required: true,
+    autocomplete: "off",
+    spellcheck: "false",
+    autofocus: true,
+  });
   const submit = (event) => {
     event.preventDefault();
     key.set(token.value.trim());
@@ -75,25 +95,35 @@ function signIn(error) {
   const rejected = key.get() && failure(error);
   key.remove();
   return [
-    h('h1', {}, 'Sign in'),
-    h('p', {}, 'This gateway needs an API key or a JWT. Only this tab stores it, until you close the tab.'),
+    h("h1", {}, "Sign in"),
+    h(
+      "p",
+      {},
+      "This gateway needs an API key or a JWT. Only this tab stores it, until you close the tab.",
+    ),
     rejected,
-    h('form', { onsubmit: submit }, h('label', {}, h('span', {}, 'Key'), token), h('button', { class: 'primary' }, 'Sign in')),
+    h(
+      "form",
+      { onsubmit: submit },
+      h("label", {}, h("span", {}, "Key"), token),
+      h("button", { class: "primary" }, "Sign in"),
+    ),
   ];
 }
 
-signOut.addEventListener('click', () => {
+signOut.addEventListener("click", () => {
   key.remove();
   show();
 });
-connection.addEventListener('lost', () => {
-  banner.textContent = 'The gateway does not respond, so this page may be out of date. Reconnecting…';
+connection.addEventListener("lost", () => {
+  banner.textContent =
+    "The gateway does not respond, so this page may be out of date. Reconnecting…";
 });
-connection.addEventListener('found', () => {
-  banner.textContent = '';
+connection.addEventListener("found", () => {
+  banner.textContent = "";
   if (awaitsGateway) show();
 });
-window.addEventListener('hashchange', () => {
+window.addEventListener("hashchange", () => {
   scrollTo(0, 0);
   show();
 });

@@ -1,71 +1,93 @@
 // The list of classes, and the page of one class.
 
-import { get, path, send } from './api.js';
-import { inbox } from './calls.js';
-import { deployForm } from './deploy.js';
-import { badge, button, confirmed, facts, h, link, notify, pages, time } from './dom.js';
-import { deadLetters, objectLocks } from './failures.js';
-import { indexes } from './indexes.js';
-import { jobs } from './jobs.js';
-import { failedCalls, logs } from './logs.js';
-import { methodForms } from './methods.js';
-import { objects } from './objects.js';
-import { statistics } from './statistics.js';
+import { get, path, send } from "./api.js";
+import { inbox } from "./calls.js";
+import { deployForm } from "./deploy.js";
+import { badge, button, confirmed, facts, h, link, notify, pages, time } from "./dom.js";
+import { deadLetters, objectLocks } from "./failures.js";
+import { indexes } from "./indexes.js";
+import { jobs } from "./jobs.js";
+import { failedCalls, logs } from "./logs.js";
+import { methodForms } from "./methods.js";
+import { objects } from "./objects.js";
+import { statistics } from "./statistics.js";
 
 export async function classes({ signal }) {
-  const load = (cursor) => get(path(['classes'], { cursor }), signal);
+  const load = (cursor) => get(path(["classes"], { cursor }), signal);
   const row = ({ class: name, version, deployed_at_ms: deployed, canary }) =>
-    h('li', {}, h('strong', {}, link(name, 'classes', name)), h('span', {}, `version ${version}`, canaryBadge(canary)), time(deployed));
-  const found = await pages(load, row, { empty: 'No class is deployed yet.' });
-  return [h('h1', {}, 'Classes'), found, h('h2', {}, 'Deploy a class'), deployForm({ signal })];
+    h(
+      "li",
+      {},
+      h("strong", {}, link(name, "classes", name)),
+      h("span", {}, `version ${version}`, canaryBadge(canary)),
+      time(deployed),
+    );
+  const found = await pages(load, row, { empty: "No class is deployed yet." });
+  return [h("h1", {}, "Classes"), found, h("h2", {}, "Deploy a class"), deployForm({ signal })];
 }
 
-const canaryBadge = (canary) => canary && [' ', badge(`canary: version ${canary.version} for ${canary.share} % of the objects`, 'warning')];
+const canaryBadge = (canary) =>
+  canary && [
+    " ",
+    badge(`canary: version ${canary.version} for ${canary.share} % of the objects`, "warning"),
+  ];
 
 /** The parts of a class's page: the last segment of the address, the label, and the content. */
 const PARTS = [
-  [undefined, 'Methods', methods],
-  ['objects', 'Objects', objects],
-  ['indexes', 'Indexes', indexes],
-  ['calls', 'Statistics', statistics],
-  ['logs', 'Output', logs],
-  ['failed-calls', 'Failed calls', failedCalls],
-  ['versions', 'Versions', versions],
-  ['settings', 'Settings', settings],
-  ['tasks', 'Tasks', jobs('task')],
-  ['workflows', 'Workflows', jobs('workflow')],
-  ['inbox', 'Inbox', inbox],
-  ['dead-letters', 'Dead letters', deadLetters],
-  ['locks', 'Durable turns', objectLocks],
+  [undefined, "Methods", methods],
+  ["objects", "Objects", objects],
+  ["indexes", "Indexes", indexes],
+  ["calls", "Statistics", statistics],
+  ["logs", "Output", logs],
+  ["failed-calls", "Failed calls", failedCalls],
+  ["versions", "Versions", versions],
+  ["settings", "Settings", settings],
+  ["tasks", "Tasks", jobs("task")],
+  ["workflows", "Workflows", jobs("workflow")],
+  ["inbox", "Inbox", inbox],
+  ["dead-letters", "Dead letters", deadLetters],
+  ["locks", "Durable turns", objectLocks],
 ];
 
 /** The page of a class. `part` is one of `PARTS`. */
 export async function classPage({ name, part, ...page }) {
   const current = PARTS.find(([segment]) => segment === part);
-  if (!current) throw new Error('The console has no such page.');
+  if (!current) throw new Error("The console has no such page.");
   const tabs = PARTS.map(([segment, label]) => {
-    const tab = link(label, 'classes', name, ...(segment ? [segment] : []));
-    if (segment === part) tab.setAttribute('aria-current', 'page');
+    const tab = link(label, "classes", name, ...(segment ? [segment] : []));
+    if (segment === part) tab.setAttribute("aria-current", "page");
     return tab;
   });
   const content = await current[2]({ name, ...page });
-  return [h('h1', {}, name), h('nav', { class: 'tabs', 'aria-label': `Class ${name}` }, tabs), content];
+  return [
+    h("h1", {}, name),
+    h("nav", { class: "tabs", "aria-label": `Class ${name}` }, tabs),
+    content,
+  ];
 }
 
 /** The beginning of a component's hash, as in the output of `oprc`. */
-const digest = (hash) => h('code', { title: hash }, hash.slice(0, 12));
+const digest = (hash) => h("code", { title: hash }, hash.slice(0, 12));
 
-const describe = (name, signal) => get(path(['classes', name]), signal);
+const describe = (name, signal) => get(path(["classes", name]), signal);
 
 async function methods({ name, signal }) {
   const document = await describe(name, signal);
-  const id = h('input', { autocomplete: 'off', spellcheck: 'false', placeholder: 'such as alice' });
-  const shown = h('p', {});
-  const called = (object) => shown.replaceChildren(...(object ? ['Show ', link(object, 'classes', name, 'objects', object)] : []));
+  const id = h("input", { autocomplete: "off", spellcheck: "false", placeholder: "such as alice" });
+  const shown = h("p", {});
+  const called = (object) =>
+    shown.replaceChildren(
+      ...(object ? ["Show ", link(object, "classes", name, "objects", object)] : []),
+    );
   return [
-    h('p', {}, `Version ${document.version}`, canaryBadge(document.canary)),
-    ...(document.doc ? [h('p', { class: 'doc' }, document.doc)] : []),
-    h('label', {}, h('span', {}, 'Object id ', h('small', {}, 'empty to call a method as a function')), id),
+    h("p", {}, `Version ${document.version}`, canaryBadge(document.canary)),
+    ...(document.doc ? [h("p", { class: "doc" }, document.doc)] : []),
+    h(
+      "label",
+      {},
+      h("span", {}, "Object id ", h("small", {}, "empty to call a method as a function")),
+      id,
+    ),
     shown,
     methodForms(document, () => id.value.trim(), called),
   ];
@@ -73,46 +95,89 @@ async function methods({ name, signal }) {
 
 async function versions({ name, signal, reload }) {
   const { version, canary } = await describe(name, signal);
-  const change = (label, question, action, body) => button(label, async () => {
-    if (!(await confirmed(question, label))) return;
-    await send('POST', path(['classes', name, action]), { body });
-    notify(`${name} has changed.`);
-    await reload();
-  });
-  const row = (item) => h('li', {},
-    h('strong', {}, `Version ${item.version}`), time(item.deployed_at_ms), digest(item.digest),
-    item.version === version && badge('current', 'good'),
-    item.version !== version && !canary &&
-      change('Deploy again', `Deploy version ${item.version} of ${name} again, as a new version?`, 'rollback', { to: item.version }));
-  const load = (cursor) => get(path(['classes', name, 'versions'], { cursor }), signal);
+  const change = (label, question, action, body) =>
+    button(label, async () => {
+      if (!(await confirmed(question, label))) return;
+      await send("POST", path(["classes", name, action]), { body });
+      notify(`${name} has changed.`);
+      await reload();
+    });
+  const row = (item) =>
+    h(
+      "li",
+      {},
+      h("strong", {}, `Version ${item.version}`),
+      time(item.deployed_at_ms),
+      digest(item.digest),
+      item.version === version && badge("current", "good"),
+      item.version !== version &&
+        !canary &&
+        change(
+          "Deploy again",
+          `Deploy version ${item.version} of ${name} again, as a new version?`,
+          "rollback",
+          { to: item.version },
+        ),
+    );
+  const load = (cursor) => get(path(["classes", name, "versions"], { cursor }), signal);
   return [
-    canary && h('div', { class: 'answer warning' },
-      h('p', {}, `The canary, version ${canary.version}, serves ${canary.share} % of the objects since `, time(canary.deployed_at_ms), '.'),
-      h('div', { class: 'row' },
-        change('Promote', `Let version ${canary.version} serve all objects of ${name}?`, 'promote'),
-        change(`Roll back to version ${version}`, `Let version ${version} serve all objects of ${name}?`, 'rollback'))),
-    await pages(load, row, { empty: 'No versions' }),
+    canary &&
+      h(
+        "div",
+        { class: "answer warning" },
+        h(
+          "p",
+          {},
+          `The canary, version ${canary.version}, serves ${canary.share} % of the objects since `,
+          time(canary.deployed_at_ms),
+          ".",
+        ),
+        h(
+          "div",
+          { class: "row" },
+          change(
+            "Promote",
+            `Let version ${canary.version} serve all objects of ${name}?`,
+            "promote",
+          ),
+          change(
+            `Roll back to version ${version}`,
+            `Let version ${version} serve all objects of ${name}?`,
+            "rollback",
+          ),
+        ),
+      ),
+    await pages(load, row, { empty: "No versions" }),
   ];
 }
 
 async function settings({ name, signal }) {
   const document = await describe(name, signal);
   const { limits, reach } = document;
-  const listed = (items, otherwise) => (items?.length ? items.join(', ') : items ? 'none' : otherwise);
-  const panel = (entries) => h('div', { class: 'panel' }, facts(entries));
+  const listed = (items, otherwise) =>
+    items?.length ? items.join(", ") : items ? "none" : otherwise;
+  const panel = (entries) => h("div", { class: "panel" }, facts(entries));
   return [
     panel([
-      ['Grid', document.grid],
-      ['Component', digest(document.digest)],
-      ['Deployed', time(document.deployed_at_ms)],
-      ['Serves HTTP', document.serves_http ? 'yes' : 'no'],
-      ['MCP tools', listed(document.mcp?.tools, 'none')],
-      ['May send HTTP requests to', listed(document.http_origins)],
-      ['May use the classes', listed(reach?.callable ?? document.allowed_classes, 'all')],
-      ['May be used by', listed(document.allowed_callers, 'all classes')],
-      ...document.schedules.map((schedule) => [`Schedule ${schedule.name}`, `${schedule.cron} (${schedule.timezone})`]),
+      ["Grid", document.grid],
+      ["Component", digest(document.digest)],
+      ["Deployed", time(document.deployed_at_ms)],
+      ["Serves HTTP", document.serves_http ? "yes" : "no"],
+      ["MCP tools", listed(document.mcp?.tools, "none")],
+      ["May send HTTP requests to", listed(document.http_origins)],
+      ["May use the classes", listed(reach?.callable ?? document.allowed_classes, "all")],
+      ["May be used by", listed(document.allowed_callers, "all classes")],
+      ...document.schedules.map((schedule) => [
+        `Schedule ${schedule.name}`,
+        `${schedule.cron} (${schedule.timezone})`,
+      ]),
     ]),
-    h('h2', {}, 'Limits'),
-    panel(Object.entries(limits).map(([limit, value]) => [h('code', {}, limit), value === 0 ? 'none' : value.toLocaleString()])),
+    h("h2", {}, "Limits"),
+    panel(
+      Object.entries(limits).map(([limit, value]) => [
+        h("code", {}, limit),
+        value === 0 ? "none" : value.toLocaleString(),
+      ]),
+    ),
   ];
 }

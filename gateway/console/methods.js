@@ -1,60 +1,95 @@
 // Forms that call the methods of a class.
 
-import { ApiError, get, parse, path, send } from './api.js';
-import { badge, block, button, exclusively, failure, h, json, link } from './dom.js';
-import { InvalidInput, input, jsonInput } from './form.js';
-import { abbreviateJson, parseType } from './types.js';
+import { ApiError, get, parse, path, send } from "./api.js";
+import { badge, block, button, exclusively, failure, h, json, link } from "./dom.js";
+import { InvalidInput, input, jsonInput } from "./form.js";
+import { abbreviateJson, parseType } from "./types.js";
 
 /**
- * A form for each method of a class document. `object` returns the id of the object to call, or an empty text to call functions.
- * `called` runs after each call that succeeded.
+ * A form for each method of a class document. `object` returns the id of the object to call, or an
+ * empty text to call functions. `called` runs after each call that succeeded.
  */
 export function methodForms(document, object, called) {
   const forms = document.methods.map((method) => {
-    const badges = [method.readonly && badge('read-only'), method.atomic && badge('atomic'), method.task && badge('task'), method.workflow && badge('workflow')];
-    const summary = h('summary', {}, h('code', {}, signature(method)), ' ', badges);
-    const inputs = method.params.map(({ name, type }) => ({ name, ...input(parseType(type), name) }));
+    const badges = [
+      method.readonly && badge("read-only"),
+      method.atomic && badge("atomic"),
+      method.task && badge("task"),
+      method.workflow && badge("workflow"),
+    ];
+    const summary = h("summary", {}, h("code", {}, signature(method)), " ", badges);
+    const inputs = method.params.map(({ name, type }) => ({
+      name,
+      ...input(parseType(type), name),
+    }));
     const read = () => ({
       method: method.name,
-      body: inputs.length ? Object.fromEntries(inputs.map(({ name, read }) => [name, read()])) : undefined,
+      body: inputs.length
+        ? Object.fromEntries(inputs.map((param) => [param.name, param.read()]))
+        : undefined,
     });
     const form = method.task
-      ? h('p', { class: 'doc empty' }, 'Only a method of this class can start a task.')
-      : callForm(document.class, object, called, inputs.map(({ element }) => element), read);
-    return h('details', { name: 'method', class: 'method' }, summary, method.doc && h('p', { class: 'doc' }, method.doc), form);
+      ? h("p", { class: "doc empty" }, "Only a method of this class can start a task.")
+      : callForm(
+          document.class,
+          object,
+          called,
+          inputs.map(({ element }) => element),
+          read,
+        );
+    return h(
+      "details",
+      { name: "method", class: "method" },
+      summary,
+      method.doc && h("p", { class: "doc" }, method.doc),
+      form,
+    );
   });
-  return h('div', { class: 'methods' }, forms, document.generic && anyMethod(document.class, object, called));
+  return h(
+    "div",
+    { class: "methods" },
+    forms,
+    document.generic && anyMethod(document.class, object, called),
+  );
 }
 
 /** The signature, with `…` for the members of types. */
-function signature({ name, params, result }) {
-  const short = (type) => abbreviateJson(type).replace(/\{.*\}/s, '{…}');
-  const parameters = params.map((param) => `${param.name}: ${short(param.type)}`).join(', ');
-  return [h('strong', {}, name), `(${parameters})${result ? ` → ${short(result)}` : ''}`];
+function signature({ name, params, result: returned }) {
+  const short = (type) => abbreviateJson(type).replace(/\{.*\}/s, "{…}");
+  const parameters = params.map((param) => `${param.name}: ${short(param.type)}`).join(", ");
+  return [h("strong", {}, name), `(${parameters})${returned ? ` → ${short(returned)}` : ""}`];
 }
 
 /** A component with a generic handler accepts every method name, with any JSON. */
 function anyMethod(name, object, called) {
-  const method = h('input', { required: true, autocomplete: 'off', spellcheck: 'false' });
-  const body = jsonInput('Payload', 'JSON', 'null');
+  const method = h("input", { required: true, autocomplete: "off", spellcheck: "false" });
+  const body = jsonInput("Payload", "JSON", "null");
   const read = () => ({ method: method.value, body: body.read() });
-  const inputs = [h('label', {}, h('span', {}, 'Method'), method), body.element];
-  return h('details', { class: 'method' }, h('summary', {}, 'Any method'), callForm(name, object, called, inputs, read));
+  const inputs = [h("label", {}, h("span", {}, "Method"), method), body.element];
+  return h(
+    "details",
+    { class: "method" },
+    h("summary", {}, "Any method"),
+    callForm(name, object, called, inputs, read),
+  );
 }
 
 function callForm(name, object, called, inputs, read) {
-  const submit = h('button', { class: 'primary' }, 'Call');
-  const answer = h('div', { 'aria-live': 'polite' });
+  const submit = h("button", { class: "primary" }, "Call");
+  const answer = h("div", { "aria-live": "polite" });
   const call = async () => {
     try {
       const { method, body } = read();
       const id = object();
-      const target = id ? ['objects', id, 'invoke', method] : ['functions', method];
+      const target = id ? ["objects", id, "invoke", method] : ["functions", method];
       const started = performance.now();
-      const response = await send('POST', path(['classes', name, ...target]), { body });
+      const response = await send("POST", path(["classes", name, ...target]), { body });
       const ms = performance.now() - started;
-      const content = response.status === 202 ? await workflowState(name, id, response.headers.get('location')) : await result(response);
-      answer.replaceChildren(h('div', { class: 'answer good' }, content, details(response, ms)));
+      const content =
+        response.status === 202
+          ? await workflowState(name, id, response.headers.get("location"))
+          : await result(response);
+      answer.replaceChildren(h("div", { class: "answer good" }, content, details(response, ms)));
       called(id);
     } catch (error) {
       if (!(error instanceof InvalidInput)) answer.replaceChildren(failure(error));
@@ -64,30 +99,42 @@ function callForm(name, object, called, inputs, read) {
     event.preventDefault();
     exclusively(submit, call);
   };
-  return h('form', { onsubmit }, inputs, submit, answer);
+  return h("form", { onsubmit }, inputs, submit, answer);
 }
 
-/** The outcome of the workflow whose call is at `location`, or a link to its steps while it has none. Throws its failure. */
+/**
+ * The outcome of the workflow whose call is at `location`, or a link to its steps while it has
+ * none. Throws its failure.
+ */
 async function workflowState(name, id, location) {
   const { workflow, problem, result: value } = await get(`${location}?wait=300ms`);
   if (!workflow && problem) throw new ApiError(problem.status, problem);
-  if (!workflow) return value === undefined ? h('p', {}, 'No result') : json(value);
-  const element = h('div', { class: 'row' }, 'The workflow runs.',
-    link('Timeline', 'classes', name, 'objects', id, 'workflows', workflow),
-    button('Check for its result', () => workflowState(name, id, location).then(
-      (next) => element.replaceWith(next),
-      (error) => element.parentElement.replaceWith(failure(error)))));
+  if (!workflow) return value === undefined ? h("p", {}, "No result") : json(value);
+  const element = h(
+    "div",
+    { class: "row" },
+    "The workflow runs.",
+    link("Timeline", "classes", name, "objects", id, "workflows", workflow),
+    button("Check for its result", () =>
+      workflowState(name, id, location).then(
+        (next) => element.replaceWith(next),
+        (error) => element.parentElement.replaceWith(failure(error)),
+      ),
+    ),
+  );
   return element;
 }
 
 /** The result of a call, which is JSON, bytes or nothing. */
 async function result(response) {
-  if (response.status === 204) return h('p', {}, 'No result');
+  if (response.status === 204) return h("p", {}, "No result");
   const text = await response.text();
-  return response.headers.get('content-type') === 'application/json' ? json(parse(text)) : block(text);
+  return response.headers.get("content-type") === "application/json"
+    ? json(parse(text))
+    : block(text);
 }
 
 function details(response, ms) {
-  const version = response.headers.get('oprc-class-version');
-  return h('small', {}, `${ms.toFixed(0)} ms${version ? `, version ${version} of the class` : ''}`);
+  const version = response.headers.get("oprc-class-version");
+  return h("small", {}, `${ms.toFixed(0)} ms${version ? `, version ${version} of the class` : ""}`);
 }

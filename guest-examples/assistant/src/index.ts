@@ -1,4 +1,14 @@
-import { cancelTask, config, FieldList, message, MethodError, publish, signal, StepError, task } from "oprc-sdk";
+import {
+  cancelTask,
+  config,
+  FieldList,
+  message,
+  MethodError,
+  publish,
+  signal,
+  StepError,
+  task,
+} from "oprc-sdk";
 import type { Flow, Outcome } from "oprc-sdk";
 
 import { type Answer, complete, type Entry, type Payment, type PaymentStatus } from "./model";
@@ -11,12 +21,17 @@ const ENTRIES_MAX = 100;
 /** One conversation with an assistant that can pay bills. */
 export default class Assistant {
   entries = new FieldList<Entry>();
-  /** The key of the task that is answering. Each answer has its own, so that a page can tell their tokens apart. */
+  /**
+   * The key of the task that is answering. Each answer has its own, so that a page can tell their
+   * tokens apart.
+   */
   answering?: string;
 
   /** Adds a question, and returns at once. The answer arrives as events with the topic `token`. */
   ask(text: string): void {
-    if (text === "" || text.length > TEXT_LENGTH_MAX) throw new MethodError(`a question has 1 to ${TEXT_LENGTH_MAX} characters`);
+    if (text === "" || text.length > TEXT_LENGTH_MAX) {
+      throw new MethodError(`a question has 1 to ${TEXT_LENGTH_MAX} characters`);
+    }
     if (this.answering) throw new MethodError("wait for the last answer, or stop it");
     this.answering = `answer/${this.entries.push({ role: "user", text })}`;
     task(Assistant.generate, { key: this.answering, reply: "answered" })(this.view().entries);
@@ -38,7 +53,10 @@ export default class Assistant {
    */
   view(): { entries: Entry[]; answering?: string } {
     const length = Math.min(this.entries.length, ENTRIES_MAX);
-    return { entries: Array.from({ length }, (_, index) => this.entries.at(index - length)!), answering: this.answering };
+    return {
+      entries: Array.from({ length }, (_, index) => this.entries.at(index - length)!),
+      answering: this.answering,
+    };
   }
 
   /** A task: it runs beside the object for as long as the model writes. */
@@ -50,7 +68,10 @@ export default class Assistant {
   answered(outcome: Outcome<Answer>): void {
     this.answering = undefined;
     if (!outcome.ok) {
-      const text = outcome.code === "cancelled" ? "You stopped the answer." : `No answer: ${outcome.error ?? outcome.detail}`;
+      const text =
+        outcome.code === "cancelled"
+          ? "You stopped the answer."
+          : `No answer: ${outcome.error ?? outcome.detail}`;
       this.entries.push({ role: "notice", text });
       return;
     }
@@ -61,9 +82,15 @@ export default class Assistant {
 
   /** A workflow: it waits up to a day for the decision, while the conversation goes on. */
   async pay(flow: Flow, payment: Payment): Promise<void> {
-    const entry = (status: PaymentStatus): Entry => ({ role: "payment", id: flow.id, ...payment, status });
+    const entry = (status: PaymentStatus): Entry => ({
+      role: "payment",
+      id: flow.id,
+      ...payment,
+      status,
+    });
     const position = flow.step("ask", () => this.entries.push(entry("waiting")) - 1);
-    const show = (status: PaymentStatus) => flow.step(status, () => void this.entries.set(position, entry(status)));
+    const show = (status: PaymentStatus) =>
+      flow.step(status, () => void this.entries.set(position, entry(status)));
     try {
       if (!(await flow.signal<boolean>("decision", { timeout: DAY_MS }))) return show("declined");
       show("paying");

@@ -59,7 +59,10 @@ test("question and tokens are there while the model writes, and it can be stoppe
   holdModel();
   await assistant.ask("hello");
   const { key } = await draftWith("I only stand");
-  expect(await assistant.view()).toEqual({ entries: [{ role: "user", text: "hello" }], answering: key });
+  expect(await assistant.view()).toEqual({
+    entries: [{ role: "user", text: "hello" }],
+    answering: key,
+  });
   await expect(assistant.ask("and?")).rejects.toThrow("wait for the last answer");
   await assistant.stop();
   await eventually(lastEntry).toEqual({ role: "notice", text: "You stopped the answer." });
@@ -88,13 +91,21 @@ test("a payment is made once, despite a restart, two approvals and a lost respon
 });
 
 test("each payment has its own decision, and expires after a day", async () => {
-  const [declined, refused, late] = [await proposePayment(1), await proposePayment(5000), await proposePayment(3)];
+  const [declined, refused, late] = [
+    await proposePayment(1),
+    await proposePayment(5000),
+    await proposePayment(3),
+  ];
   await assistant.decide(declined, false);
   await assistant.decide(refused, true);
   await server.waitUntilIdle();
   await server.advance(24 * HOUR_MS);
   await assistant.decide(late, true);
   await server.waitUntilIdle();
-  expect((await assistant.view()).entries.flatMap((entry) => entry.status ?? [])).toEqual(["declined", "refused", "expired"]);
+  expect((await assistant.view()).entries.flatMap((entry) => entry.status ?? [])).toEqual([
+    "declined",
+    "refused",
+    "expired",
+  ]);
   expect(standIns.payments.size).toBe(0);
 });

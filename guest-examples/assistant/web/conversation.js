@@ -8,7 +8,9 @@ export class Draft {
 
   /** Adds a token of a task. Another task or attempt replaces the text. */
   add({ key, attempt }, token) {
-    if (key !== this.key || attempt !== this.attempt) Object.assign(this, { key, attempt, text: "" });
+    if (key !== this.key || attempt !== this.attempt) {
+      Object.assign(this, { key, attempt, text: "" });
+    }
     this.text += token;
   }
 }
@@ -19,9 +21,16 @@ export class Conversation {
     this.url = `${server}/api/v1/classes/Assistant/objects/${encodeURIComponent(id)}`;
   }
 
-  /** Calls a method and returns its result. If the method returns an error, the exception has its text. */
+  /**
+   * Calls a method and returns its result. If the method returns an error, the exception has its
+   * text.
+   */
   async call(method, args = {}) {
-    const request = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(args) };
+    const request = {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify(args),
+    };
     const response = await fetch(`${this.url}/invoke/${method}`, request);
     const text = await response.text();
     const result = text === "" ? undefined : JSON.parse(text);
@@ -29,9 +38,13 @@ export class Conversation {
     return result;
   }
 
-  /** Calls `onView` with the result of `view` after each change, `onDraft` after new tokens, and `onLost` before it connects again. */
+  /**
+   * Calls `onView` with the result of `view` after each change, `onDraft` after new tokens, and
+   * `onLost` before it connects again.
+   */
   follow(listeners) {
-    // A new stream begins with the tokens of the running attempt. So a reload and a lost connection need no other code.
+    // A new stream begins with the tokens of the running attempt. So a reload and a lost connection
+    // need no other code.
     const events = new EventSource(`${this.url}/events`);
     const draft = new Draft();
     let isLost = false;
@@ -44,7 +57,10 @@ export class Conversation {
     };
     // one after the other, so that an old view cannot replace a newer one
     let reading = Promise.resolve();
-    const read = () => (reading = reading.then(() => this.call("view")).then((view) => isLost || listeners.onView(view), reconnect));
+    const read = () =>
+      (reading = reading
+        .then(() => this.call("view"))
+        .then((view) => isLost || listeners.onView(view), reconnect));
     events.onopen = read;
     events.onerror = reconnect;
     events.addEventListener("gap", read);

@@ -40,14 +40,25 @@ async function call(method, args) {
 
 function paymentCard({ id, to, cents, status }) {
   const amount = (cents / 100).toLocaleString("en", { style: "currency", currency: "EUR" });
-  const card = create("li", `payment ${status}`, create("strong", "", amount), ` to ${to}`, create("p", "", STATUSES[status]));
+  const card = create(
+    "li",
+    `payment ${status}`,
+    create("strong", "", amount),
+    ` to ${to}`,
+    create("p", "", STATUSES[status]),
+  );
   const button = (label, approved) =>
-    Object.assign(create("button", approved ? "primary" : "", label), { onclick: () => call("decide", { id, approved }) });
+    Object.assign(create("button", approved ? "primary" : "", label), {
+      onclick: () => call("decide", { id, approved }),
+    });
   if (status === "waiting") card.append(button("Approve", true), button("Decline", false));
   return card;
 }
 
-/** Runs `change`, and shows the draft. It follows the end of the page, unless the reader has scrolled up. */
+/**
+ * Runs `change`, and shows the draft. It follows the end of the page, unless the reader has
+ * scrolled up.
+ */
 function update(change) {
   const main = document.querySelector("main");
   const isAtEnd = main.scrollHeight - main.scrollTop - main.clientHeight < 40;
@@ -62,7 +73,11 @@ function showView(view) {
   answering = view.answering;
   element("offline").hidden = true;
   element("welcome").hidden = view.entries.length > 0;
-  element("entries").replaceChildren(...view.entries.map((it) => (it.role === "payment" ? paymentCard(it) : create("li", it.role, it.text))));
+  element("entries").replaceChildren(
+    ...view.entries.map((it) =>
+      it.role === "payment" ? paymentCard(it) : create("li", it.role, it.text),
+    ),
+  );
 }
 
 conversation.follow({
@@ -73,7 +88,9 @@ conversation.follow({
 
 element("stop").onclick = () => call("stop");
 element("new").onclick = () => (location.hash = crypto.randomUUID());
-for (const button of element("ideas").children) button.onclick = () => call("ask", { text: button.textContent });
+for (const button of element("ideas").children) {
+  button.onclick = () => call("ask", { text: button.textContent });
+}
 element("form").onsubmit = async (event) => {
   event.preventDefault();
   if (await call("ask", { text: element("question").value })) element("question").value = "";

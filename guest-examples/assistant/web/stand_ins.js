@@ -2,12 +2,15 @@
 import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 
-export const STORY = `I only stand in for a language model, but each of my words takes the real way. A task reads it from an HTTP response \
-and publishes it, and your browser gets it as an event of this conversation.
+export const STORY = `I only stand in for a language model, but each of my words takes the real \
+way. A task reads it from an HTTP response and publishes it, and your browser gets it as an \
+event of this conversation.
 
-Reload the page now: the question and the answer so far are still there, and I keep writing. Or open a second window and watch both. \
-The conversation is not blocked meanwhile, which is why the button to stop me works at once.`;
-const BROKEN = "This first attempt is about to lose its connection, so watch how the next one replaces these words";
+Reload the page now: the question and the answer so far are still there, and I keep writing. Or \
+open a second window and watch both. The conversation is not blocked meanwhile, which is why the \
+button to stop me works at once.`;
+const BROKEN =
+  "This first attempt is about to lose its connection, so watch how the next one replaces these words";
 const BALANCE_CENTS = 100_000;
 
 export class StandIns {
@@ -17,14 +20,18 @@ export class StandIns {
   streams = 0;
   /** Runs before the token with this index. */
   pause = (_index) => sleep(70);
-  /** The idempotency keys of the answers that were broken off. All attempts of a task have the same one. */
+  /**
+   * The idempotency keys of the answers that were broken off. All attempts of a task have the same
+   * one.
+   */
   #broken = new Set();
 
   async handle(request, response) {
     const key = request.headers["idempotency-key"];
     try {
-      if (request.url === "/v1/chat/completions") await this.#answer(key, await json(request), response);
-      else if (request.url === "/payments") this.#pay(key, await json(request), response);
+      if (request.url === "/v1/chat/completions") {
+        await this.#answer(key, await json(request), response);
+      } else if (request.url === "/payments") this.#pay(key, await json(request), response);
       else response.writeHead(404).end();
     } catch (error) {
       response.writeHead(400).end(error.message);
@@ -44,10 +51,19 @@ export class StandIns {
     const question = messages.at(-1).content;
     const [, euros, to] = /pay\D*(\d+(?:\.\d\d?)?).*? to (.+)/i.exec(question) ?? [];
     const breaks = /connection/i.test(question) && !this.#broken.has(key);
-    const text = breaks ? BROKEN : to ? "I have prepared the payment. It needs your approval." : STORY;
-    const send = (delta, finish_reason) => response.write(`data: ${JSON.stringify({ choices: [{ index: 0, delta, finish_reason }] })}\n\n`);
+    const text = breaks
+      ? BROKEN
+      : to
+        ? "I have prepared the payment. It needs your approval."
+        : STORY;
+    const send = (delta, finish_reason) =>
+      response.write(
+        `data: ${JSON.stringify({ choices: [{ index: 0, delta, finish_reason }] })}\n\n`,
+      );
     this.streams++;
-    response.on("close", () => this.streams--).writeHead(200, { "content-type": "text/event-stream" });
+    response
+      .on("close", () => this.streams--)
+      .writeHead(200, { "content-type": "text/event-stream" });
     for (const [index, content] of text.split(/(?= )/).entries()) {
       await this.pause(index);
       if (response.destroyed) return;

@@ -9,7 +9,9 @@ const IDLE_MS = 10 * 60 * 1000;
 /** The messages of a room have the numbers 1, 2, 3 and so on. */
 type Message = { number: number; author: string; text: string };
 
-/** A chat room. Browsers get its events: `message` with the message, and `members` with all names. */
+/**
+ * A chat room. Browsers get its events: `message` with the message, and `members` with all names.
+ */
 export default class Room {
   names: string[] = [];
   lastNumber = 0;
@@ -38,7 +40,9 @@ export default class Room {
   /** Adds a message and returns its number. Fails if the author is not a member. */
   say(author: string, text: string): number {
     if (!this.names.includes(author)) throw new MethodError(`${author} is not in the room`);
-    if (text === "" || text.length > TEXT_LENGTH_MAX) throw new MethodError(`a text has 1 to ${TEXT_LENGTH_MAX} characters`);
+    if (text === "" || text.length > TEXT_LENGTH_MAX) {
+      throw new MethodError(`a text has 1 to ${TEXT_LENGTH_MAX} characters`);
+    }
     const message = { number: ++this.lastNumber, author, text };
     if (this.messages.push(message) > MESSAGES_MAX) this.messages.shift();
     emit("message", message);

@@ -5,7 +5,11 @@ import { RemoteRoom } from "../web/room.js";
 const message = (number: number) => ({ number, author: "ann", text: `message ${number}` });
 
 test("page shows the history and then each event", async () => {
-  const streams: { url: string; onopen?: () => Promise<void>; onmessage?: (event: { data: string }) => void }[] = [];
+  const streams: {
+    url: string;
+    onopen?: () => Promise<void>;
+    onmessage?: (event: { data: string }) => void;
+  }[] = [];
   vi.stubGlobal("EventSource", function (this: (typeof streams)[number], url: string) {
     this.url = url;
     streams.push(this);
@@ -35,5 +39,7 @@ test("page shows the history and then each event", async () => {
 test("error of a method becomes an exception", async () => {
   const problem = { code: "function-error", error: "ann is not in the room" };
   vi.stubGlobal("fetch", async () => ({ ok: false, text: async () => JSON.stringify(problem) }));
-  await expect(new RemoteRoom("http://server", "lobby").call("say")).rejects.toThrow("ann is not in the room");
+  await expect(new RemoteRoom("http://server", "lobby").call("say")).rejects.toThrow(
+    "ann is not in the room",
+  );
 });

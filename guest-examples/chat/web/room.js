@@ -4,7 +4,10 @@ export class RemoteRoom {
     this.url = `${server}/api/v1/classes/Room/objects/${encodeURIComponent(id)}`;
   }
 
-  /** Calls a method and returns its result. If the method returns an error, the exception has its text. */
+  /**
+   * Calls a method and returns its result. If the method returns an error, the exception has its
+   * text.
+   */
   async call(method, args = {}) {
     const response = await fetch(`${this.url}/invoke/${method}`, {
       method: "POST",
@@ -18,8 +21,8 @@ export class RemoteRoom {
   }
 
   /**
-   * Passes the messages and the members to `show` whenever they change. If the connection is lost, the browser opens it again,
-   * and the room is read again.
+   * Passes the messages and the members to `show` whenever they change. If the connection is lost,
+   * the browser opens it again, and the room is read again.
    */
   follow(show) {
     const messages = new Map();
@@ -27,7 +30,10 @@ export class RemoteRoom {
     const update = (newMessages, newMembers = members) => {
       for (const message of newMessages) messages.set(message.number, message);
       members = newMembers;
-      show([...messages.values()].sort((a, b) => a.number - b.number), members);
+      show(
+        [...messages.values()].sort((a, b) => a.number - b.number),
+        members,
+      );
     };
     const events = new EventSource(`${this.url}/events`);
     // the stream is open before the room is read, so no message is missed

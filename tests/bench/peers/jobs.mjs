@@ -1,8 +1,10 @@
-// The loads of `tests/bench/compare jobs`, for the class of tests/guests/saga. Each prints its figures, separated by tabs.
+// The loads of `tests/bench/compare jobs`, for the class of tests/guests/saga. Each prints its
+// figures, separated by tabs.
 //   node jobs.mjs steps URL oprc|restate SECONDS   steps per second
 //   node jobs.mjs waiting URL COUNT                nothing; ends when that many workflows wait
 //   node jobs.mjs tasks URL COUNT TOKENS_PER_S SECONDS MODEL_PORT PIDS
-//       the median and the 99th percentile of a token's delay in ms, and the growth of the processes' memory in MiB
+//       the median and the 99th percentile of a token's delay in ms, and the growth of the
+//       processes' memory in MiB
 
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -20,7 +22,10 @@ const [load, server, ...options] = process.argv.slice(2);
 const saga = "/api/v1/classes/Saga";
 
 async function open(path, body) {
-  const request = http.request(server + path, { method: body ? "POST" : "GET", headers: { "content-type": "application/json" } });
+  const request = http.request(server + path, {
+    method: body ? "POST" : "GET",
+    headers: { "content-type": "application/json" },
+  });
   const [response] = await once(request.end(JSON.stringify(body)), "response");
   if (response.statusCode >= 300) throw new Error(`${path}: ${await text(response)}`);
   return response;
@@ -29,7 +34,10 @@ async function open(path, body) {
 const send = async (path, body) => JSON.parse((await text(await open(path, body))) || "null");
 const invoke = (object, method, body) => send(`${saga}/objects/${object}/invoke/${method}`, body);
 
-/** Runs `work` with the numbers from 0 on, in all clients, while `goesOn` accepts the next number. Returns how often it ran. */
+/**
+ * Runs `work` with the numbers from 0 on, in all clients, while `goesOn` accepts the next number.
+ * Returns how often it ran.
+ */
 async function repeat(goesOn, work) {
   let next = 0;
   const client = async (_, id) => {
@@ -61,20 +69,30 @@ async function steps(system, seconds) {
 }
 
 async function waiting(count) {
-  await repeat((n) => n < count, (n) => invoke(`waiting-${n}`, "relay", { peer: "peer" }));
+  await repeat(
+    (n) => n < count,
+    (n) => invoke(`waiting-${n}`, "relay", { peer: "peer" }),
+  );
   // A workflow leaves the backlog with its first wait.
-  await until("all workflows wait", async () => (await send(`${saga}/statistics`)).storage.backlog === 0);
+  await until(
+    "all workflows wait",
+    async () => (await send(`${saga}/statistics`)).storage.backlog === 0,
+  );
   return [];
 }
 
 async function tasks(count, tokensPerSecond, seconds, port, pids) {
-  const residentKib = (pid) => Number(/RssAnon:\s*(\d+)/.exec(readFileSync(`/proc/${pid}/status`, "utf8"))[1]);
+  const residentKib = (pid) =>
+    Number(/RssAnon:\s*(\d+)/.exec(readFileSync(`/proc/${pid}/status`, "utf8"))[1]);
   const residentMib = () => pids.split(",").reduce((sum, pid) => sum + residentKib(pid) / 1024, 0);
   const before = residentMib();
   const answers = [];
   const model = http.createServer((_, response) => answers.push(response));
   await once(model.listen({ port, host: "127.0.0.1", backlog: 4096 }), "listening");
-  await repeat((n) => n < count, (n) => invoke(`task-${n}`, "begin", { mode: `http://127.0.0.1:${port}/` }));
+  await repeat(
+    (n) => n < count,
+    (n) => invoke(`task-${n}`, "begin", { mode: `http://127.0.0.1:${port}/` }),
+  );
   await until("all tasks run at once", () => answers.length >= count);
 
   // Each token is the time at which the model has sent it.

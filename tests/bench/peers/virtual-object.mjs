@@ -25,7 +25,9 @@ const saga = restate.object({
   name: "Saga",
   handlers: {
     chain: async (context, { peer, steps }) => {
-      for (let step = 0; step < steps; step++) await context.objectClient(counter, peer).increment({ by: 1 });
+      for (let step = 0; step < steps; step++) {
+        await context.objectClient(counter, peer).increment({ by: 1 });
+      }
     },
   },
 });

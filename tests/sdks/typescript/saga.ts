@@ -1,11 +1,22 @@
 // The class of the scenarios for tasks, requests and workflows, which all SDKs share.
-import { cancelTask, cancelWorkflows, context, MethodError, publish, request, signal, StepError, task } from "oprc-sdk";
+import {
+  cancelTask,
+  cancelWorkflows,
+  context,
+  MethodError,
+  publish,
+  request,
+  signal,
+  StepError,
+  task,
+} from "oprc-sdk";
 import type { Flow, Outcome } from "oprc-sdk";
 
 const EDITION: string = "v1";
 
 /** The tests deploy the class under several names. */
-const call = (flow: Flow, step: string, peer: string) => flow.call<Saga>(step, context.self!.class, peer);
+const call = (flow: Flow, step: string, peer: string) =>
+  flow.call<Saga>(step, context.self!.class, peer);
 
 export default class Saga {
   count = 0;
@@ -66,8 +77,9 @@ export default class Saga {
 
   finished(outcome: Outcome<string>): void {
     if (outcome.ok) this.log.push(`${outcome.key}:ok:${outcome.value}`);
-    else if (outcome.code === "function-error") this.log.push(`${outcome.key}:${outcome.code}:${outcome.error}`);
-    else this.log.push(`${outcome.key}:${outcome.code}`);
+    else if (outcome.code === "function-error") {
+      this.log.push(`${outcome.key}:${outcome.code}:${outcome.error}`);
+    } else this.log.push(`${outcome.key}:${outcome.code}`);
   }
 
   async checkout(flow: Flow, peer: string, mode: string, patience: number): Promise<string> {

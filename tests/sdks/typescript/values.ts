@@ -10,7 +10,13 @@ class Money {
   }
 }
 
-type Receipt = { at: Date; total: Money; tags: Set<string>; lines: Map<number, Uint8Array>; note: string | Date | undefined };
+type Receipt = {
+  at: Date;
+  total: Money;
+  tags: Set<string>;
+  lines: Map<number, Uint8Array>;
+  note: string | Date | undefined;
+};
 
 export default class Values implements Methods {
   last?: Sample;
@@ -36,7 +42,9 @@ export default class Values implements Methods {
   }
 
   kept(): Sample[] {
-    return [this.last, this.byKey.get("last"), this.history.at(-1)].filter((value) => value !== undefined);
+    return [this.last, this.byKey.get("last"), this.history.at(-1)].filter(
+      (value) => value !== undefined,
+    );
   }
 
   post(id: string, value: Sample): void {
@@ -71,14 +79,26 @@ export default class Values implements Methods {
 
   pay(): void {
     const at = new Date("2026-12-24T18:00:00Z");
-    this.receipt = { at, total: new Money(2n ** 64n), tags: new Set(["gift"]), lines: new Map([[7, Uint8Array.of(255)]]), note: at };
+    this.receipt = {
+      at,
+      total: new Money(2n ** 64n),
+      tags: new Set(["gift"]),
+      lines: new Map([[7, Uint8Array.of(255)]]),
+      note: at,
+    };
   }
 
   isPaid(): boolean {
     if (!this.receipt) return false;
     const { at, total, tags, lines, note } = this.receipt;
     const isMoney = total.isPositive() && total.cents === 2n ** 64n;
-    return isMoney && at.getUTCHours() === 18 && tags.has("gift") && lines.get(7)?.[0] === 255 && note instanceof Date;
+    return (
+      isMoney &&
+      at.getUTCHours() === 18 &&
+      tags.has("gift") &&
+      lines.get(7)?.[0] === 255 &&
+      note instanceof Date
+    );
   }
 
   receive(connection: string, text: string): void {

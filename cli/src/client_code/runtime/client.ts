@@ -10,8 +10,8 @@
 /** A call that failed. */
 export class CallError extends Error {
   /**
-   * Stable: `function-error` if the method returned its own error. `unreachable` and `unexpected-response` come from
-   * this client, all others from the server.
+   * Stable: `function-error` if the method returned its own error. `unreachable` and
+   * `unexpected-response` come from this client, all others from the server.
    */
   readonly code: string;
   readonly detail: string;
@@ -39,8 +39,8 @@ export interface ClientOptions {
 export interface CallOptions {
   timeoutMs?: number;
   /**
-   * Each call has a random key, so that its retries take effect once. Set it for a single call that must take effect
-   * once even if your program restarts and repeats it.
+   * Each call has a random key, so that its retries take effect once. Set it for a single call that
+   * must take effect once even if your program restarts and repeats it.
    */
   idempotencyKey?: string;
 }
@@ -49,7 +49,10 @@ export interface CallOptions {
 export interface WorkflowCall<T> {
   /** The id of its asynchronous call. */
   readonly id: string;
-  /** Waits for its end, without a time limit. Throws a `CallError` if it has failed; its finished steps stand. */
+  /**
+   * Waits for its end, without a time limit. Throws a `CallError` if it has failed; its finished
+   * steps stand.
+   */
   result(): Promise<T>;
   /** Cancels it. It runs on while it compensates, and decides its result itself. */
   cancel(): Promise<void>;
@@ -63,24 +66,41 @@ export class MyClassClient {
   readonly #options: ClientOptions;
 
   /**
-   * `url` can be several URLs with commas between them. The client stays with a server until that fails or says that
-   * another host leads, and then takes the next one.
+   * `url` can be several URLs with commas between them. The client stays with a server until that
+   * fails or says that another host leads, and then takes the next one.
    */
   constructor(url: string, options: ClientOptions = {}) {
-    this.#servers = { urls: url.split(",").map((one) => one.trim().replace(/\/+$/, "")), current: 0 };
+    this.#servers = {
+      urls: url.split(",").map((one) => one.trim().replace(/\/+$/, "")),
+      current: 0,
+    };
     this.#options = options;
   }
 
   /** The methods of an object. */
   object(id: string, options: CallOptions = {}): MyClass {
     const path = `classes/class-name/objects/${encodeURIComponent(id)}/invoke`;
-    return new MyClass({ ...this.#options, ...options, servers: this.#servers, path, isObject: true });
+    return new MyClass({
+      ...this.#options,
+      ...options,
+      servers: this.#servers,
+      path,
+      isObject: true,
+    });
   }
 
-  /** The functions of the class. They have no object, so a call is only retried if it did not run. */
+  /**
+   * The functions of the class. They have no object, so a call is only retried if it did not run.
+   */
   functions(options: CallOptions = {}): MyClass {
     const path = `classes/class-name/functions`;
-    return new MyClass({ ...this.#options, ...options, servers: this.#servers, path, isObject: false });
+    return new MyClass({
+      ...this.#options,
+      ...options,
+      servers: this.#servers,
+      path,
+      isObject: false,
+    });
   }
 }
 
@@ -95,25 +115,55 @@ export class MyClass {
   // methods
 
   /** Calls a method, or starts a workflow. */
-  async #call(method: string, args: object, rules: CallRules = {}): Promise<any> {
+  async #call<T>(method: string, args: object, rules: CallRules = {}): Promise<T> {
     const { path } = this.#target;
     const value = await this.#request("POST", `${path}/${method}`, toJson(args), rules);
-    if (!rules.workflow) return fromJson(value, rules.result);
-    const location = `invocations/${value.id}`;
-    const result = async () => {
-      let call = value;
-      while (call.state !== "done" && call.state !== "failed") call = await this.#request("GET", `${location}?wait=5s`);
-      if (!call.problem) return fromJson(call.result ?? null, rules.result);
-      throw new CallError(call.problem.code, call.problem.detail, true, fromJson(call.problem.error, rules.error));
+    if (!rules.workflow) return fromJson(value, rules.result) as T;
+
+    type Invocation = {
+      id: string;
+      state: string;
+      result?: unknown;
+      problem?: { code: string; detail: string; error?: unknown };
     };
-    return { id: value.id, result, cancel: async () => void (await this.#request("POST", `${location}/cancel`)) };
+    const started = value as Invocation;
+    const location = `invocations/${started.id}`;
+    const result = async () => {
+      let call = started;
+      while (call.state !== "done" && call.state !== "failed") {
+        call = (await this.#request("GET", `${location}?wait=5s`)) as Invocation;
+      }
+      if (!call.problem) return fromJson(call.result ?? null, rules.result);
+      throw new CallError(
+        call.problem.code,
+        call.problem.detail,
+        true,
+        fromJson(call.problem.error, rules.error),
+      );
+    };
+    return {
+      id: started.id,
+      result,
+      cancel: async () => void (await this.#request("POST", `${location}/cancel`)),
+    } as T;
   }
 
   /** Sends a request until it has an outcome or the time is over. */
-  async #request(method: string, path: string, body: string | null = null, rules: CallRules = {}): Promise<any> {
-    const { servers, isObject, apiKey, timeoutMs = 10_000, idempotencyKey = randomKey() } = this.#target;
+  async #request(
+    method: string,
+    path: string,
+    body: string | null = null,
+    rules: CallRules = {},
+  ): Promise<unknown> {
+    const {
+      servers,
+      isObject,
+      apiKey,
+      timeoutMs = 10_000,
+      idempotencyKey = randomKey(),
+    } = this.#target;
     const headers: { [name: string]: string } = {
-      "Accept": "application/json",
+      Accept: "application/json",
       "Content-Type": "application/json",
       "Idempotency-Key": idempotencyKey,
     };
@@ -161,8 +211,8 @@ interface CallRules {
 }
 
 /**
- * Where a JSON value has bytes and 64-bit integers: the value itself, or members by name, by position, or `each` for all
- * items of a list.
+ * Where a JSON value has bytes and 64-bit integers: the value itself, or members by name, by
+ * position, or `each` for all items of a list.
  */
 type JsonRule = "bytes" | "integer" | { [member: string]: JsonRule };
 
@@ -189,15 +239,21 @@ async function send(url: string, request: RequestInit): Promise<Attempt> {
   } catch (cause) {
     const reason = (cause as { cause?: { code?: string } }).cause?.code ?? String(cause);
     const wasSent = !["ECONNREFUSED", "ENOTFOUND"].includes(reason);
-    return { failure: new CallError("unreachable", `cannot reach ${url}: ${reason}`, wasSent), retryAfterMs: 0 };
+    return {
+      failure: new CallError("unreachable", `cannot reach ${url}: ${reason}`, wasSent),
+      retryAfterMs: 0,
+    };
   }
-  let json: any;
+  type Problem = { code?: unknown; detail?: string; outcome?: string; error?: unknown };
+  let json: Problem | null | undefined;
   try {
-    json = text === "" ? null : parseExactly(text);
+    json = text === "" ? null : (parseExactly(text) as Problem);
   } catch {
     json = undefined;
   }
-  if (response.ok && json !== undefined) return { value: json, isLedElsewhere: response.headers.has("Oprc-Leader") };
+  if (response.ok && json !== undefined) {
+    return { value: json, isLedElsewhere: response.headers.has("Oprc-Leader") };
+  }
   const { status, headers } = response;
   if (typeof json?.code !== "string") {
     // not from oprc, but from a proxy, for example
@@ -222,13 +278,15 @@ function randomKey(): string {
 /** Writes bytes as base64 text, and `bigint` as a number with all its digits. */
 function toJson(args: object): string {
   const mark = randomKey();
-  const text = JSON.stringify(args, function (this: any, name: string, value: unknown) {
+  const text = JSON.stringify(args, function (name: string, value: unknown) {
     const original: unknown = this[name]; // before `toJSON`, which a `Buffer` has
     if (typeof original === "bigint") return mark + original;
     if (typeof original === "number" && !Number.isFinite(original)) {
       throw new TypeError(`${name}: ${original} has no JSON form`);
     }
-    if (original instanceof Uint8Array) return btoa(Array.from(original, (byte) => String.fromCharCode(byte)).join(""));
+    if (original instanceof Uint8Array) {
+      return btoa(Array.from(original, (byte) => String.fromCharCode(byte)).join(""));
+    }
     return value;
   });
   return text.replace(new RegExp(`"${mark}(-?\\d+)"`, "g"), "$1");
@@ -241,14 +299,22 @@ function parseExactly(text: string): unknown {
   const tokens = /"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g;
   const marked = text.replace(tokens, (token) => (isLong(token) ? `"${mark}${token}"` : token));
   const isMarked = (value: unknown) => typeof value === "string" && value.startsWith(mark);
-  return JSON.parse(marked, (_, value) => (isMarked(value) ? BigInt(value.slice(mark.length)) : value));
+  return JSON.parse(marked, (_, value) =>
+    isMarked(value) ? BigInt(value.slice(mark.length)) : value,
+  );
 }
 
-function fromJson(value: any, rule: JsonRule | undefined): any {
+function fromJson(value: unknown, rule: JsonRule | undefined): unknown {
   if (rule === undefined || value === null || value === undefined) return value;
-  if (rule === "bytes") return Uint8Array.from(atob(value), (character) => character.charCodeAt(0));
-  if (rule === "integer") return BigInt(value);
-  if (Array.isArray(value)) return value.map((item, position) => fromJson(item, rule["each"] ?? rule[position]));
+  if (rule === "bytes") {
+    return Uint8Array.from(atob(value as string), (character) => character.charCodeAt(0));
+  }
+  if (rule === "integer") return BigInt(value as number | bigint);
+  if (Array.isArray(value)) {
+    return value.map((item, position) => fromJson(item, rule["each"] ?? rule[position]));
+  }
   if (typeof value !== "object") return value; // the name of a case without a payload
-  return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, fromJson(member, rule[name])]));
+  return Object.fromEntries(
+    Object.entries(value).map(([name, member]) => [name, fromJson(member, rule[name])]),
+  );
 }

@@ -8,7 +8,14 @@ export class Money {
 
 type Tree = { name: string; children: Tree[] };
 /** WIT has types for the members of this one. */
-export type Simple = { at: Date; tags: Set<string>; data: Uint8Array; kind: "a" | "dark-green"; pair: [number, string | null]; note?: string };
+export type Simple = {
+  at: Date;
+  tags: Set<string>;
+  data: Uint8Array;
+  kind: "a" | "dark-green";
+  pair: [number, string | null];
+  note?: string;
+};
 export type Rich = {
   unitPrice: Money;
   status: "IN_PROGRESS" | "DONE";
@@ -51,7 +58,11 @@ export class Shop {
 
   /** Greets somebody. */
   async sendMessage(from: string, { unitPrice }: { unitPrice: number }) {
-    return { fromName: from.replace(this.#pattern, " "), unitPrice, status: "IN_PROGRESS" as const };
+    return {
+      fromName: from.replace(this.#pattern, " "),
+      unitPrice,
+      status: "IN_PROGRESS" as const,
+    };
   }
 
   /** @readonly */

@@ -1,5 +1,16 @@
 // What is particular to tasks and workflows in TypeScript. The scenarios of saga.ts cover the rest.
-import { context, type Flow, message, MethodError, type Outcome, publish, request, signal, type StepError, task } from "oprc-sdk";
+import {
+  context,
+  type Flow,
+  message,
+  MethodError,
+  type Outcome,
+  publish,
+  request,
+  signal,
+  type StepError,
+  task,
+} from "oprc-sdk";
 
 import type { Rich, Simple } from "./index";
 

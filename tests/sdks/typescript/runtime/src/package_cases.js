@@ -1,4 +1,5 @@
-// One case for each package of the table in docs/build/npm-packages.md. It gets the origin of a server.
+// One case for each package of the table in docs/build/npm-packages.md. It gets the origin of a
+// server.
 import { createOpenAI } from "@ai-sdk/openai";
 import { generateText, streamText } from "ai";
 import Ajv from "ajv";
@@ -34,7 +35,9 @@ export const cases = {
   debug() {
     const lines = [];
     createDebug.enable("shop");
-    for (const name of ["shop", "other"]) Object.assign(createDebug(name), { log: (line) => lines.push(line) })("paid");
+    for (const name of ["shop", "other"]) {
+      Object.assign(createDebug(name), { log: (line) => lines.push(line) })("paid");
+    }
     return lines.map((line) => /shop.*paid/.test(line));
   },
   async "lru-cache"() {
@@ -43,37 +46,73 @@ export const cases = {
     return ["a", "b", "c"].map((key) => cache.get(key));
   },
   ajv() {
-    const validate = new Ajv().compile({ type: "object", properties: { count: { type: "integer", minimum: 1 } } });
+    const validate = new Ajv().compile({
+      type: "object",
+      properties: { count: { type: "integer", minimum: 1 } },
+    });
     return [validate({ count: 1 }), validate({ count: 0 }), validate.errors];
   },
-  uuid: () => [uuid.version(uuid.v4()), uuid.version(uuid.v7()), uuid.v4() === uuid.v4(), uuid.v5("a", uuid.v5.URL)],
+  uuid: () => [
+    uuid.version(uuid.v4()),
+    uuid.version(uuid.v7()),
+    uuid.v4() === uuid.v4(),
+    uuid.v5("a", uuid.v5.URL),
+  ],
   "p-limit"() {
     const limit = pLimit(2);
-    return Promise.all([1, 2, 3, 4].map((item) => limit(() => sleep(1).then(() => limit.activeCount <= 2 && item))));
+    return Promise.all(
+      [1, 2, 3, 4].map((item) => limit(() => sleep(1).then(() => limit.activeCount <= 2 && item))),
+    );
   },
-  "iconv-lite": () => [...iconv.encode("Привет", "win1251"), iconv.decode(Buffer.from("93fa967b", "hex"), "shift_jis")],
+  "iconv-lite": () => [
+    ...iconv.encode("Привет", "win1251"),
+    iconv.decode(Buffer.from("93fa967b", "hex"), "shift_jis"),
+  ],
   "js-yaml": () => yaml.dump(yaml.load("a: &x [1, ü]\nb: *x\nc: |\n  text\n")),
-  ws: (api) => new Promise((resolve) => new WebSocket(`${api}/echo`).on("error", ({ message }) => resolve(message))),
+  ws: (api) =>
+    new Promise((resolve) =>
+      new WebSocket(`${api}/echo`).on("error", ({ message }) => resolve(message)),
+    ),
   qs: () => [qs.parse("a[b][]=1&c=%C3%BC"), qs.stringify({ a: { b: [1, 2] } })],
-  lodash: () => [_.groupBy([1.2, 1.5, 2], Math.floor), _.cloneDeep({ at: new Date(0) }), _.template("hi <%- name %>")({ name: "<" })],
+  lodash: () => [
+    _.groupBy([1.2, 1.5, 2], Math.floor),
+    _.cloneDeep({ at: new Date(0) }),
+    _.template("hi <%- name %>")({ name: "<" }),
+  ],
   nanoid: () => [/^[\w-]{21}$/.test(nanoid()), nanoid() === nanoid()],
   zod() {
     const Page = z.object({ url: z.url(), icon: z.emoji() });
-    return [Page.parse({ url: "https://example.com/a", icon: "😀" }), Page.safeParse({ url: "a" }).error.issues];
+    return [
+      Page.parse({ url: "https://example.com/a", icon: "😀" }),
+      Page.safeParse({ url: "a" }).error.issues,
+    ];
   },
   axios: async (api) => [
     (await axios.post(`${api}/echo`, { a: 1 }, { params: { b: 2 }, timeout: 20_000 })).data,
     await axios.get(`${api}/status?is=404`).catch(({ response }) => response.status),
   ],
   parse5: () => serialize(parse("<p>a &auml; <b>b<table><td>c")),
-  rxjs: () => lastValueFrom(interval(1).pipe(take(4), scan((sum, item) => sum + item))),
-  "fast-xml-parser": () => new XMLParser({ ignoreAttributes: false }).parse('<a id="1"><b>2</b><b>&lt;</b></a>'),
+  rxjs: () =>
+    lastValueFrom(
+      interval(1).pipe(
+        take(4),
+        scan((sum, item) => sum + item),
+      ),
+    ),
+  "fast-xml-parser": () =>
+    new XMLParser({ ignoreAttributes: false }).parse('<a id="1"><b>2</b><b>&lt;</b></a>'),
   pako: () => [[...deflate(bytes("abc".repeat(100)))], [...inflate(deflate(bytes("ü")))]],
   "date-fns": () => format(addBusinessDays(parseISO("2026-01-30T10:00:00Z"), 3), "PPPPp"),
   "decimal.js": () => [new Decimal("0.1").plus("0.2"), new Decimal(2).sqrt()],
   async jose() {
-    const token = await new SignJWT({ sub: "ann" }).setProtectedHeader({ alg: "HS256" }).sign(bytes("secret"));
-    return [token, await jwtVerify(token, bytes("secret")), await jwtVerify(token, bytes("other")).catch(({ code }) => code)];
+    const token = await new SignJWT({ sub: "ann" })
+      .setProtectedHeader({ alg: "HS256" })
+      .sign(bytes("secret"));
+    return [
+      token,
+      await jwtVerify(token, bytes("secret")),
+      await jwtVerify(token, bytes("other")).catch(({ code }) => code),
+    ];
   },
   jsonwebtoken() {
     const token = jwt.sign({ sub: "ann", iat: 1 }, "secret");
@@ -83,11 +122,16 @@ export const cases = {
     const { completions } = new OpenAI({ apiKey: "key", baseURL: `${api}/v1` }).chat;
     const request = { model: "m", messages: [{ role: "user", content: "hi" }] };
     const parts = [await completions.create(request)];
-    for await (const part of await completions.create({ ...request, stream: true })) parts.push(part);
+    for await (const part of await completions.create({ ...request, stream: true })) {
+      parts.push(part);
+    }
     return parts;
   },
   async ai(api) {
-    const request = { model: createOpenAI({ apiKey: "key", baseURL: `${api}/v1` }).chat("m"), prompt: "hi" };
+    const request = {
+      model: createOpenAI({ apiKey: "key", baseURL: `${api}/v1` }).chat("m"),
+      prompt: "hi",
+    };
     const parts = [(await generateText(request)).text];
     for await (const part of streamText(request).textStream) parts.push(part);
     return parts;

@@ -12,7 +12,10 @@ const failures: Record<string, () => unknown> = {
   exception: () => greet(),
   unhandled: () => void greet(),
   forEach: () => [1].forEach(async () => await greet()),
-  returned: () => [1].forEach(() => { return greet(); }),
+  returned: () =>
+    [1].forEach(() => {
+      return greet();
+    }),
   pushed: (all: unknown[] = []) => all.push(greet()),
   listed: () => [greet()],
   assigned: (all: unknown[] = []) => void (all[0] = greet()),
@@ -40,21 +43,33 @@ export default class Cases {
 
   /** What Node.js 20 cannot be compared with. */
   others(): string[] {
-    return [process.env.GREETING, new URLPattern({ pathname: "/a/:id" }).exec("http://a/a/7").pathname.groups.id];
+    return [
+      process.env.GREETING,
+      new URLPattern({ pathname: "/a/:id" }).exec("http://a/a/7").pathname.groups.id,
+    ];
   }
 
   forget(api: string): void {
     fetch(`${api}/echo`).then(({ status }) => this.notes.push(`${status}`));
+    // oxlint-disable-next-line no-new -- the test needs a promise that nothing refers to
     new Promise((resolve) => setTimeout(resolve, 3_600_000));
   }
 
   /** Passes values that differ in each call to the object `ID-witness`, and returns them. */
   async draw(api: string): Promise<string> {
     const order: unknown[] = [];
-    const timers = [1, 2, 3, 4, 5].map((name) => new Promise((resolve) => setTimeout(resolve, Math.random() * 20, name)));
-    const response = fetch(`${api}/echo`).then((response) => response.text());
-    await Promise.all([...timers, response].map(async (event) => order.push(await event)));
-    const drawn = JSON.stringify([Math.random(), crypto.randomUUID(), Date.now(), performance.now(), order]);
+    const timers = [1, 2, 3, 4, 5].map(
+      (name) => new Promise((resolve) => setTimeout(resolve, Math.random() * 20, name)),
+    );
+    const echoed = fetch(`${api}/echo`).then((response) => response.text());
+    await Promise.all([...timers, echoed].map(async (event) => order.push(await event)));
+    const drawn = JSON.stringify([
+      Math.random(),
+      crypto.randomUUID(),
+      Date.now(),
+      performance.now(),
+      order,
+    ]);
     remote<Cases>("Cases", `${context.self!.id}-witness`).note(drawn);
     return drawn;
   }

@@ -1,6 +1,13 @@
 // Each case has the same result in Node.js and in a component. It gets the origins of two servers.
 import assert from "node:assert";
-import { createHash, createHmac, pbkdf2Sync, randomBytes, randomInt, timingSafeEqual } from "node:crypto";
+import {
+  createHash,
+  createHmac,
+  pbkdf2Sync,
+  randomBytes,
+  randomInt,
+  timingSafeEqual,
+} from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import path from "node:path";
 import querystring from "node:querystring";
@@ -13,21 +20,34 @@ import { gunzipSync, gzipSync } from "node:zlib";
 const bytes = (text) => new TextEncoder().encode(text);
 const hex = (buffer) => Buffer.from(buffer).toString("hex");
 const json = async (...args) => (await fetch(...args)).json();
-const errorOf = (work) => Promise.resolve().then(work).then(() => "no error", (error) => error.name);
+const errorOf = (work) =>
+  Promise.resolve()
+    .then(work)
+    .then(
+      () => "no error",
+      (error) => error.name,
+    );
 
 export const cases = {
   async timers() {
     const order = [];
     setTimeout(() => order.push("never"), 3_600_000).unref();
     clearTimeout(setTimeout(() => order.push("cleared"), 1));
-    setTimeout((name) => (order.push(name), queueMicrotask(() => order.push("its job"))), 0, "first");
+    setTimeout(
+      (name) => (order.push(name), queueMicrotask(() => order.push("its job"))),
+      0,
+      "first",
+    );
     setTimeout(() => order.push("second"), 0);
     for (let count = 0; count < 50; count++) await null;
     order.push("jobs");
     const [time, monotonic] = [Date.now(), performance.now()];
     await sleep(30);
     await new Promise((resolve) => {
-      const interval = setInterval(() => order.push("tick") > 6 && resolve(clearInterval(interval)), 1);
+      const interval = setInterval(
+        () => order.push("tick") > 6 && resolve(clearInterval(interval)),
+        1,
+      );
     });
     return [order, Date.now() - time >= 29, performance.now() - monotonic >= 29];
   },
@@ -36,72 +56,172 @@ export const cases = {
     const [first, second] = [reject(), reject()];
     const third = reject();
     reject().catch(() => {});
-    return [(await Promise.allSettled([first, second])).length, await errorOf(async () => await third)];
+    return [
+      (await Promise.allSettled([first, second])).length,
+      await errorOf(async () => await third),
+    ];
   },
-  url: () => [new URL("../ä b?x=1+2#h", "https://BÜCHER.example:443/a/b/"), URL.canParse("a"), `${new URLSearchParams({ a: "ü &" })}`],
+  url: () => [
+    new URL("../ä b?x=1+2#h", "https://BÜCHER.example:443/a/b/"),
+    URL.canParse("a"),
+    `${new URLSearchParams({ a: "ü &" })}`,
+  ],
   async clone() {
-    const value = { map: new Map([[1n, new Set([/a/g])]]), date: new Date(5), view: new Uint8Array([1, 2, 3]).subarray(1) };
+    const value = {
+      map: new Map([[1n, new Set([/a/g])]]),
+      date: new Date(5),
+      view: new Uint8Array([1, 2, 3]).subarray(1),
+    };
     value.self = value;
     const copy = structuredClone(value);
-    return [inspect(copy, { depth: 5 }), copy.map !== value.map, await errorOf(() => structuredClone(() => {}))];
+    return [
+      inspect(copy, { depth: 5 }),
+      copy.map !== value.map,
+      await errorOf(() => structuredClone(() => {})),
+    ];
   },
   async encoding() {
-    const inputs = ["efbbbf41efbbbf", "c3a9f09f9880", "e28241", "eda080", "f09f98", "c0afff", "f4908080", "e080"];
+    const inputs = [
+      "efbbbf41efbbbf",
+      "c3a9f09f9880",
+      "e28241",
+      "eda080",
+      "f09f98",
+      "c0afff",
+      "f4908080",
+      "e080",
+    ];
     const decoded = inputs.map((input) => {
       const [all, decoder] = [Buffer.from(input, "hex"), new TextDecoder()];
-      return [decoder.decode(all), [...all].map((byte) => decoder.decode(Uint8Array.of(byte), { stream: true })).join("") + decoder.decode()];
+      return [
+        decoder.decode(all),
+        [...all].map((byte) => decoder.decode(Uint8Array.of(byte), { stream: true })).join("") +
+          decoder.decode(),
+      ];
     });
-    const fatal = await errorOf(() => new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.of(255)));
-    return [decoded, fatal, new TextDecoder("utf-16le").decode(Uint8Array.of(172, 32)), new TextEncoder().encodeInto("aé😀", new Uint8Array(5))];
+    const fatal = await errorOf(() =>
+      new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.of(255)),
+    );
+    return [
+      decoded,
+      fatal,
+      new TextDecoder("utf-16le").decode(Uint8Array.of(172, 32)),
+      new TextEncoder().encodeInto("aé😀", new Uint8Array(5)),
+    ];
   },
   async streams() {
-    const steps = [new TextEncoderStream(), new CompressionStream("gzip"), new DecompressionStream("gzip")];
-    const text = await new Response(steps.reduce((stream, step) => stream.pipeThrough(step), ReadableStream.from(["a\ud83d", "\ude00"]))).text();
-    const cut = new Blob([gzipSync("abc").subarray(0, 15)]).stream().pipeThrough(new DecompressionStream("gzip"));
+    const steps = [
+      new TextEncoderStream(),
+      new CompressionStream("gzip"),
+      new DecompressionStream("gzip"),
+    ];
+    const text = await new Response(
+      steps.reduce(
+        (stream, step) => stream.pipeThrough(step),
+        ReadableStream.from(["a\ud83d", "\ude00"]),
+      ),
+    ).text();
+    const cut = new Blob([gzipSync("abc").subarray(0, 15)])
+      .stream()
+      .pipeThrough(new DecompressionStream("gzip"));
     return [text, (await errorOf(() => new Response(cut).text())) === "no error"];
   },
   events() {
     const [target, controller, seen] = [new EventTarget(), new AbortController(), []];
-    target.addEventListener("a", ({ detail }) => seen.push(detail), { signal: AbortSignal.any([controller.signal]) });
+    target.addEventListener("a", ({ detail }) => seen.push(detail), {
+      signal: AbortSignal.any([controller.signal]),
+    });
     controller.signal.onabort = () => seen.push(controller.signal.reason.name);
-    for (const detail of [1, 2]) target.dispatchEvent(new CustomEvent("a", { detail })) && controller.abort();
+    for (const detail of [1, 2]) {
+      if (target.dispatchEvent(new CustomEvent("a", { detail }))) controller.abort();
+    }
     return seen;
   },
   async subtle() {
     const { subtle } = crypto;
     const [data, iv] = [bytes("data"), new Uint8Array(16)];
-    const options = { hash: "SHA-256", salt: data, info: data, iterations: 3, iv, counter: iv, length: 128, additionalData: data };
+    const options = {
+      hash: "SHA-256",
+      salt: data,
+      info: data,
+      iterations: 3,
+      iv,
+      counter: iv,
+      length: 128,
+      additionalData: data,
+    };
     const derive = async (name, target, ...usages) => {
       const base = await subtle.importKey("raw", data, name, false, ["deriveKey"]);
-      return subtle.deriveKey({ name, ...options }, base, { name: target, ...options }, true, usages);
+      return subtle.deriveKey(
+        { name, ...options },
+        base,
+        { name: target, ...options },
+        true,
+        usages,
+      );
     };
     const key = await derive("HKDF", "HMAC", "sign", "verify");
     const signature = await subtle.sign("HMAC", key, data);
-    const results = [hex(await subtle.digest("SHA-512", data)), hex(signature), await subtle.exportKey("jwk", key)];
-    for (const signed of [data, iv]) results.push(await subtle.verify("HMAC", key, signature, signed));
+    const results = [
+      hex(await subtle.digest("SHA-512", data)),
+      hex(signature),
+      await subtle.exportKey("jwk", key),
+    ];
+    for (const signed of [data, iv]) {
+      results.push(await subtle.verify("HMAC", key, signature, signed));
+    }
     for (const name of ["AES-GCM", "AES-CBC", "AES-CTR"]) {
       const args = [{ name, ...options }, await derive("PBKDF2", name, "encrypt", "decrypt")];
       const sealed = await subtle.encrypt(...args, data);
-      results.push(hex(sealed), hex(await subtle.decrypt(...args, sealed)), await errorOf(() => subtle.decrypt(...args, iv)));
+      results.push(
+        hex(sealed),
+        hex(await subtle.decrypt(...args, sealed)),
+        await errorOf(() => subtle.decrypt(...args, iv)),
+      );
     }
     return results;
   },
   async "public keys"(api) {
     const results = { Ed25519: [], ECDSA: [], "RSASSA-PKCS1-v1_5": [] };
     for (const { algorithm, jwk, spki, signature } of await json(`${api}/signatures`)) {
-      for (const [format, data, text] of [["jwk", jwk, "signed"], ["spki", Buffer.from(spki), "signed"], ["jwk", jwk, "forged"]]) {
-        const key = await crypto.subtle.importKey(format, data, algorithm, false, ["verify"]);
-        results[key.algorithm.name].push(await crypto.subtle.verify(algorithm, key, Buffer.from(signature), bytes(text)));
+      for (const [keyFormat, data, text] of [
+        ["jwk", jwk, "signed"],
+        ["spki", Buffer.from(spki), "signed"],
+        ["jwk", jwk, "forged"],
+      ]) {
+        const key = await crypto.subtle.importKey(keyFormat, data, algorithm, false, ["verify"]);
+        results[key.algorithm.name].push(
+          await crypto.subtle.verify(algorithm, key, Buffer.from(signature), bytes(text)),
+        );
       }
-      for (const other of [{ use: "enc" }, { key_ops: ["encrypt"] }, { kty: "oct" }, jwk.crv ? { crv: "X25519" } : { alg: "RS1" }]) {
-        results[algorithm.name].push(await errorOf(() => crypto.subtle.importKey("jwk", { ...jwk, ...other }, algorithm, false, ["verify"])));
+      for (const other of [
+        { use: "enc" },
+        { key_ops: ["encrypt"] },
+        { kty: "oct" },
+        jwk.crv ? { crv: "X25519" } : { alg: "RS1" },
+      ]) {
+        results[algorithm.name].push(
+          await errorOf(() =>
+            crypto.subtle.importKey("jwk", { ...jwk, ...other }, algorithm, false, ["verify"]),
+          ),
+        );
       }
     }
     return results;
   },
   async "request bodies"(api) {
-    const bodies = ["ü", bytes("x".repeat(200_000)), new URLSearchParams("a=1"), new Blob(["b"], { type: "a/b" }), ReadableStream.from([bytes("s")])];
-    const sent = await Promise.all(bodies.map((body) => json(new Request(`${api}/echo?ä#b`, { method: "put", body, duplex: "half" }))));
+    const bodies = [
+      "ü",
+      bytes("x".repeat(200_000)),
+      new URLSearchParams("a=1"),
+      new Blob(["b"], { type: "a/b" }),
+      ReadableStream.from([bytes("s")]),
+    ];
+    const sent = await Promise.all(
+      bodies.map((body) =>
+        json(new Request(`${api}/echo?ä#b`, { method: "put", body, duplex: "half" })),
+      ),
+    );
     const form = new FormData();
     form.append("a", "1");
     form.append("file", new File(["content"], "a.txt"));
@@ -110,8 +230,17 @@ export const cases = {
   },
   async responses(api) {
     const [empty, packed] = [await fetch(`${api}/status?is=204`), await fetch(`${api}/gzip`)];
-    const texts = [await packed.clone().text(), await packed.text(), await errorOf(() => packed.text())];
-    return [empty.body, empty.headers.getSetCookie(), texts, await errorOf(async () => (await fetch(`${api}/broken`)).text())];
+    const texts = [
+      await packed.clone().text(),
+      await packed.text(),
+      await errorOf(() => packed.text()),
+    ];
+    return [
+      empty.body,
+      empty.headers.getSetCookie(),
+      texts,
+      await errorOf(async () => (await fetch(`${api}/broken`)).text()),
+    ];
   },
   async "more unread responses than connections"(api) {
     let count = 0;
@@ -120,12 +249,22 @@ export const cases = {
   },
   async redirects(api, other) {
     const options = { method: "POST", body: "b", headers: { authorization: "secret" } };
-    const followed = await Promise.all(["302&to=/echo", `307&to=${other}/echo`].map((query) => json(`${api}/status?is=${query}`, options)));
-    return [followed, (await fetch(`${api}/status?is=302`, { redirect: "manual" })).status, await errorOf(() => fetch(`${api}/status?is=302`))];
+    const followed = await Promise.all(
+      ["302&to=/echo", `307&to=${other}/echo`].map((query) =>
+        json(`${api}/status?is=${query}`, options),
+      ),
+    );
+    return [
+      followed,
+      (await fetch(`${api}/status?is=302`, { redirect: "manual" })).status,
+      await errorOf(() => fetch(`${api}/status?is=302`)),
+    ];
   },
   async "a part arrives before the next one is sent"(api) {
     const parts = [];
-    for await (const part of (await fetch(`${api}/held`)).body.pipeThrough(new TextDecoderStream())) {
+    for await (const part of (await fetch(`${api}/held`)).body.pipeThrough(
+      new TextDecoderStream(),
+    )) {
       if (parts.push(part) === 1) await fetch(`${api}/release`);
     }
     return parts;
@@ -135,18 +274,40 @@ export const cases = {
     const response = await fetch(`${api}/held`, { signal: controller.signal });
     setTimeout(() => controller.abort(), 20);
     const timeout = () => fetch(`${api}/silent`, { signal: AbortSignal.timeout(20) });
-    return [await errorOf(() => response.text()), await (await fetch(`${api}/closed`)).text(), await errorOf(timeout)];
+    return [
+      await errorOf(() => response.text()),
+      await (await fetch(`${api}/closed`)).text(),
+      await errorOf(timeout),
+    ];
   },
   async "modules of Node.js"() {
     const emitter = new EventEmitter();
     process.nextTick(() => emitter.emit("a", 1));
     return [
       await once(emitter, "a"),
-      await Readable.from([1, 2]).map((item) => item * 2).toArray(),
-      [createHash("md5").update("ü").digest("hex"), createHmac("sha256", "k").update("ff", "hex").digest("base64url")],
-      [hex(pbkdf2Sync("a", "b", 2, 8, "sha1")), (await promisify(randomBytes)(9)).length, randomInt(4, 5), timingSafeEqual(bytes("a"), bytes("b"))],
-      [path.join("a", "../b"), querystring.parse("a=1&a=%C3%BC"), parse("http://a:1/b?c").path, format("%s %j", 1, [2], new Set([3]))],
-      [`${gunzipSync(gzipSync("ü"))}`, await errorOf(() => gunzipSync(gzipSync("abc").subarray(0, 15)))],
+      await Readable.from([1, 2])
+        .map((item) => item * 2)
+        .toArray(),
+      [
+        createHash("md5").update("ü").digest("hex"),
+        createHmac("sha256", "k").update("ff", "hex").digest("base64url"),
+      ],
+      [
+        hex(pbkdf2Sync("a", "b", 2, 8, "sha1")),
+        (await promisify(randomBytes)(9)).length,
+        randomInt(4, 5),
+        timingSafeEqual(bytes("a"), bytes("b")),
+      ],
+      [
+        path.join("a", "../b"),
+        querystring.parse("a=1&a=%C3%BC"),
+        parse("http://a:1/b?c").path,
+        format("%s %j", 1, [2], new Set([3])),
+      ],
+      [
+        `${gunzipSync(gzipSync("ü"))}`,
+        await errorOf(() => gunzipSync(gzipSync("abc").subarray(0, 15))),
+      ],
       [Buffer.from("_-8", "base64url"), await errorOf(() => assert.deepStrictEqual([1], ["1"]))],
     ];
   },
@@ -156,9 +317,18 @@ export const cases = {
       new Date(0).toLocaleString("en-US", { timeZone: "Asia/Tokyo" }),
       summer.toLocaleString("de-DE", { timeZone: "Europe/Berlin" }),
       summer.toLocaleDateString(),
-      summer.toLocaleDateString("de-DE", { weekday: "long", year: "numeric", month: "long", day: "numeric" }),
+      summer.toLocaleDateString("de-DE", {
+        weekday: "long",
+        year: "numeric",
+        month: "long",
+        day: "numeric",
+      }),
       summer.toLocaleTimeString("en-US", { timeZone: "America/New_York", timeZoneName: "short" }),
-      new Intl.DateTimeFormat("en-US", { dateStyle: "full", timeStyle: "short", timeZone: "Asia/Kolkata" }).format(summer),
+      new Intl.DateTimeFormat("en-US", {
+        dateStyle: "full",
+        timeStyle: "short",
+        timeZone: "Asia/Kolkata",
+      }).format(summer),
     ];
   },
   "numbers and words": () => [

@@ -1,4 +1,5 @@
-// The classes that the guide shows fit the types of the SDK. The test is in this project because one of them uses `openai`.
+// The classes that the guide shows fit the types of the SDK. The test is in this project because
+// one of them uses `openai`.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -13,13 +14,19 @@ test("the classes of the guide compile in a new project", () => {
   mkdirSync(`${PROJECT}/src`, { recursive: true });
   copyFileSync(`${ROOT}/cli/templates/typescript/tsconfig.json`, `${PROJECT}/tsconfig.json`);
   for (const page of readdirSync(PAGES)) {
-    for (const [, code] of readFileSync(`${PAGES}/${page}`, "utf8").matchAll(/^```ts\n(.*?)^```/gms)) {
+    for (const [, code] of readFileSync(`${PAGES}/${page}`, "utf8").matchAll(
+      /^```ts\n(.*?)^```/gms,
+    )) {
       const name = /^export (?:default )?class (\w+)/m.exec(code)?.[1];
       // Other pages import `Stock` from "./stock".
-      if (name) writeFileSync(`${PROJECT}/src/${name === "Stock" ? "stock" : `${page}-${name}`}.ts`, code);
+      if (name) {
+        writeFileSync(`${PROJECT}/src/${name === "Stock" ? "stock" : `${page}-${name}`}.ts`, code);
+      }
     }
   }
   assert.ok(readdirSync(`${PROJECT}/src`).length >= 10);
-  const { status, stdout } = spawnSync("node_modules/typescript6/bin/tsc", ["--project", PROJECT], { encoding: "utf8" });
+  const { status, stdout } = spawnSync("node_modules/typescript6/bin/tsc", ["--project", PROJECT], {
+    encoding: "utf8",
+  });
   assert.equal(status, 0, stdout);
 });

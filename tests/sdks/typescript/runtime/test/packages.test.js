@@ -16,13 +16,21 @@ test("the table of packages shows what they do in a component", async () => {
   let rows = "";
   for (const [name, run] of Object.entries(cases)) {
     const expected = JSON.stringify(await run(api));
-    const result = await server.object("Cases").run(name, api).then(
-      (actual) => (assert.equal(actual, expected), "works"),
-      ({ message }) => `fails: "${/Error: (.*?) \(/.exec(message)?.[1] ?? message}"`,
-    );
+    const result = await server
+      .object("Cases")
+      .run(name, api)
+      .then(
+        (actual) => (assert.equal(actual, expected), "works"),
+        ({ message }) => `fails: "${/Error: (.*?) \(/.exec(message)?.[1] ?? message}"`,
+      );
     rows += `| \`${name}\` | ${dependencies[name]} | ${result} |\n`;
   }
-  if (process.env.UPDATE_TABLE) writeFileSync(PAGE, readFileSync(PAGE, "utf8").replace(TABLE, () => rows));
+  if (process.env.UPDATE_TABLE) {
+    writeFileSync(
+      PAGE,
+      readFileSync(PAGE, "utf8").replace(TABLE, () => rows),
+    );
+  }
   assert.equal(rows, TABLE.exec(readFileSync(PAGE, "utf8"))[0]);
   assert.ok(rows.match(/\| works \|/g).length >= 22);
 });

@@ -11,12 +11,16 @@ const server = await deploy("platform", ...origins);
 for (const [name, run] of Object.entries(cases)) {
   test(`as in Node.js: ${name}`, async () => {
     const expected = JSON.stringify(await run(...origins));
-    assert.deepEqual(JSON.parse(await server.object("Cases").run(name, origins)), JSON.parse(expected));
+    assert.deepEqual(
+      JSON.parse(await server.object("Cases").run(name, origins)),
+      JSON.parse(expected),
+    );
   });
 }
 
 const lines = readFileSync("src/platform.ts", "utf8").split("\n");
-const at = (name) => `\\(src/platform.ts:${lines.findIndex((line) => line.endsWith(`// line: ${name}`)) + 1}\\b`;
+const at = (name) =>
+  `\\(src/platform.ts:${lines.findIndex((line) => line.endsWith(`// line: ${name}`)) + 1}\\b`;
 
 for (const [name, message] of Object.entries({
   exception: `TypeError: cannot read property 'name' of undefined ${at("greet")} in greet\\)`,
@@ -61,12 +65,18 @@ test("clocks, random numbers and the order of timers are repeated in a replay, a
 });
 
 const buildWith = (code) => {
-  writeFileSync("target/small.ts", `${code}\nexport default class Small { run(): string { return String(value); } }`);
+  writeFileSync(
+    "target/small.ts",
+    `${code}\nexport default class Small { run(): string { return String(value); } }`,
+  );
   return build("target/small.ts", "target/small.wasm");
 };
 
 for (const [code, message] of [
-  ['import { config } from "oprc-sdk"; const value = config("A");', /^error: use config\(\) in a method.*small.ts:1\)\n$/],
+  [
+    'import { config } from "oprc-sdk"; const value = config("A");',
+    /^error: use config\(\) in a method.*small.ts:1\)\n$/,
+  ],
   ["const value = Math.random();", /use Math.random\(\) in a method.*small.ts:1/],
   ['const value = () => new WebSocket("ws://a");', /uses WebSocket, which is not available/],
   ['import value from "node:fs";', /small.ts imports node:fs, which is not available/],

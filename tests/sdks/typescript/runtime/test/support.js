@@ -9,9 +9,13 @@ import { gzipSync } from "node:zlib";
 
 import { TestServer } from "oprc-sdk/testing";
 
-export const build = (source, component) => promisify(execFile)("node_modules/.bin/oprc-sdk", ["build", source, component]);
+export const build = (source, component) =>
+  promisify(execFile)("node_modules/.bin/oprc-sdk", ["build", source, component]);
 
-/** Deploys `src/NAME.ts` as the class `Cases`, which can reach these origins. Its memory has the default limit. */
+/**
+ * Deploys `src/NAME.ts` as the class `Cases`, which can reach these origins. Its memory has the
+ * default limit.
+ */
 export async function deploy(name, ...origins) {
   const folder = `target/${name}`;
   mkdirSync(folder, { recursive: true });
@@ -27,7 +31,11 @@ export async function deploy(name, ...origins) {
 }
 
 const SIGNERS = [
-  ...[256, 384, 512].map((bits) => ({ name: "RSASSA-PKCS1-v1_5", hash: `SHA-${bits}`, modulusLength: 2048 })),
+  ...[256, 384, 512].map((bits) => ({
+    name: "RSASSA-PKCS1-v1_5",
+    hash: `SHA-${bits}`,
+    modulusLength: 2048,
+  })),
   ...[256, 384].map((bits) => ({ name: "ECDSA", hash: `SHA-${bits}`, namedCurve: `P-${bits}` })),
   { name: "Ed25519" },
 ];
@@ -35,9 +43,20 @@ const SIGNERS = [
 /** Signs the text "signed" with a new key. */
 async function signature(algorithm) {
   const { subtle } = crypto;
-  const { privateKey, publicKey } = await subtle.generateKey({ ...algorithm, publicExponent: Uint8Array.of(1, 0, 1) }, true, ["sign", "verify"]);
-  const [jwk, spki] = await Promise.all(["jwk", "spki"].map((format) => subtle.exportKey(format, publicKey)));
-  return { algorithm, jwk, spki: Buffer.from(spki), signature: Buffer.from(await subtle.sign(algorithm, privateKey, Buffer.from("signed"))) };
+  const { privateKey, publicKey } = await subtle.generateKey(
+    { ...algorithm, publicExponent: Uint8Array.of(1, 0, 1) },
+    true,
+    ["sign", "verify"],
+  );
+  const [jwk, spki] = await Promise.all(
+    ["jwk", "spki"].map((format) => subtle.exportKey(format, publicKey)),
+  );
+  return {
+    algorithm,
+    jwk,
+    spki: Buffer.from(spki),
+    signature: Buffer.from(await subtle.sign(algorithm, privateKey, Buffer.from("signed"))),
+  };
 }
 
 /** Starts an HTTP server for the cases, and returns its origin. */
@@ -48,11 +67,18 @@ export async function startApi() {
   const server = createServer(async (request, response) => {
     const { pathname, searchParams } = new URL(request.url, "http://api");
     const body = await text(request);
-    const json = (value) => response.setHeader("content-type", "application/json").end(JSON.stringify(value));
+    const json = (value) =>
+      response.setHeader("content-type", "application/json").end(JSON.stringify(value));
     const { authorization, "content-type": type } = request.headers;
     const routes = {
       "/echo": () => json({ method: request.method, url: request.url, authorization, type, body }),
-      "/status": () => response.writeHead(Number(searchParams.get("is")), { location: searchParams.get("to") ?? "", "set-cookie": ["a=1", "b=2"] }).end(),
+      "/status": () =>
+        response
+          .writeHead(Number(searchParams.get("is")), {
+            location: searchParams.get("to") ?? "",
+            "set-cookie": ["a=1", "b=2"],
+          })
+          .end(),
       "/gzip": () => response.setHeader("content-encoding", "gzip").end(gzipSync("packed")),
       "/broken": () => response.write("begun", () => sleep(50).then(() => response.destroy())),
       "/signatures": async () => json(await (signatures ??= Promise.all(SIGNERS.map(signature)))),
@@ -64,11 +90,24 @@ export async function startApi() {
       "/release": () => (held.end("second"), response.end()),
       "/closed": () => closed.then(() => response.end("closed")),
       "/v1/chat/completions"() {
-        const answer = (choice) => ({ id: "1", created: 1, model: "m", choices: [{ index: 0, ...choice }] });
-        if (!JSON.parse(body).stream) return json(answer({ message: { role: "assistant", content: "grüß dich" }, finish_reason: "stop" }));
+        const answer = (choice) => ({
+          id: "1",
+          created: 1,
+          model: "m",
+          choices: [{ index: 0, ...choice }],
+        });
+        if (!JSON.parse(body).stream) {
+          return json(
+            answer({ message: { role: "assistant", content: "grüß dich" }, finish_reason: "stop" }),
+          );
+        }
         response.setHeader("content-type", "text/event-stream");
-        for (const content of ["grüß", " dich"]) response.write(`data: ${JSON.stringify(answer({ delta: { content } }))}\n\n`);
-        response.end(`data: ${JSON.stringify(answer({ delta: {}, finish_reason: "stop" }))}\n\ndata: [DONE]\n\n`);
+        for (const content of ["grüß", " dich"]) {
+          response.write(`data: ${JSON.stringify(answer({ delta: { content } }))}\n\n`);
+        }
+        response.end(
+          `data: ${JSON.stringify(answer({ delta: {}, finish_reason: "stop" }))}\n\ndata: [DONE]\n\n`,
+        );
       },
     };
     routes[pathname]();

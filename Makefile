@@ -18,8 +18,8 @@ help:
 	@echo 'make guests         build the guest examples into target/guests/'
 	@echo 'make bench          measure a new server against a bare HTTP handler'
 	@echo 'make bench-compare  compare it with etcd, workerd, Restate and PostgreSQL, if they are installed'
-	@echo 'make lint           check formatting and the release workflow, and run clippy'
-	@echo 'make fmt            format the code'
+	@echo 'make lint           check the format, lints and types of all languages'
+	@echo 'make fmt            format all languages'
 	@echo 'make docs           build the documentation site in target/site'
 	@echo 'make cli-reference  generate docs/reference/cli.md'
 	@echo 'make deny           check licences, sources and known vulnerabilities of dependencies'
@@ -67,7 +67,7 @@ lint: setup
 	@scripts/lint
 
 fmt:
-	cargo fmt --all
+	@scripts/lint --format
 
 dist: setup
 	@scripts/dist

@@ -20,7 +20,9 @@ impl Guest for Empty {
     }
 
     fn reads(count: u32) -> u64 {
-        (0..count).map(|_| oprc::odgm::fields::get("count").map_or(0, |value| value.len() as u64)).sum()
+        (0..count)
+            .map(|_| oprc::odgm::fields::get("count").map_or(0, |value| value.len() as u64))
+            .sum()
     }
 }
 

@@ -71,7 +71,10 @@ impl Guest for Handler {
 }
 
 fn call(id: &str, method: &str, payload: &[u8]) -> Result<Vec<u8>, Error> {
-    let object = ObjectRef { class: "C".into(), id: id.into() };
+    let object = ObjectRef {
+        class: "C".into(),
+        id: id.into(),
+    };
     objects::invoke(&object, method, payload).map_err(|_| Error::Failed(id.into()))
 }
 

@@ -40,7 +40,11 @@ impl Echo for Types {
     }
 
     fn top_bytes_result(v: Vec<u8>) -> Result<Vec<u8>, String> {
-        if v.is_empty() { Err("empty".into()) } else { Ok(v) }
+        if v.is_empty() {
+            Err("empty".into())
+        } else {
+            Ok(v)
+        }
     }
 
     fn not_a_number() -> f64 {
@@ -77,7 +81,10 @@ impl Guest for Types {
 
     fn page(prefix: String, after: String, limit: u32) -> (Vec<String>, bool) {
         let page = fields::list(&prefix, &after, limit);
-        (page.items.into_iter().map(|field| field.key).collect(), page.more)
+        (
+            page.items.into_iter().map(|field| field.key).collect(),
+            page.more,
+        )
     }
 
     fn wipe() {
@@ -99,8 +106,9 @@ impl Guest for Types {
     }
 
     fn who() -> String {
-        let object =
-            context::self_().map_or("nobody".into(), |object| format!("{}/{}", object.class, object.id));
+        let object = context::self_().map_or("nobody".into(), |object| {
+            format!("{}/{}", object.class, object.id)
+        });
         format!(
             "{object} v{} {} {} {:?} {:?}",
             context::version(),
@@ -117,7 +125,10 @@ impl Guest for Types {
 
     fn many(count: u32) -> u32 {
         let items: Vec<_> = (0..count)
-            .map(|n| fields::Field { key: format!("k{n}"), value: n.to_string().into_bytes() })
+            .map(|n| fields::Field {
+                key: format!("k{n}"),
+                value: n.to_string().into_bytes(),
+            })
             .collect();
         fields::set_many(&items);
         let keys: Vec<_> = items.iter().map(|field| field.key.clone()).collect();
@@ -156,7 +167,11 @@ impl Guest for Types {
     }
 
     fn recurse(depth: u64) -> u64 {
-        if depth == 0 { 0 } else { std::hint::black_box(Self::recurse(depth - 1)) + 1 }
+        if depth == 0 {
+            0
+        } else {
+            std::hint::black_box(Self::recurse(depth - 1)) + 1
+        }
     }
 
     fn give(bytes: u32) -> Vec<u8> {
@@ -177,9 +192,17 @@ impl Guest for Types {
     }
 
     fn peek() -> String {
-        let files = std::fs::read_dir("/").map(Iterator::count).map_err(|error| error.kind());
-        let network = std::net::TcpStream::connect("127.0.0.1:22").map(drop).map_err(|error| error.kind());
-        format!("{:?} {files:?} {network:?} {:?}", std::env::vars().count(), std::env::args().count())
+        let files = std::fs::read_dir("/")
+            .map(Iterator::count)
+            .map_err(|error| error.kind());
+        let network = std::net::TcpStream::connect("127.0.0.1:22")
+            .map(drop)
+            .map_err(|error| error.kind());
+        format!(
+            "{:?} {files:?} {network:?} {:?}",
+            std::env::vars().count(),
+            std::env::args().count()
+        )
     }
 }
 

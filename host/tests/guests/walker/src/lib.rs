@@ -18,8 +18,12 @@ impl Guest for Walker {
             return 1;
         }
         let Some(me) = context::self_() else { return 0 };
-        let next = ObjectRef { id: me.id + "x", class: me.class };
-        let Ok(result) = objects::invoke(&next, "walk", format!("[{}]", left - 1).as_bytes()) else {
+        let next = ObjectRef {
+            id: me.id + "x",
+            class: me.class,
+        };
+        let Ok(result) = objects::invoke(&next, "walk", format!("[{}]", left - 1).as_bytes())
+        else {
             return 0;
         };
         match String::from_utf8(result).map(|text| text.parse()) {

@@ -1,8 +1,11 @@
-"""An mdBook preprocessor, with which the same Markdown reads well in the repository and on the site.
+"""An mdBook preprocessor, with which the same Markdown reads well in the repository and on the
+site.
 
-- A linked file or folder that is not part of the book gets a page below `repository/`, so the site needs no other server.
+- A linked file or folder that is not part of the book gets a page below `repository/`, so the site
+  needs no other server.
 - README.md becomes the index of its folder.
-- The marks for tests (see tests/src/page_steps.rs) are removed, and the path in `file=PATH` becomes a caption.
+- The marks for tests (see tests/src/page_steps.rs) are removed, and the path in `file=PATH` becomes
+  a caption.
 """
 
 import html
@@ -60,7 +63,10 @@ def code_block(fence, info, code):
 
 
 def convert(text, path, linked):
-    """Returns the Markdown of `path` for the site. Appends the paths that need a page of their own to `linked`."""
+    """Returns the Markdown of `path` for the site.
+
+    Appends the paths that need a page of their own to `linked`.
+    """
     folder = path if path.is_dir() else path.parent
 
     def replace(match):
@@ -81,14 +87,21 @@ def convert(text, path, linked):
 
 
 def tracked_entries(folder):
-    """Returns the entries of a folder that Git tracks, so that local files such as keys stay off the site. Empty outside a clone."""
-    listed = subprocess.run(["git", "ls-files"], cwd=folder, capture_output=True, text=True, check=False)
+    """Returns the entries of a folder that Git tracks, so that local files such as keys stay off
+    the site. Empty outside a clone.
+    """
+    listed = subprocess.run(
+        ["git", "ls-files"], cwd=folder, capture_output=True, text=True, check=False
+    )
     names = {line.partition("/")[0] for line in listed.stdout.splitlines()}
     return [folder / name for name in sorted(names - UNLISTED)]
 
 
 def folder_page(folder):
-    """Returns the README and the entries of a folder. Only examples have links to their subfolders, which bounds the size of the site."""
+    """Returns the README and the entries of a folder.
+
+    Only examples have links to their subfolders, which bounds the size of the site.
+    """
     readme = folder / "README.md"
     text = readme.read_text("utf-8") if readme.exists() else f"# `{folder.relative_to(ROOT)}`\n"
     if folder == ROOT:
@@ -111,7 +124,10 @@ def repository_page(path):
 
 
 def new_chapter(name, path, content, number, sub_items=()):
-    """Returns an item of the book. The sidebar does not show `number`, but nests the items by its length."""
+    """Returns an item of the book.
+
+    The sidebar does not show `number`, but nests the items by its length.
+    """
     return {
         "Chapter": {
             "name": name,
@@ -145,7 +161,10 @@ def main():
     for path in linked:
         pages[path] = convert(repository_page(path), path, linked)
     readme = pages.pop(ROOT)
-    files = [new_chapter(str(path.relative_to(ROOT)), path, pages[path], [0, 0]) for path in sorted(pages)]
+    files = [
+        new_chapter(str(path.relative_to(ROOT)), path, pages[path], [0, 0])
+        for path in sorted(pages)
+    ]
     book["items"].append(new_chapter("Files of the repository", ROOT, readme, [0], files))
     json.dump(book, sys.stdout)
 

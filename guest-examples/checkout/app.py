@@ -7,7 +7,20 @@ from enum import StrEnum
 
 import httpx
 
-from oprc_sdk import CallError, Flow, MethodError, cancel_workflow, config, current_task, readonly, remote, signal, start_task, task, workflow
+from oprc_sdk import (
+    CallError,
+    Flow,
+    MethodError,
+    cancel_workflow,
+    config,
+    current_task,
+    readonly,
+    remote,
+    signal,
+    start_task,
+    task,
+    workflow,
+)
 from stock import Stock
 
 SHIPPING_TIME = timedelta(days=3)
@@ -33,8 +46,13 @@ class Receipt:
 
 @task
 def charge(amount: Decimal) -> Receipt:
-    """Charges the card. Each attempt has the same `Idempotency-Key`, so the service takes the amount once."""
-    response = httpx.post(f"{config('PAYMENTS')}/charge", json={"order": current_task().owner, "amount": str(amount)})
+    """Charges the card.
+
+    Each attempt has the same `Idempotency-Key`, so the service takes the amount once.
+    """
+    response = httpx.post(
+        f"{config('PAYMENTS')}/charge", json={"order": current_task().owner, "amount": str(amount)}
+    )
     if response.status_code == httpx.codes.PAYMENT_REQUIRED:
         raise Declined("the card was declined")
     # Any other exception leads to a further attempt.
@@ -44,7 +62,9 @@ def charge(amount: Decimal) -> Receipt:
 @task
 def refund() -> None:
     """Returns what was charged for the order, if anything."""
-    httpx.post(f"{config('PAYMENTS')}/refund", json={"order": current_task().owner}).raise_for_status()
+    httpx.post(
+        f"{config('PAYMENTS')}/refund", json={"order": current_task().owner}
+    ).raise_for_status()
 
 
 @dataclass
@@ -96,8 +116,10 @@ class Order:
             return await flow.signal("shipped", str, timeout=SHIPPING_TIME)
         except CallError as error:  # also `Declined`, `TimeoutError` and `Cancelled`
             await flow.call("release", stock.release, count)
-            # A charge that has failed in another way, or was cancelled, may have reached the service.
+            # A charge that has failed in another way, or was cancelled, may have reached the
+            # service.
             if not isinstance(error, Declined):
-                # Unlike `flow.task`, this task outlives the workflow, so a late cancellation cannot stop it.
+                # Unlike `flow.task`, this task outlives the workflow, so a late cancellation cannot
+                # stop it.
                 start_task(refund)()
             raise

@@ -14,7 +14,9 @@ class Payments(TCPServer):
 
     def __init__(self) -> None:
         manifest = tomllib.loads(Path(__file__).with_name("oprc.toml").read_text(encoding="utf-8"))
-        super().__init__(("127.0.0.1", urlsplit(manifest["class"][0]["config"]["PAYMENTS"]).port), Handler)
+        super().__init__(
+            ("127.0.0.1", urlsplit(manifest["class"][0]["config"]["PAYMENTS"]).port), Handler
+        )
         #: the order and the amount for each idempotency key
         self.charges: dict[str, tuple[str, str]] = {}
         self.refunded: set[str] = set()
@@ -23,7 +25,11 @@ class Payments(TCPServer):
 
     def paid(self, order: str) -> list[str]:
         """A refund also covers a charge that arrives after it."""
-        return [amount for owner, amount in self.charges.values() if owner == order and order not in self.refunded]
+        return [
+            amount
+            for owner, amount in self.charges.values()
+            if owner == order and order not in self.refunded
+        ]
 
 
 class Handler(BaseHTTPRequestHandler):

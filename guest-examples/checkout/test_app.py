@@ -30,7 +30,11 @@ def test_paid_order_is_shipped_after_a_restart(oprc: TestServer, payments: Payme
     oprc.restart()
     order.ship("parcel-7")
     assert placed.result() == "parcel-7"
-    assert (order.status(), oprc.object(Stock, "tea").left(), payments.paid("shipped")) == (Status.SHIPPED, 8, ["9.00"])
+    assert (order.status(), oprc.object(Stock, "tea").left(), payments.paid("shipped")) == (
+        Status.SHIPPED,
+        8,
+        ["9.00"],
+    )
 
 
 def test_declined_card_releases_the_stock(oprc: TestServer) -> None:
@@ -52,7 +56,11 @@ def test_order_is_undone_after_three_days(oprc: TestServer, payments: Payments) 
     oprc.wait_until_idle()
     assert payments.paid("late") == ["9.00"]
     oprc.advance(SHIPPING_TIME)
-    assert (order.status(), oprc.object(Stock, "milk").left(), payments.paid("late")) == (Status.CANCELLED, 10, [])
+    assert (order.status(), oprc.object(Stock, "milk").left(), payments.paid("late")) == (
+        Status.CANCELLED,
+        10,
+        [],
+    )
 
 
 def test_cancelled_order_is_undone(oprc: TestServer, payments: Payments) -> None:
@@ -61,7 +69,11 @@ def test_cancelled_order_is_undone(oprc: TestServer, payments: Payments) -> None
     oprc.wait_until_idle()
     order.cancel()
     oprc.wait_until_idle()
-    assert (order.status(), oprc.object(Stock, "rice").left(), payments.paid("cancelled")) == (Status.CANCELLED, 10, [])
+    assert (order.status(), oprc.object(Stock, "rice").left(), payments.paid("cancelled")) == (
+        Status.CANCELLED,
+        10,
+        [],
+    )
 
 
 def test_card_is_charged_once_if_the_service_fails(oprc: TestServer, payments: Payments) -> None:
@@ -70,7 +82,11 @@ def test_card_is_charged_once_if_the_service_fails(oprc: TestServer, payments: P
     order.place("oil", 1, PRICE)
     oprc.wait_until_idle()
     oprc.advance(timedelta(minutes=1))
-    assert (order.status(), payments.failures, payments.paid("retried")) == (Status.PAID, 0, ["4.50"])
+    assert (order.status(), payments.failures, payments.paid("retried")) == (
+        Status.PAID,
+        0,
+        ["4.50"],
+    )
 
 
 def test_order_is_placed_once(oprc: TestServer) -> None:

@@ -34,11 +34,19 @@ class Sensor:
         self.celsius = celsius
         # replaces the timer of the last reading
         timer(self, "silence", delay=timedelta(seconds=self.silent_after_s)).miss()
-        self._change(State.COLD if celsius < self.lowest else State.HOT if celsius > self.highest else State.NORMAL)
+        self._change(
+            State.COLD
+            if celsius < self.lowest
+            else State.HOT
+            if celsius > self.highest
+            else State.NORMAL
+        )
         return self.current
 
     def configure(self, lowest: float, highest: float, silent_after_s: int) -> State:
-        """Sets the normal range, and the time without a reading after which the sensor counts as silent."""
+        """Sets the normal range, and the time without a reading after which the sensor counts as
+        silent.
+        """
         if not lowest < highest:
             raise MethodError(f"{lowest} is not below {highest}")
         self.lowest, self.highest, self.silent_after_s = lowest, highest, silent_after_s
@@ -53,7 +61,10 @@ class Sensor:
         return self.current
 
     def _change(self, state: State) -> None:
-        """Tells the plant about a new state. The message is sent if this method succeeds, and arrives exactly once."""
+        """Tells the plant about a new state.
+
+        The message is sent if this method succeeds, and arrives exactly once.
+        """
         if state == self.current:
             return
         self.current = state

@@ -7,7 +7,12 @@ from oprc_sdk import MethodError
 def test_state_follows_the_readings() -> None:
     sensor = Sensor(lowest=10, highest=20)
     assert sensor.state() == "new"
-    assert [sensor.report(celsius) for celsius in (9.9, 10, 20, 20.1)] == ["cold", "normal", "normal", "hot"]
+    assert [sensor.report(celsius) for celsius in (9.9, 10, 20, 20.1)] == [
+        "cold",
+        "normal",
+        "normal",
+        "hot",
+    ]
     sensor.miss()
     assert sensor.state() == "silent"
 

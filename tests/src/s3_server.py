@@ -1,4 +1,6 @@
-"""An S3 server (moto) on a loopback port, with one bucket and one key. It checks signatures and permissions.
+"""An S3 server (moto) on a loopback port, with one bucket and one key.
+
+It checks signatures and permissions.
 
 Usage: s3_server.py PORT BUCKET. When the server is ready, it prints `ready KEY_ID SECRET .`
 """

@@ -14,7 +14,10 @@ class MyClass:
     count: int = 0
 
     def increment(self, by: int) -> int:
-        """Adds to the count and returns the new count. Fails if the count becomes too large; then nothing is stored."""
+        """Adds to the count and returns the new count.
+
+        Fails if the count becomes too large; then nothing is stored.
+        """
         if self.count + by > COUNT_MAX:
             raise MethodError(f"{self.count} + {by} is too large")
         self.count += by

@@ -1,6 +1,7 @@
 """A gRPC client for oprc: calls, objects, a listing, events and errors.
 
-`run.sh` generates the messages from the .proto files and runs this program. The only argument is the server's address.
+`run.sh` generates the messages from the .proto files and runs this program. The only argument is
+the server's address.
 """
 
 import json
@@ -33,7 +34,9 @@ def reason(error):
 
 def main(address):
     with grpc.insecure_channel(address) as channel:
-        health = health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), timeout=5)
+        health = health_pb2_grpc.HealthStub(channel).Check(
+            health_pb2.HealthCheckRequest(), timeout=5
+        )
         assert health.status == health_pb2.HealthCheckResponse.SERVING, health
         invocations = invocation_pb2_grpc.InvocationServiceStub(channel)
         objects = object_pb2_grpc.ObjectServiceStub(channel)
@@ -44,16 +47,24 @@ def main(address):
 
         # two requests with the same idempotency key take effect once
         for _ in range(2):
-            answer = invocations.Invoke(call("increment", {"by": 2}, idempotency_key="py-1"), timeout=5)
+            answer = invocations.Invoke(
+                call("increment", {"by": 2}, idempotency_key="py-1"), timeout=5
+            )
         assert answer.replayed
         print("once:", answer.result.json)
 
         found = objects.Get(object_pb2.GetRequest(class_name="Counter", object="alice"))
-        print("fields:", {field.key: field.value for field in found.fields}, "etag", found.state.etag)
+        print(
+            "fields:", {field.key: field.value for field in found.fields}, "etag", found.state.etag
+        )
 
-        options = object_pb2.WriteOptions(precondition=call_pb2.Precondition(if_match=found.state.etag))
+        options = object_pb2.WriteOptions(
+            precondition=call_pb2.Precondition(if_match=found.state.etag)
+        )
         fields = [call_pb2.Field(key="count", value=b"100")]
-        put = object_pb2.PutRequest(class_name="Counter", object="alice", fields=fields, options=options)
+        put = object_pb2.PutRequest(
+            class_name="Counter", object="alice", fields=fields, options=options
+        )
         print("put: version", objects.Put(put).result.state.version)
         try:
             objects.Put(put)

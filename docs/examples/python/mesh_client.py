@@ -1,7 +1,7 @@
 """A Zenoh client for oprc: calls, reads, events and errors, without HTTP.
 
-`run-mesh.sh` runs this program. Arguments: the mesh endpoint, such as tcp/127.0.0.1:7447; the file with the mesh secret; the
-file with a key's token.
+`run-mesh.sh` runs this program. Arguments: the mesh endpoint, such as tcp/127.0.0.1:7447; the file
+with the mesh secret; the file with a key's token.
 """
 
 import json
@@ -24,7 +24,9 @@ class Client:
         config = zenoh.Config()
         config.insert_json5("mode", '"client"')
         config.insert_json5("connect/endpoints", json.dumps([endpoint]))
-        config.insert_json5("transport/auth/usrpwd", json.dumps({"user": "oprc", "password": secret}))
+        config.insert_json5(
+            "transport/auth/usrpwd", json.dumps({"user": "oprc", "password": secret})
+        )
         self.session = zenoh.open(config)
         self.key = key
 
@@ -44,11 +46,14 @@ class Client:
             if encoding == "application/json":
                 return json.loads(result), metadata
             return (result if encoding == "application/octet-stream" else None), metadata
-        # no gateway was reachable or the reply was lost: a retry is safe only with an idempotency key
+        # no gateway was reachable or the reply was lost: a retry is safe only with an idempotency
+        # key
         raise TimeoutError(key)
 
     def invoke(self, cls, object, method, arguments, **options):
-        return self.query(f"oprc/api/{cls}/objects/{object}/invokes/{method}", json.dumps(arguments), **options)
+        return self.query(
+            f"oprc/api/{cls}/objects/{object}/invokes/{method}", json.dumps(arguments), **options
+        )
 
     def read(self, cls, object, **options):
         return self.query(f"oprc/api/{cls}/objects/{object}", **options)

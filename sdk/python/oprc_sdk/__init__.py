@@ -1,17 +1,21 @@
 """The SDK for classes in Python.
 
-A class of oprc is a dataclass. Its attributes are the state of one object: each is stored in the field with its name,
-as JSON, and comes back with its declared type. A method reads and changes them like any other attributes. The changes
-are stored together when the method returns. If it raises an exception, nothing is stored.
+A class of oprc is a dataclass. Its attributes are the state of one object: each is stored in the
+field with its name, as JSON, and comes back with its declared type. A method reads and changes them
+like any other attributes. The changes are stored together when the method returns. If it raises an
+exception, nothing is stored.
 
-Callers reach each method whose name does not begin with `_`. Its annotations declare the types of its arguments and its result.
+Callers reach each method whose name does not begin with `_`. Its annotations declare the types of
+its arguments and its result.
 
-To change the stored shape, declare `STATE_VERSION = 2` and the static method `upgrade_state(from_version, state)`.
+To change the stored shape, declare `STATE_VERSION = 2` and the static method
+`upgrade_state(from_version, state)`.
 
 For work that takes minutes, see `task`. For a method that waits for days, see `workflow`.
 
-A unit test creates the class and calls its methods. Messages, timers, events and signals then have no effect, and tasks do
-not start. Calls of other objects and HTTP requests raise an exception. The module `testing` runs tests with a server.
+A unit test creates the class and calls its methods. Messages, timers, events and signals then have
+no effect, and tasks do not start. Calls of other objects and HTTP requests raise an exception. The
+module `testing` runs tests with a server.
 """
 
 from . import http, socket

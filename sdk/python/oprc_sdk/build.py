@@ -1,8 +1,9 @@
 """Builds the component that oprc.toml names: `python -m oprc_sdk.build`.
 
-The module `app` contains the classes, which have the names in oprc.toml. Arguments replace these names:
-`python -m oprc_sdk.build Sensor Alerts`. The WIT is derived from the classes, unless the project has a `wit/world.wit`.
-With `OPRC_DEV=1`, which `oprc dev` sets, the build takes the shortcut of the module `development`.
+The module `app` contains the classes, which have the names in oprc.toml. Arguments replace these
+names: `python -m oprc_sdk.build Sensor Alerts`. The WIT is derived from the classes, unless the
+project has a `wit/world.wit`. With `OPRC_DEV=1`, which `oprc dev` sets, the build takes the
+shortcut of the module `development`.
 """
 
 import functools
@@ -71,15 +72,19 @@ _COMPONENT_BYTES_MAX = 64 << 20
 def _package_text(name: str) -> str:
     """Returns a file of `wit`, with an early version of WASI.
 
-    These files have only the functions that the SDK calls. componentize-py replaces an interface by the newest version that it
-    finds, which must have all functions of the others. So the complete interfaces of Python itself must be the newer ones.
+    These files have only the functions that the SDK calls. componentize-py replaces an interface by
+    the newest version that it finds, which must have all functions of the others. So the complete
+    interfaces of Python itself must be the newer ones.
     """
     text = (Path(__file__).parent / "wit" / name).read_text(encoding="utf-8")
     return text.replace("@0.2.12", "@0.2.1")
 
 
 def _has_package(text: str) -> bool:
-    """Whether the project has its own copy of the package in this text of the SDK. A second one would be an error."""
+    """Whether the project has its own copy of the package in this text of the SDK.
+
+    A second one would be an error.
+    """
     lines = text.splitlines()
     declaration = next(line for line in lines if line.startswith("package "))
     files = [*Path("wit/deps").glob("*.wit"), *Path("wit/deps").glob("*/*.wit")]
@@ -87,7 +92,9 @@ def _has_package(text: str) -> bool:
 
 
 def failure_message(output: str) -> str:
-    """Returns the error that componentize-py has printed, without the traceback of this program itself."""
+    """Returns the error that componentize-py has printed, without the traceback of this program
+    itself.
+    """
     if native := re.search(r"^\s+NativeExtensionError: (.*)", output, re.MULTILINE):
         return f"error: {native[1]}"
     message = "error: " + output.split("AssertionError: ", 1)[-1].strip()
@@ -97,20 +104,27 @@ def failure_message(output: str) -> str:
 
 
 def _import_classes(names: list[str]) -> dict[str, type]:
-    """Imports `app` with the Python that runs the build. Returns no classes if only the component can import it."""
-    # Python takes a cached module for current if its source has kept its size, and was saved in the same second.
+    """Imports `app` with the Python that runs the build.
+
+    Returns no classes if only the component can import it.
+    """
+    # Python takes a cached module for current if its source has kept its size, and was saved in the
+    # same second.
     sys.dont_write_bytecode = True
     try:
         with host.importing():
             app = importlib.import_module("app")
     except Exception as error:
-        # Generated bindings, and extensions that are compiled for WASI, exist only in the component.
+        # Generated bindings, and extensions that are compiled for WASI, exist only in the
+        # component.
         if isinstance(error, ImportError) and _WORLD.exists():
             return {}
         sys.exit(_import_failure(error))
     for name in names:
         if not isinstance(getattr(app, name, None), type):
-            sys.exit(f"error: app.py has no class {name}; define or import it there, or change the name in oprc.toml")
+            sys.exit(
+                f"error: app.py has no class {name}; define or import it there, or change the name in oprc.toml"
+            )
     try:
         return {name: with_module_tasks(getattr(app, name)) for name in names}
     except TypeError as error:
@@ -120,24 +134,38 @@ def _import_classes(names: list[str]) -> dict[str, type]:
 def _import_failure(error: Exception) -> str:
     """Returns the exception, and then its frames in the project, the innermost first."""
     own = {os.path.abspath(file): file for file in development.project_files()}
-    frames = [frame for frame in reversed(traceback.extract_tb(error.__traceback__)) if frame.filename in own]
-    return f"error: {type(error).__name__}: {error}" + "".join(f"\n  {own[one.filename]}:{one.lineno}: {one.line}" for one in frames)
+    frames = [
+        frame
+        for frame in reversed(traceback.extract_tb(error.__traceback__))
+        if frame.filename in own
+    ]
+    return f"error: {type(error).__name__}: {error}" + "".join(
+        f"\n  {own[one.filename]}:{one.lineno}: {one.line}" for one in frames
+    )
 
 
 def _declarations(classes: dict[str, type], interfaces: dict[str, Interface]) -> dict[str, Any]:
     """Returns the content of the section `oprc:classes`."""
     if interfaces:
         return {
-            name: {"interface": f"local:guest/{interface.name}", **section_entry(classes[name], [*map(wit_name, interface.signatures)])}
+            name: {
+                "interface": f"local:guest/{interface.name}",
+                **section_entry(classes[name], [*map(wit_name, interface.signatures)]),
+            }
             for name, interface in interfaces.items()
         }
     text = "\n".join(file.read_text(encoding="utf-8") for file in _WORLD.parent.glob("*.wit"))
-    exports = re.findall(r"\bexport\s+%?([\w-]+)\s*:\s*func\b", re.sub(r"//.*|/\*(?s:.*?)\*/", "", text))
+    exports = re.findall(
+        r"\bexport\s+%?([\w-]+)\s*:\s*func\b", re.sub(r"//.*|/\*(?s:.*?)\*/", "", text)
+    )
     return {name: section_entry(cls, exports) for name, cls in classes.items()}
 
 
 def _write_wit(folder: Path, interfaces: list[Interface]) -> list[str | Path]:
-    """Writes the WIT that the project lacks into `folder`. Returns the options of componentize-py for it."""
+    """Writes the WIT that the project lacks into `folder`.
+
+    Returns the options of componentize-py for it.
+    """
 
     def written(name: str, text: str) -> list[str | Path]:
         (folder / name).write_text(text, encoding="utf-8")
@@ -149,13 +177,20 @@ def _write_wit(folder: Path, interfaces: list[Interface]) -> list[str | Path]:
 
     options, guest = package("odgm.wit"), "include local:guest/guest;"
     if interfaces:
-        options += written("guest.wit", "\n".join(["package local:guest;\n", *(interface.text() for interface in interfaces)]))
+        options += written(
+            "guest.wit",
+            "\n".join(["package local:guest;\n", *(interface.text() for interface in interfaces)]),
+        )
         guest = " ".join(f"export local:guest/%{interface.name};" for interface in interfaces)
     else:
         options += ["--wit-path", _WORLD.parent]
     for name in _PACKAGES:
         options += package(name)
-    options += [*written("component.wit", _WIT.replace("$guest", guest)), "--world", "oprc:sdk/component"]
+    options += [
+        *written("component.wit", _WIT.replace("$guest", guest)),
+        "--world",
+        "oprc:sdk/component",
+    ]
     for name, module in _MODULES.items():
         options += ["--import-interface-name", f"{name}={module}"]
     for index, interface in enumerate(interfaces):
@@ -164,22 +199,50 @@ def _write_wit(folder: Path, interfaces: list[Interface]) -> list[str | Path]:
 
 
 def _library_cache() -> Path:
-    """The file in which all projects of this user keep the compiled standard library. Its name changes with the code that writes it."""
-    sources = b"".join((Path(__file__).parent / "runtime" / name).read_bytes() for name in ("bundle.py", "files.py"))
+    """The file in which all projects of this user keep the compiled standard library.
+
+    Its name changes with the code that writes it.
+    """
+    sources = b"".join(
+        (Path(__file__).parent / "runtime" / name).read_bytes()
+        for name in ("bundle.py", "files.py")
+    )
     folder = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
-    return Path(folder, "oprc", f"python-library-{metadata.version('componentize-py')}-{zlib.crc32(sources):08x}")
+    return Path(
+        folder,
+        "oprc",
+        f"python-library-{metadata.version('componentize-py')}-{zlib.crc32(sources):08x}",
+    )
 
 
 def _componentize(folder: Path, world: list[str | Path]) -> bytes:
-    tool, output = Path(sysconfig.get_path("scripts")) / "componentize-py", folder / "component.wasm"
-    paths = ["--python-path", folder, "--python-path", ".", "--python-path", sysconfig.get_path("purelib")]
+    tool, output = (
+        Path(sysconfig.get_path("scripts")) / "componentize-py",
+        folder / "component.wasm",
+    )
+    paths = [
+        "--python-path",
+        folder,
+        "--python-path",
+        ".",
+        "--python-path",
+        sysconfig.get_path("purelib"),
+    ]
     command = [tool, *world, "componentize", "oprc_entry", *paths, "--output", output]
-    # An empty environment, because the tool would add the packages of whichever Python is on the PATH.
+    # An empty environment, because the tool would add the packages of whichever Python is on the
+    # PATH.
     (folder / "empty-venv/lib/site-packages").mkdir(parents=True, exist_ok=True)
     environment = {**os.environ, "VIRTUAL_ENV": str(folder / "empty-venv"), "RUST_BACKTRACE": "0"}
-    run = functools.partial(subprocess.run, command, capture_output=True, text=True, env=environment, check=False)
-    # Only the component's own interpreter can compile its library: see `runtime.bundle.add_standard_library`.
-    cache, library, compiled = _library_cache(), folder / "python-library", folder / "python-library.new"
+    run = functools.partial(
+        subprocess.run, command, capture_output=True, text=True, env=environment, check=False
+    )
+    # Only the component's own interpreter can compile its library: see
+    # `runtime.bundle.add_standard_library`.
+    cache, library, compiled = (
+        _library_cache(),
+        folder / "python-library",
+        folder / "python-library.new",
+    )
     with suppress(OSError):
         library.write_bytes(cache.read_bytes())
     done = run()
@@ -189,7 +252,8 @@ def _componentize(folder: Path, world: list[str | Path]) -> bytes:
             cache.parent.mkdir(parents=True, exist_ok=True)
             _replace(cache, library.read_bytes())
         done = run()
-    # The first build with a package compiles it, which leaves garbage in the snapshot. The next one finds its bytecode.
+    # The first build with a package compiles it, which leaves garbage in the snapshot. The next one
+    # finds its bytecode.
     if done.returncode == 0 and output.stat().st_size > _COMPONENT_BYTES_MAX:
         done = run()
     if done.returncode != 0:
@@ -201,7 +265,10 @@ def _componentize(folder: Path, world: list[str | Path]) -> bytes:
 def _development_base(component: Path, folder: Path, world: list[str | Path], key: str) -> bytes:
     base = component.with_name(f".{component.stem}.{key}.base")
     if not base.exists():
-        print("building the interpreter; this is needed again only when signatures, imports or packages change", file=sys.stderr)
+        print(
+            "building the interpreter; this is needed again only when signatures, imports or packages change",
+            file=sys.stderr,
+        )
         built = _componentize(folder, world)
         for earlier in component.parent.glob(f".{component.stem}.*.base"):
             earlier.unlink()
@@ -221,16 +288,25 @@ def _build(component: Path, names: list[str], folder: Path) -> bytes:
     opened = development.watch_opened_files()
     classes = _import_classes(names)
     files = development.project_files()
-    sources = development.packed_sources(files, [*opened]) if classes and os.environ.get("OPRC_DEV") == "1" else None
+    sources = (
+        development.packed_sources(files, [*opened])
+        if classes and os.environ.get("OPRC_DEV") == "1"
+        else None
+    )
     try:
         interfaces = {} if _WORLD.exists() else interfaces_of(classes)
-        section = custom_section("oprc:classes", json.dumps(_declarations(classes, interfaces)).encode()) if classes else b""
+        section = (
+            custom_section("oprc:classes", json.dumps(_declarations(classes, interfaces)).encode())
+            if classes
+            else b""
+        )
     except DeclarationError as error:
         sys.exit(f"error: {error}")
     world = _write_wit(folder, list(interfaces.values()))
     arguments = {
         "names": names,
-        "signatures": {name: interface.signatures for name, interface in interfaces.items()} or None,
+        "signatures": {name: interface.signatures for name, interface in interfaces.items()}
+        or None,
         "has_marks": bool(classes),
         "is_base": bool(sources),
     }
@@ -247,7 +323,9 @@ def main() -> None:
     tables = tomllib.loads(Path("oprc.toml").read_text(encoding="utf-8"))["class"]
     tables = tables if isinstance(tables, list) else [tables]
     component = Path(tables[0]["component"])
-    names = sys.argv[1:] or [table["name"] for table in tables if Path(table.get("component", component)) == component]
+    names = sys.argv[1:] or [
+        table["name"] for table in tables if Path(table.get("component", component)) == component
+    ]
     component.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as folder:
         _replace(component, _build(component, names, Path(folder)))

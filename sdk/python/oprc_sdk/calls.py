@@ -26,28 +26,45 @@ _OPTIONAL_JSON = WitType("option", [WitType("json", [])])
 def remote(cls: type[T], id: str) -> T:
     """Returns an object of another class, whose methods wait for the result and raise `CallError`.
 
-    `cls` is the class, or a class of the same name that declares the methods: `remote(Stock, "apple").reserve(3)`. The
-    call is committed when its result arrives, also if this method fails later. So make calls last.
+    `cls` is the class, or a class of the same name that declares the methods:
+    `remote(Stock, "apple").reserve(3)`. The call is committed when its result arrives, also if this
+    method fails later. So make calls last.
     """
     object_ref = imports().types.ObjectRef(cls.__name__, id)
-    return cast(T, _waiting(cls, f"{cls.__name__}/{id}", lambda *call: imports().objects.invoke(object_ref, *call), object_ref))
+    return cast(
+        T,
+        _waiting(
+            cls,
+            f"{cls.__name__}/{id}",
+            lambda *call: imports().objects.invoke(object_ref, *call),
+            object_ref,
+        ),
+    )
 
 
 def functions(cls: type[T]) -> T:
     """Returns the functions of a class, which run without an object."""
-    return cast(T, _waiting(cls, cls.__name__, lambda *call: imports().objects.call(cls.__name__, *call)))
+    return cast(
+        T, _waiting(cls, cls.__name__, lambda *call: imports().objects.call(cls.__name__, *call))
+    )
 
 
-def message(cls: type[T], id: str, *, delay: timedelta | None = None, at: datetime | None = None) -> T:
+def message(
+    cls: type[T], id: str, *, delay: timedelta | None = None, at: datetime | None = None
+) -> T:
     """Sends a durable message: the called method runs later, exactly once, if this method succeeds.
 
-    For example `message(Stock, "apple", delay=timedelta(minutes=1)).release(3)`. The call returns None at once.
+    For example `message(Stock, "apple", delay=timedelta(minutes=1)).release(3)`. The call returns
+    None at once.
     """
     return cast(T, _sending(cls, cls.__name__, id, delay, at))
 
 
-def timer(instance: T, key: str, *, delay: timedelta | None = None, at: datetime | None = None) -> T:
-    """Sets a timer, a message to this object: `timer(self, "expiry", delay=timedelta(minutes=1)).expire()`.
+def timer(
+    instance: T, key: str, *, delay: timedelta | None = None, at: datetime | None = None
+) -> T:
+    """Sets a timer, a message to this object: `timer(self, "expiry",
+    delay=timedelta(minutes=1)).expire()`.
 
     It replaces the timer with the same key, if that is not due yet.
     """
@@ -66,8 +83,9 @@ def cancel_timer(key: str) -> bool:
 def expire(field: str, after: timedelta | None) -> None:
     """Sets the time after which a field is deleted; None if it is to remain.
 
-    The field of an attribute has its name, and that of the entry `apple` of a `FieldMap` named `stock` is `stock/apple`.
-    The attribute then has its default again. The time stays if the field is written, or deleted and created again.
+    The field of an attribute has its name, and that of the entry `apple` of a `FieldMap` named
+    `stock` is `stock/apple`. The attribute then has its default again. The time stays if the field
+    is written, or deleted and created again.
     """
     note_write()
     imports().fields.expire(field, None if after is None else milliseconds(after))
@@ -86,12 +104,21 @@ def due_of(time: timedelta | datetime | None) -> Any:
 
 
 class Call:
-    """Converts the arguments and the outcome of one call, by the signature of the method and its annotations.
+    """Converts the arguments and the outcome of one call, by the signature of the method and its
+    annotations.
 
-    Without `signature`, the values are plain JSON: the class has the generic handler, or is not deployed yet.
+    Without `signature`, the values are plain JSON: the class has the generic handler, or is not
+    deployed yet.
     """
 
-    def __init__(self, cls: type, name: str, signature: Signature | None, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+    def __init__(
+        self,
+        cls: type,
+        name: str,
+        signature: Signature | None,
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+    ) -> None:
         self._signature = signature
         self._returned = hints_of(getattr(cls, name)).get("return", Any)
         #: the name in WIT
@@ -101,16 +128,25 @@ class Call:
         except ValueMismatch as error:
             raise error.within(name) from None
 
-    def _payload(self, parameters: list[inspect.Parameter], args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+    def _payload(
+        self, parameters: list[inspect.Parameter], args: tuple[Any, ...], kwargs: dict[str, Any]
+    ) -> bytes:
         bound = inspect.Signature(parameters).bind(*args, **kwargs)
         bound.apply_defaults()
         if self._signature is None:
             is_named = bound.kwargs or (kwargs and not args)
-            return to_json({wit_name(name): value for name, value in bound.arguments.items()} if is_named else bound.args)
+            return to_json(
+                {wit_name(name): value for name, value in bound.arguments.items()}
+                if is_named
+                else bound.args
+            )
         params = self._signature.params
         if len(parameters) > len(params):
             raise ValueMismatch(f"expected {len(params)} arguments, found {len(parameters)}")
-        declared = {letters(wit_name(one.name) if one.kind is one.KEYWORD_ONLY else name): one for one, (name, _) in zip(parameters, params)}
+        declared = {
+            letters(wit_name(one.name) if one.kind is one.KEYWORD_ONLY else name): one
+            for one, (name, _) in zip(parameters, params)
+        }
         for unknown in declared.keys() - {letters(name) for name, _ in params}:
             raise ValueMismatch(f"the deployed method has no parameter {declared[unknown].name}")
 
@@ -119,7 +155,11 @@ class Call:
             if parameter is None:
                 return to_tree(wit, None)
             value = bound.arguments[parameter.name]
-            if value is None and wit == _OPTIONAL_JSON and parameter.default not in (None, parameter.empty):
+            if (
+                value is None
+                and wit == _OPTIONAL_JSON
+                and parameter.default not in (None, parameter.empty)
+            ):
                 # A plain `null` stands for the default.
                 return {"$type": "null", "$value": None}
             return to_tree(wit, value, parameter.annotation)
@@ -145,7 +185,10 @@ class Call:
 
 @dataclass
 class Callee:
-    """A method of `cls`, which passes each call to `send`. `signature` returns that of the deployed method with a name."""
+    """A method of `cls`, which passes each call to `send`.
+
+    `signature` returns that of the deployed method with a name.
+    """
 
     cls: type
     name: str
@@ -158,9 +201,13 @@ class Callee:
         cls, name = self.cls, self.name
         # A message to such a method would fail only when it is due.
         if not callable(getattr(cls, name)) or name.startswith("_"):
-            raise AttributeError(f"{cls.__name__}.{name} is not a public method, so no call, message or timer can reach it")
+            raise AttributeError(
+                f"{cls.__name__}.{name} is not a public method, so no call, message or timer can reach it"
+            )
         if cls in exported and name not in exported[cls]:
-            raise AttributeError(f"the component does not export {cls.__name__}.{name}, so no call, message or timer can reach it")
+            raise AttributeError(
+                f"the component does not export {cls.__name__}.{name}, so no call, message or timer can reach it"
+            )
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         return self.send(self.prepare(args, kwargs))
@@ -174,7 +221,13 @@ class Callee:
 class Methods:
     """Has a `Callee` for each method of `cls`."""
 
-    def __init__(self, cls: type, signature: Callable[[str], str | None], send: Callable[[Call], Any], object_ref: Any = None) -> None:
+    def __init__(
+        self,
+        cls: type,
+        signature: Callable[[str], str | None],
+        send: Callable[[Call], Any],
+        object_ref: Any = None,
+    ) -> None:
         self._cls, self._signature, self._send, self._object_ref = cls, signature, send, object_ref
 
     def __getattr__(self, name: str) -> Callee:
@@ -182,10 +235,14 @@ class Methods:
 
 
 def own_method(cls: type, name: str) -> Callee:
-    """Returns a method or task of the running object, whose class may be deployed under another name."""
+    """Returns a method or task of the running object, whose class may be deployed under another
+    name.
+    """
     this = imports().context.self()
     if this is None:
-        raise RuntimeError(f"a function without an object cannot send a request to its own method {name}")
+        raise RuntimeError(
+            f"a function without an object cannot send a request to its own method {name}"
+        )
     return replace(getattr(_sending(cls, this.class_, this.id, None, None), name), object_ref=this)  # type: ignore[no-any-return]
 
 
@@ -196,10 +253,14 @@ def addressed(method: Any) -> Callee:
     state = running()
     if inspect.ismethod(method) and (state is None or method.__self__ is state.instance):
         return own_method(type(method.__self__), method.__name__)
-    raise TypeError('expected a method of an object, such as remote(Stock, "tea").reserve or self.close')
+    raise TypeError(
+        'expected a method of an object, such as remote(Stock, "tea").reserve or self.close'
+    )
 
 
-def _waiting(cls: type, target: str, invoke: Callable[[str, bytes], bytes], object_ref: Any = None) -> Methods:
+def _waiting(
+    cls: type, target: str, invoke: Callable[[str, bytes], bytes], object_ref: Any = None
+) -> Methods:
     def send(call: Call) -> Any:
         save_before_effect()
         try:
@@ -211,13 +272,27 @@ def _waiting(cls: type, target: str, invoke: Callable[[str, bytes], bytes], obje
             raise CallError(callee, reason.code, reason.detail) from None
         return call.result(body, is_json=False)
 
-    return Methods(cls, lambda name: imports().objects.signature(cls.__name__, name), send, object_ref)
+    return Methods(
+        cls, lambda name: imports().objects.signature(cls.__name__, name), send, object_ref
+    )
 
 
-def _sending(cls: type, class_name: str, id: str, delay: timedelta | None, at: datetime | None, key: str | None = None) -> Methods:
+def _sending(
+    cls: type,
+    class_name: str,
+    id: str,
+    delay: timedelta | None,
+    at: datetime | None,
+    key: str | None = None,
+) -> Methods:
     def send(call: Call) -> None:
         messages = imports().messages
         due = due_of(at or delay)
-        messages.send(imports().types.ObjectRef(class_name, id), call.method, call.payload, messages.Options(due, key))
+        messages.send(
+            imports().types.ObjectRef(class_name, id),
+            call.method,
+            call.payload,
+            messages.Options(due, key),
+        )
 
     return Methods(cls, lambda name: imports().objects.signature(class_name, name), send)

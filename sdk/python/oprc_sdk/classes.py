@@ -17,12 +17,17 @@ exported: dict[type, dict[str, Signature | None]] = {}
 
 
 def readonly(method: F) -> F:
-    """Marks a method that only reads. It does not wait for other calls of its object, and fails if it changes anything."""
+    """Marks a method that only reads.
+
+    It does not wait for other calls of its object, and fails if it changes anything.
+    """
     return marked(method, "readonly")
 
 
 def atomic(method: F) -> F:
-    """Marks a method whose changes commit together with those of the methods that it calls, or not at all."""
+    """Marks a method whose changes commit together with those of the methods that it calls, or not
+    at all.
+    """
     return marked(method, "atomic")
 
 
@@ -43,30 +48,45 @@ def marks_of(method: Any) -> set[str]:
 
 
 def with_module_tasks(cls: type) -> type:
-    """Adds the tasks that the module of a class defines or imports as static methods, because only a class has exports."""
+    """Adds the tasks that the module of a class defines or imports as static methods, because only
+    a class has exports.
+    """
     for base in cls.__mro__:
         for function in vars(sys.modules[base.__module__]).values():
             if inspect.isfunction(function) and "task" in marks_of(function):
                 name = function.__name__
-                if getattr(cls, name, function) is not function or name in getattr(cls, "__dataclass_fields__", ()):
-                    raise TypeError(f"the task {name} has the same name as {cls.__name__}.{name}; rename one")
+                if getattr(cls, name, function) is not function or name in getattr(
+                    cls, "__dataclass_fields__", ()
+                ):
+                    raise TypeError(
+                        f"the task {name} has the same name as {cls.__name__}.{name}; rename one"
+                    )
                 setattr(cls, name, staticmethod(function))
     return cls
 
 
 def public_methods(cls: type) -> dict[str, Any]:
-    """Returns the methods and static methods without a leading `_`, also inherited ones. `upgrade_state` is for the SDK alone."""
+    """Returns the methods and static methods without a leading `_`, also inherited ones.
+
+    `upgrade_state` is for the SDK alone.
+    """
     members = {name: value for base in reversed(cls.__mro__) for name, value in vars(base).items()}
     return {
         name: getattr(cls, name)
         for name, value in members.items()
-        if not name.startswith("_") and name != "upgrade_state" and callable(value) and inspect.isfunction(inspect.unwrap(value))
+        if not name.startswith("_")
+        and name != "upgrade_state"
+        and callable(value)
+        and inspect.isfunction(inspect.unwrap(value))
     }
 
 
 @functools.cache
 def parameters_of(cls: type, name: str) -> list[inspect.Parameter]:
-    """Returns the parameters of a method without `self` and `flow`, with evaluated annotations. That of `*args: int` is `list[int]`."""
+    """Returns the parameters of a method without `self` and `flow`, with evaluated annotations.
+
+    That of `*args: int` is `list[int]`.
+    """
     method = getattr(cls, name)
     hints = hints_of(method)
     parameters = list(inspect.signature(method).parameters.values())
@@ -75,23 +95,30 @@ def parameters_of(cls: type, name: str) -> list[inspect.Parameter]:
 
     def annotated(parameter: inspect.Parameter) -> inspect.Parameter:
         hint: Any = passed_type(hints.get(parameter.name, Any))
-        collected: dict[Any, Any] = {parameter.VAR_POSITIONAL: list[hint], parameter.VAR_KEYWORD: dict[str, hint]}
+        collected: dict[Any, Any] = {
+            parameter.VAR_POSITIONAL: list[hint],
+            parameter.VAR_KEYWORD: dict[str, hint],
+        }
         return parameter.replace(annotation=collected.get(parameter.kind, hint))
 
     return [annotated(parameter) for parameter in parameters]
 
 
 def class_for_call(classes: Sequence[type], method: str, deployed: str | None) -> type:
-    """Returns the class whose method is called, if a world that is written by hand has the functions of several classes.
+    """Returns the class whose method is called, if a world that is written by hand has the
+    functions of several classes.
 
-    `deployed` is the name of the class that the component runs as; None in a function. A component with one class can
-    run under any name.
+    `deployed` is the name of the class that the component runs as; None in a function. A component
+    with one class can run under any name.
     """
     if len(classes) == 1:
         return classes[0]
     if deployed is None:
-        # A function does not learn its class. A caller of one class could run the code of another one.
-        raise AttributeError(f"{method} needs an object: a world with the methods of several classes has no functions")
+        # A function does not learn its class. A caller of one class could run the code of another
+        # one.
+        raise AttributeError(
+            f"{method} needs an object: a world with the methods of several classes has no functions"
+        )
     for cls in classes:
         if deployed == cls.__name__ and callable(getattr(cls, method, None)):
             return cls

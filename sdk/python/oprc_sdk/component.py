@@ -29,7 +29,14 @@ from wit_world.imports import (  # noqa: F401 (members of `imports`)
 )
 
 from . import host, patched_sources, runtime
-from .classes import class_for_call, exported, marks_of, parameters_of, public_methods, with_module_tasks
+from .classes import (
+    class_for_call,
+    exported,
+    marks_of,
+    parameters_of,
+    public_methods,
+    with_module_tasks,
+)
 from .hints import hints_of
 from .methods import InvalidArgument, Method, ReturnedError
 from .names import letters
@@ -55,15 +62,28 @@ class Component:
     is_base: bool
 
     def exports(self) -> dict[str, type]:
-        """Prepares the snapshot. Returns the classes that componentize-py expects in the entry module."""
+        """Prepares the snapshot.
+
+        Returns the classes that componentize-py expects in the entry module.
+        """
         self._models: dict[str, StateModel] = {}
         #: by the names of a generated protocol and of its function
         self._methods: dict[tuple[str, str], Callable[[Any], Method]] = {}
-        protocols = [wit_world.WitWorld] if self.signatures is None else [_protocol(index) for index in range(len(self.names))]
+        protocols = (
+            [wit_world.WitWorld]
+            if self.signatures is None
+            else [_protocol(index) for index in range(len(self.names))]
+        )
         exports = {
-            protocol.__name__: {name: self._export(protocol.__name__, name) for name in protocol.__abstractmethods__} for protocol in protocols
+            protocol.__name__: {
+                name: self._export(protocol.__name__, name) for name in protocol.__abstractmethods__
+            }
+            for protocol in protocols
         }
-        exports["StoredState"] = {"describe": self._guarded(self._describe), "upgrade": self._guarded(self._upgrade)}
+        exports["StoredState"] = {
+            "describe": self._guarded(self._describe),
+            "upgrade": self._guarded(self._upgrade),
+        }
         if self.is_base:
             self._sources = patched_sources.empty_buffer()
         else:
@@ -75,7 +95,9 @@ class Component:
     def _load(self) -> None:
         with host.importing(), runtime.naming_native_extensions():
             app = importlib.import_module("app")
-        self._models = {name: StateModel(with_module_tasks(getattr(app, name))) for name in self.names}
+        self._models = {
+            name: StateModel(with_module_tasks(getattr(app, name))) for name in self.names
+        }
         if self.signatures is None:
             self._bind_world()
             return
@@ -83,26 +105,43 @@ class Component:
             self._bind_interface(index, model, self.signatures[name])
 
     def _bind_interface(self, index: int, model: StateModel, texts: dict[str, str]) -> None:
-        protocol, signatures = _protocol(index), {name: Signature(text) for name, text in texts.items()}
+        protocol, signatures = (
+            _protocol(index),
+            {name: Signature(text) for name, text in texts.items()},
+        )
         exported[model.cls] = {**signatures}
         functions = {letters(function): function for function in protocol.__abstractmethods__}
         generated = vars(importlib.import_module(f"wit_world.exports.class{index}")).values()
-        error_hint = next(cls for cls in generated if "json_text" in getattr(cls, "__dataclass_fields__", ()))
+        error_hint = next(
+            cls for cls in generated if "json_text" in getattr(cls, "__dataclass_fields__", ())
+        )
         for name, signature in signatures.items():
             function = functions[letters(signature.name)]
-            method = Method(model, name, signature, hints_of(getattr(protocol, function))["return"], error_hint)
+            method = Method(
+                model, name, signature, hints_of(getattr(protocol, function))["return"], error_hint
+            )
             self._methods[protocol.__name__, function] = lambda _, method=method: method
 
     def _bind_world(self) -> None:
         models = {model.cls: model for model in self._models.values()}
         functions = wit_world.WitWorld.__abstractmethods__
-        missing = [name for name in sorted(functions) if not any(callable(getattr(cls, name, None)) for cls in models)]
+        missing = [
+            name
+            for name in sorted(functions)
+            if not any(callable(getattr(cls, name, None)) for cls in models)
+        ]
         if missing:
-            raise TypeError(f"{' or '.join(self.names)} needs a method for each export of wit/world.wit; missing: {', '.join(missing)}")
+            raise TypeError(
+                f"{' or '.join(self.names)} needs a method for each export of wit/world.wit; missing: {', '.join(missing)}"
+            )
         for cls in models:
             exported[cls] = dict.fromkeys(functions)
-            if not self.has_marks and any(marks_of(method) & {"readonly", "atomic"} for method in public_methods(cls).values()):
-                raise TypeError("@readonly and @atomic need an app.py that your own Python can import; list these methods in oprc.toml")
+            if not self.has_marks and any(
+                marks_of(method) & {"readonly", "atomic"} for method in public_methods(cls).values()
+            ):
+                raise TypeError(
+                    "@readonly and @atomic need an app.py that your own Python can import; list these methods in oprc.toml"
+                )
         for name in functions:
             self._methods["WitWorld", name] = _world_method(models, name)
 
@@ -151,12 +190,17 @@ class Component:
 
 
 def _protocol(index: int) -> Any:
-    """The build names the module of each derived interface by its position, which cannot clash with a generated name."""
+    """The build names the module of each derived interface by its position, which cannot clash with
+    a generated name.
+    """
     return getattr(wit_world.exports, f"Class{index}")
 
 
 def _world_method(models: dict[type, StateModel], name: str) -> Callable[[Any], Method]:
-    """The SDK does not parse WIT files. So it learns the signature of a function of `wit/world.wit` from the host, in the call."""
+    """The SDK does not parse WIT files.
+
+    So it learns the signature of a function of `wit/world.wit` from the host, in the call.
+    """
     generated = getattr(wit_world.WitWorld, name)
     hints = hints_of(generated).get("return", Any), _error_hint(generated)
     for cls in models:
@@ -165,16 +209,27 @@ def _world_method(models: dict[type, StateModel], name: str) -> Callable[[Any], 
 
     @functools.cache
     def method(deployed: str | None) -> Method:
-        return Method(models[class_for_call(list(models), name, deployed)], name, Signature(context.signature()), *hints)
+        return Method(
+            models[class_for_call(list(models), name, deployed)],
+            name,
+            Signature(context.signature()),
+            *hints,
+        )
 
     return lambda this: method(this.class_ if this else None)
 
 
 def _error_hint(generated: Any) -> Any:
-    """componentize-py names the type of an error only in the docstring, with a wrong module before it."""
+    """componentize-py names the type of an error only in the docstring, with a wrong module before
+    it.
+    """
     _, found, rest = (generated.__doc__ or "").rpartition("Raises: `componentize_py_types.Err(")
     try:
-        return eval(rest.partition(")`")[0].replace("wit_world.imports.", ""), vars(wit_world)) if found else Any
+        return (
+            eval(rest.partition(")`")[0].replace("wit_world.imports.", ""), vars(wit_world))
+            if found
+            else Any
+        )
     except (NameError, SyntaxError):
         return Any
 
@@ -189,9 +244,12 @@ class _Sample:
 
 
 def _prepare_snapshot() -> None:
-    """The host restores each page of memory that a call has changed. So what CPython does once is done here, and not in each call.
+    """The host restores each page of memory that a call has changed.
 
-    CPython rewrites the instructions of a function during its first calls. And its garbage collector writes to each object that it visits.
+    So what CPython does once is done here, and not in each call.
+
+    CPython rewrites the instructions of a function during its first calls. And its garbage
+    collector writes to each object that it visits.
     """
     gc.collect()
     method = Method(StateModel(_Sample), "add", Signature("add: func(by: s64) -> s64"), int, Any)

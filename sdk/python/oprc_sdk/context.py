@@ -43,14 +43,18 @@ def context() -> Context:
 def config(name: str) -> str | None:
     """Returns a value or secret of the class's configuration; None if there is none with this name.
 
-    Call it in a method, not at the top of a module. A unit test gets the environment variable with this name.
+    Call it in a method, not at the top of a module. A unit test gets the environment variable with
+    this name.
     """
     value: str | None = imports().config_store.get(name)
     return value
 
 
 def emit(topic: str, value: Any) -> None:
-    """Publishes an event with this method's changes. `bytes` are sent as they are, any other value as JSON."""
+    """Publishes an event with this method's changes.
+
+    `bytes` are sent as they are, any other value as JSON.
+    """
     imports().events.emit(*encoded_event(topic, value))
 
 

@@ -1,7 +1,8 @@
-"""Derives the WIT of classes from their annotations, and the custom section `oprc:classes` from their decorators and docstrings.
+"""Derives the WIT of classes from their annotations, and the custom section `oprc:classes` from
+their decorators and docstrings.
 
-An annotation gets a type of WIT if callers then see the names and values of the source. All others get the type `json`.
-docs/reference/values.md has the table.
+An annotation gets a type of WIT if callers then see the names and values of the source. All others
+get the type `json`. docs/reference/values.md has the table.
 """
 
 import collections.abc as abc
@@ -21,10 +22,29 @@ from .names import letters, wit_name
 from .values import alternatives, codec_of
 from .wit_values import TEXT_TYPES
 
-_SCALARS = {bool: "bool", int: "s64", float: "f64", str: "string", bytes: "list<u8>", bytearray: "list<u8>"}
+_SCALARS = {
+    bool: "bool",
+    int: "s64",
+    float: "f64",
+    str: "string",
+    bytes: "list<u8>",
+    bytearray: "list<u8>",
+}
 _SCALARS |= dict.fromkeys(TEXT_TYPES, "string")
-_LISTS = (list, set, frozenset, tuple, abc.Sequence, abc.MutableSequence, abc.Iterable, abc.Collection, abc.Iterator, abc.Generator)
-# The modules that componentize-py generates import these names, so a type must not have one of them.
+_LISTS = (
+    list,
+    set,
+    frozenset,
+    tuple,
+    abc.Sequence,
+    abc.MutableSequence,
+    abc.Iterable,
+    abc.Collection,
+    abc.Iterator,
+    abc.Generator,
+)
+# The modules that componentize-py generates import these names, so a type must not have one of
+# them.
 _RESERVED = """any callable dict enum err false flag generic list mapping none ok optional protocol result self some traceback-type
     true tuple type-var union""".split()
 
@@ -72,24 +92,40 @@ class Interface:
                 raise DeclarationError(f"{name}.{method}: {error}\n{hint}") from None
 
     def text(self) -> str:
-        return f"interface %{self.name} {{\n" + "".join(f"    {line}\n" for line in self._lines) + "}\n"
+        return (
+            f"interface %{self.name} {{\n"
+            + "".join(f"    {line}\n" for line in self._lines)
+            + "}\n"
+        )
 
     def _add(self, cls: type, method: str) -> None:
         returned = type_hints(getattr(cls, method)).get("return", Any)
         parameters = parameters_of(cls, method)
-        _check_distinct(f"the parameters of {cls.__name__}.{method}", [parameter.name for parameter in parameters])
+        _check_distinct(
+            f"the parameters of {cls.__name__}.{method}",
+            [parameter.name for parameter in parameters],
+        )
         params = {wit_name(parameter.name): self._parameter(parameter) for parameter in parameters}
         has_result = returned not in (types.NoneType, typing.NoReturn, typing.Never)
         # Each method can raise a `MethodError`, with any payload.
-        result = _generic("result", self._checked("the result", returned) if has_result else _primitive("_"), self._json)
+        result = _generic(
+            "result",
+            self._checked("the result", returned) if has_result else _primitive("_"),
+            self._json,
+        )
         wit, expanded = _members(params)
         self._lines.append(f"%{wit_name(method)}: func({wit}) -> {result.wit};")
         self.signatures[method] = f"{wit_name(method)}: func({expanded}) -> {result.expanded}"
 
     def _parameter(self, parameter: inspect.Parameter) -> _Type:
         """A parameter with a default is an option, whose `none` stands for the default."""
-        declared = self._checked(f"the parameter {parameter.name}", parameter.annotation, is_argument=True)
-        if parameter.default is parameter.empty and parameter.kind not in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
+        declared = self._checked(
+            f"the parameter {parameter.name}", parameter.annotation, is_argument=True
+        )
+        if parameter.default is parameter.empty and parameter.kind not in (
+            parameter.VAR_POSITIONAL,
+            parameter.VAR_KEYWORD,
+        ):
             return declared
         if not declared.wit.startswith("option<"):
             return _generic("option", declared)
@@ -134,7 +170,10 @@ class Interface:
         if not all(type(value) is str for value in values.values()):
             return self._json
         # `wit_values` finds the member of an enum by the letters of its name.
-        are_cases = all(re.fullmatch("[a-z][a-z0-9]*(-[a-z0-9]+)*", value) and letters(key) == letters(value) for key, value in values.items())
+        are_cases = all(
+            re.fullmatch("[a-z][a-z0-9]*(-[a-z0-9]+)*", value) and letters(key) == letters(value)
+            for key, value in values.items()
+        )
         if are_cases and len(set(map(letters, values))) == len(values):
             return self._named(name, "enum", dict.fromkeys(values.values()))
         return _primitive("string")
@@ -145,13 +184,20 @@ class Interface:
             fields = dataclasses.fields(cls)
             names = [field.name for field in fields]
             has_optional = is_argument and not all(
-                field.init and field.default in (None, dataclasses.MISSING) and field.default_factory is dataclasses.MISSING for field in fields
+                field.init
+                and field.default in (None, dataclasses.MISSING)
+                and field.default_factory is dataclasses.MISSING
+                for field in fields
             )
         elif typing.is_typeddict(cls):
             names, has_optional = list(type_hints(cls)), bool(cls.__optional_keys__)
         else:
             return self._json
-        if has_optional or not names or not all(re.fullmatch("[a-z][a-z0-9]*", name) for name in names):
+        if (
+            has_optional
+            or not names
+            or not all(re.fullmatch("[a-z][a-z0-9]*", name) for name in names)
+        ):
             return self._json
         hints = type_hints(cls)
         return self._named(cls.__name__, "record", {name: inner(hints[name]) for name in names})
@@ -182,7 +228,9 @@ def _check_distinct(what: str, names: Iterable[str]) -> None:
     for name in names:
         first = seen.setdefault(letters(wit_name(name)), name)
         if first != name:
-            raise DeclarationError(f"among {what}, callers cannot tell {first} from {name}: they ignore case and underscores; rename one")
+            raise DeclarationError(
+                f"among {what}, callers cannot tell {first} from {name}: they ignore case and underscores; rename one"
+            )
 
 
 def interfaces_of(classes: Mapping[str, type]) -> dict[str, Interface]:
@@ -192,14 +240,21 @@ def interfaces_of(classes: Mapping[str, type]) -> dict[str, Interface]:
 
 
 def section_entry(cls: type, exports: Collection[str]) -> dict[str, Any]:
-    """Returns the documentation and the marks of a class. `exports` has the names of functions in WIT."""
+    """Returns the documentation and the marks of a class.
+
+    `exports` has the names of functions in WIT.
+    """
     spelled = {letters(export): export for export in exports}
     methods = {}
     for name, method in public_methods(cls).items():
         if export := spelled.get(letters(wit_name(name))):
-            methods[export] = _doc(inspect.getdoc(method)) | dict.fromkeys(sorted(marks_of(method)), True)
+            methods[export] = _doc(inspect.getdoc(method)) | dict.fromkeys(
+                sorted(marks_of(method)), True
+            )
         elif marks_of(method):
-            raise DeclarationError(f"{cls.__name__}.{name} is marked as {min(marks_of(method))}, but wit/world.wit does not export it")
+            raise DeclarationError(
+                f"{cls.__name__}.{name} is marked as {min(marks_of(method))}, but wit/world.wit does not export it"
+            )
     # A dataclass without a docstring has its signature as one.
     is_generated = (cls.__doc__ or "").startswith(f"{cls.__name__}(")
     return _doc(None if is_generated else cls.__doc__) | {"methods": methods}

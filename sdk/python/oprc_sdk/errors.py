@@ -6,10 +6,12 @@ from typing import Any
 class MethodError(Exception):
     """The error that a method returns to its caller: a text, or any value that has a JSON form.
 
-    A subclass, such as `class Declined(MethodError)`, reaches callers in Python with its class and `payload`, but no other
-    attributes. Other callers get `{"$type": "Declined", "$value": payload}`.
+    A subclass, such as `class Declined(MethodError)`, reaches callers in Python with its class and
+    `payload`, but no other attributes. Other callers get
+    `{"$type": "Declined", "$value": payload}`.
 
-    Any other exception is a bug: the caller gets the problem `trap`, and the traceback is in `oprc logs`.
+    Any other exception is a bug: the caller gets the problem `trap`, and the traceback is in
+    `oprc logs`.
     """
 
     def __init__(self, payload: Any = None) -> None:
@@ -18,10 +20,12 @@ class MethodError(Exception):
 
 
 class CallError(Exception):
-    """Why a call, a task or a step of a workflow has no result. A called method has stored nothing, unless it is a workflow.
+    """Why a call, a task or a step of a workflow has no result.
 
-    `code` is `function-error` if the method returned an error, which is then in `payload`. Otherwise it is a code such
-    as `not-found` or `denied`.
+    A called method has stored nothing, unless it is a workflow.
+
+    `code` is `function-error` if the method returned an error, which is then in `payload`.
+    Otherwise it is a code such as `not-found` or `denied`.
     """
 
     #: the name of the step, in a workflow

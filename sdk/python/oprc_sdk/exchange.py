@@ -1,7 +1,8 @@
 """One request and its response over `wasi:http`. All HTTP clients of a class use it.
 
-An operation is a generator that yields whenever it must wait for `Exchange.pollable`. `Exchange.run` blocks meanwhile,
-and `runtime.event_loop.finish` lets other tasks run. The order is `write`*, `response`, `read`*.
+An operation is a generator that yields whenever it must wait for `Exchange.pollable`.
+`Exchange.run` blocks meanwhile, and `runtime.event_loop.finish` lets other tasks run. The order is
+`write`*, `response`, `read`*.
 """
 
 import re
@@ -31,12 +32,16 @@ _LONGEST_WAIT_SECONDS = 86_400
 class RequestError(OSError):
     """Why a request has no complete response. The server may have received it.
 
-    `code` is an error code of `wasi:http`, such as `connection-refused`. The message shows only the origin, because the
-    rest of a URL may contain credentials.
+    `code` is an error code of `wasi:http`, such as `connection-refused`. The message shows only the
+    origin, because the rest of a URL may contain credentials.
     """
 
     def __init__(self, origin: str, code: str) -> None:
-        advice = ": add the origin to `http` of [class.allow] in oprc.toml, below this class" if code == "HTTP-request-denied" else ""
+        advice = (
+            ": add the origin to `http` of [class.allow] in oprc.toml, below this class"
+            if code == "HTTP-request-denied"
+            else ""
+        )
         super().__init__(f"request to {origin}: {code}{advice}")
         self.code = code
 
@@ -58,44 +63,65 @@ class RequestTimeout(RequestError, TimeoutError):
 def origin_of(scheme: str, host: str, port: int | None) -> str:
     """Returns the origin as clients write it in the header `Host`: without a default port."""
     host = f"[{host.strip('[]')}]" if ":" in host else host
-    return f"{scheme}://{host}" + ("" if port in (None, 443 if scheme == "https" else 80) else f":{port}")
+    return f"{scheme}://{host}" + (
+        "" if port in (None, 443 if scheme == "https" else 80) else f":{port}"
+    )
 
 
 def wait_for_any(pollables: list[Any], seconds: float | None) -> list[int]:
-    """Blocks until a pollable is ready or the time has passed. Returns the indexes of the ready ones."""
+    """Blocks until a pollable is ready or the time has passed.
+
+    Returns the indexes of the ready ones.
+    """
     if seconds is None:
         return list(imports().poll.poll(pollables))
-    with imports().monotonic_clock.subscribe_duration(round(min(seconds, _LONGEST_WAIT_SECONDS) * 1e9)) as timer:
-        return [index for index in imports().poll.poll([*pollables, timer]) if index < len(pollables)]
+    with imports().monotonic_clock.subscribe_duration(
+        round(min(seconds, _LONGEST_WAIT_SECONDS) * 1e9)
+    ) as timer:
+        return [
+            index for index in imports().poll.poll([*pollables, timer]) if index < len(pollables)
+        ]
 
 
 class Exchange:
-    """A request that has begun. It ends with the last byte of the response, with an error, or with `close`."""
+    """A request that has begun.
 
-    def __init__(self, origin: str, method: str, target: str, headers: Iterable[tuple[str, bytes]]) -> None:
+    It ends with the last byte of the response, with an error, or with `close`.
+    """
+
+    def __init__(
+        self, origin: str, method: str, target: str, headers: Iterable[tuple[str, bytes]]
+    ) -> None:
         self._origin = origin
         self.pollable: Any = None
         """What the current operation waits for; None after the end."""
-        # A resource must be dropped before its parent. The garbage collector keeps no order, so the finalizer owns them.
+        # A resource must be dropped before its parent. The garbage collector keeps no order, so the
+        # finalizer owns them.
         self._resources, self._upload = ExitStack(), ExitStack()
         self._release = weakref.finalize(self, self._resources.close)
         self._unread: int | None = None
         self._is_complete = False
 
         fields = [(name.lower(), value.strip()) for name, value in headers]
-        has_body = int(dict(fields).get("content-length", 0)) > 0 or "transfer-encoding" in dict(fields)
+        has_body = int(dict(fields).get("content-length", 0)) > 0 or "transfer-encoding" in dict(
+            fields
+        )
         request = self._request(method, target, fields)
         save_before_effect()
         self._body = request.body() if has_body else None
         with self._errors():
-            self._future = self._resources.enter_context(imports().http_handler.handle(request, None))
+            self._future = self._resources.enter_context(
+                imports().http_handler.handle(request, None)
+            )
         if self._body:
             self._resources.callback(_end_upload, self._upload, self._body)
             self._output = self._upload.enter_context(self._body.write())
             self.pollable = self._upload.enter_context(self._output.subscribe())
 
     def write(self, data: bytes) -> Operation[None]:
-        """Sends a part of the body, which the header `content-length` or `transfer-encoding` has announced."""
+        """Sends a part of the body, which the header `content-length` or `transfer-encoding` has
+        announced.
+        """
         if data and not self._body:
             raise self.error("HTTP-request-length-required")
         # if the request has failed or the server has responded early, the response says which
@@ -130,7 +156,8 @@ class Exchange:
     def read(self) -> Operation[bytes]:
         """Returns the next part of the response's body when it arrives, and no bytes at its end."""
         data = b""
-        # Clients stop reading at the announced length, but the host must see the end to record the response for replays.
+        # Clients stop reading at the announced length, but the host must see the end to record the
+        # response for replays.
         while not self._is_complete and (not data or len(data) == self._unread):
             yield
             try:
@@ -174,12 +201,22 @@ class Exchange:
         types = imports().http_types
         scheme, authority = self._origin.lower().split("://")
         # the host sets `Host` itself, and rejects a request that has another one
-        hosts = [f"{authority}{port}".encode() for port in ("", ":443" if scheme == "https" else ":80")]
-        fields = [(name, value) for name, value in fields if name not in _CONNECTION_HEADERS and not (name == "host" and value.lower() in hosts)]
+        hosts = [
+            f"{authority}{port}".encode() for port in ("", ":443" if scheme == "https" else ":80")
+        ]
+        fields = [
+            (name, value)
+            for name, value in fields
+            if name not in _CONNECTION_HEADERS and not (name == "host" and value.lower() in hosts)
+        ]
         with self._errors("invalid-header"):
             request = types.OutgoingRequest(types.Fields.from_list(fields))
         with self._errors("HTTP-request-method-invalid"):
-            request.set_method(getattr(types, f"Method_{method.title()}")() if method in _METHODS else types.Method_Other(method))
+            request.set_method(
+                getattr(types, f"Method_{method.title()}")()
+                if method in _METHODS
+                else types.Method_Other(method)
+            )
         with self._errors("HTTP-request-URI-invalid"):
             request.set_scheme(getattr(types, f"Scheme_{scheme.title()}")())
             request.set_authority(authority)
@@ -188,7 +225,9 @@ class Exchange:
 
     @contextmanager
     def _errors(self, code: str | None = None) -> Iterator[None]:
-        """Turns an error of the host into a `RequestError` with this code, by default the host's own."""
+        """Turns an error of the host into a `RequestError` with this code, by default the host's
+        own.
+        """
         try:
             yield
         except imports().Err as error:
@@ -196,11 +235,19 @@ class Exchange:
 
 
 def _end_upload(streams: ExitStack, _body: Any) -> None:
-    """Drops the streams of a request's body. The second argument keeps their parent alive until then."""
+    """Drops the streams of a request's body.
+
+    The second argument keeps their parent alive until then.
+    """
     streams.close()
 
 
 def _code(case: Any) -> str:
-    """Returns the name in WIT of a variant's case: `HTTP-request-denied` for `ErrorCode_HttpRequestDenied`."""
+    """Returns the name in WIT of a variant's case: `HTTP-request-denied` for
+    `ErrorCode_HttpRequestDenied`.
+    """
     words = _WORD.findall(type(case).__name__.partition("_")[2])
-    return "-".join(word.upper() if word in ("Dns", "Http", "Ip", "Tls", "Uri") else word.lower() for word in words)
+    return "-".join(
+        word.upper() if word in ("Dns", "Http", "Ip", "Tls", "Uri") else word.lower()
+        for word in words
+    )

@@ -8,15 +8,17 @@ from .field_map import FieldMap
 
 V = TypeVar("V")
 
-# Key of `[start, end]`: the position of the first element, and that after the last one. An empty list has no such entry.
+# Key of `[start, end]`: the position of the first element, and that after the last one. An empty
+# list has no such entry.
 _BOUNDS = "bounds"
 
 
 class FieldList(Sequence[V], Generic[V]):
     """A list with one field for each element, for state that is too large to read in every call.
 
-    It has the methods of a `deque`. Adding or removing an element at either end writes two fields, whatever the length.
-    A change inside an element is stored. In a unit test, the elements are in memory.
+    It has the methods of a `deque`. Adding or removing an element at either end writes two fields,
+    whatever the length. A change inside an element is stored. In a unit test, the elements are in
+    memory.
     """
 
     def __init__(self) -> None:

@@ -49,12 +49,13 @@ _UNREAD = object()
 class FieldMap(MutableMapping[str, V], Generic[V]):
     """A map with one field for each entry, for state that is too large to read in every call.
 
-    Keys are strings, and entries are ordered by key. A change inside a value is stored, as in `lines[key].count += 1`. In a unit
-    test, the entries are in memory.
+    Keys are strings, and entries are ordered by key. A change inside a value is stored, as in
+    `lines[key].count += 1`. In a unit test, the entries are in memory.
     """
 
-    # A map begins in memory, and is attached to the fields of an object when it is the value of an attribute. It keeps each value
-    # that it has handed out and that can change, so that `_flush` can store the changes.
+    # A map begins in memory, and is attached to the fields of an object when it is the value of an
+    # attribute. It keeps each value that it has handed out and that can change, so that `_flush`
+    # can store the changes.
 
     def __init__(self) -> None:
         self._known: dict[str, _Entry] = {}
@@ -70,8 +71,15 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
         if text is None:
             raise KeyError(key)
         value = value_of(self._field(key), self._codec, text)
-        # Compared with its own text, so that reading alone writes nothing, whatever the stored text looks like.
-        self._keep(key, value, text if isinstance(value, _IMMUTABLE) else text_of(self._field(key), self._codec, value))
+        # Compared with its own text, so that reading alone writes nothing, whatever the stored text
+        # looks like.
+        self._keep(
+            key,
+            value,
+            text
+            if isinstance(value, _IMMUTABLE)
+            else text_of(self._field(key), self._codec, value),
+        )
         return value  # type: ignore[no-any-return]
 
     def __setitem__(self, key: str, value: V) -> None:
@@ -126,7 +134,9 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
             after = page.items[-1].key
 
     def _attach(self, fields: Any, prefix: str, codec: Codec) -> None:
-        """Moves the entries to the fields whose keys begin with `prefix`, and uses these fields from now on."""
+        """Moves the entries to the fields whose keys begin with `prefix`, and uses these fields
+        from now on.
+        """
         entries, self._known = self._known, {}
         self._fields, self._prefix, self._codec = fields, prefix, codec
         for key, entry in entries.items():
@@ -137,7 +147,9 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
 
     def _detach(self) -> None:
         """Moves the entries from their fields into memory."""
-        entries = {key: self._known.get(key) or _Entry(_UNREAD, self._text(key) or b"") for key in self}
+        entries = {
+            key: self._known.get(key) or _Entry(_UNREAD, self._text(key) or b"") for key in self
+        }
         self.clear()
         self._known, self._fields = entries, None
 
@@ -159,7 +171,9 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
 
     def _field(self, key: str) -> str:
         if not isinstance(key, str):
-            raise ValueMismatch(f"the keys of a FieldMap are strings, not {key!r}").within(self._prefix or "FieldMap")
+            raise ValueMismatch(f"the keys of a FieldMap are strings, not {key!r}").within(
+                self._prefix or "FieldMap"
+            )
         return self._prefix + key
 
     def _text(self, key: str) -> bytes | None:

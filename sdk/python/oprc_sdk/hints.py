@@ -9,7 +9,9 @@ from typing import Any
 
 @functools.cache
 def type_hints(annotated: Any) -> dict[str, Any]:
-    """Like `typing.get_type_hints`, but a method does not hide a type: beside `def list(self)`, `list[str]` remains a list."""
+    """Like `typing.get_type_hints`, but a method does not hide a type: beside `def list(self)`,
+    `list[str]` remains a list.
+    """
     if not isinstance(annotated, type):
         _evaluate_without_methods(annotated)
         return typing.get_type_hints(annotated)
@@ -18,12 +20,17 @@ def type_hints(annotated: Any) -> dict[str, Any]:
         _evaluate_without_methods(base)
         scope |= _without_methods(vars(base))
     fields = getattr(annotated, "__dataclass_fields__", ())
-    return typing.get_type_hints(annotated, localns={name: value for name, value in scope.items() if name not in fields})
+    return typing.get_type_hints(
+        annotated, localns={name: value for name, value in scope.items() if name not in fields}
+    )
 
 
 @functools.cache
 def hints_of(annotated: Any) -> dict[str, Any]:
-    """The annotations of a class or function. None count if one names a type that does not exist at run time."""
+    """The annotations of a class or function.
+
+    None count if one names a type that does not exist at run time.
+    """
     try:
         return type_hints(annotated)
     except NameError:
@@ -31,11 +38,16 @@ def hints_of(annotated: Any) -> dict[str, Any]:
 
 
 def _without_methods(scope: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in scope.items() if not inspect.isroutine(value) and not inspect.isdatadescriptor(value)}
+    return {
+        name: value
+        for name, value in scope.items()
+        if not inspect.isroutine(value) and not inspect.isdatadescriptor(value)
+    }
 
 
 def _evaluate_without_methods(annotated: Any) -> None:
-    """Python 3.14, which runs in the component, evaluates annotations in the scope of the finished class (PEP 649).
+    """Python 3.14, which runs in the component, evaluates annotations in the scope of the finished
+    class (PEP 649).
 
     Earlier versions, which may run the unit tests, see only what stands above the annotation.
     """

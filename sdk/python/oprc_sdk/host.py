@@ -1,7 +1,8 @@
 """The interfaces of the package `oprc:odgm`, and those of WASI.
 
-In a unit test, messages, events, signals and the expiry of fields have no effect, and tasks do not start. Calls of other objects and
-HTTP requests fail. The configuration is the environment of the process.
+In a unit test, messages, events, signals and the expiry of fields have no effect, and tasks do not
+start. Calls of other objects and HTTP requests fail. The configuration is the environment of the
+process.
 """
 
 import contextlib
@@ -12,7 +13,9 @@ from typing import Any, NoReturn
 
 
 def use(interfaces: Any) -> None:
-    """Sets the namespace with the interfaces, and with `Err`, the exception that their functions raise."""
+    """Sets the namespace with the interfaces, and with `Err`, the exception that their functions
+    raise.
+    """
     global _imports
     _imports = interfaces
 
@@ -40,7 +43,9 @@ class _NoCall:
 
 
 def _unavailable(*_: Any) -> NoReturn:
-    raise RuntimeError("a unit test cannot call other objects; replace the method that makes the call")
+    raise RuntimeError(
+        "a unit test cannot call other objects; replace the method that makes the call"
+    )
 
 
 def _no_http(*_: Any) -> NoReturn:
@@ -64,13 +69,26 @@ _imports: Any = SimpleNamespace(
     ),
     events=SimpleNamespace(emit=_none),
     fields=SimpleNamespace(expire=_none),
-    http_types=SimpleNamespace(OutgoingRequest=_no_http, Fields=SimpleNamespace(from_list=_no_http)),
-    messages=SimpleNamespace(
-        send=_none, request=_none, cancel=lambda _: False, Options=_none, Due_Now=_none, Due_Delay=_none, Due_At=_none
+    http_types=SimpleNamespace(
+        OutgoingRequest=_no_http, Fields=SimpleNamespace(from_list=_no_http)
     ),
-    objects=SimpleNamespace(invoke=_unavailable, call=_unavailable, find=_unavailable, signature=_none, Query=_none),
+    messages=SimpleNamespace(
+        send=_none,
+        request=_none,
+        cancel=lambda _: False,
+        Options=_none,
+        Due_Now=_none,
+        Due_Delay=_none,
+        Due_At=_none,
+    ),
+    objects=SimpleNamespace(
+        invoke=_unavailable, call=_unavailable, find=_unavailable, signature=_none, Query=_none
+    ),
     tasks=SimpleNamespace(
-        start=_none, cancel=_none, publish=_none, current=lambda: SimpleNamespace(owner=SimpleNamespace(id="test"), key="test", attempt=1)
+        start=_none,
+        cancel=_none,
+        publish=_none,
+        current=lambda: SimpleNamespace(owner=SimpleNamespace(id="test"), key="test", attempt=1),
     ),
     types=SimpleNamespace(ObjectRef=lambda class_, id: SimpleNamespace(class_=class_, id=id)),
     workflows=SimpleNamespace(signal=_none, cancel=_none),

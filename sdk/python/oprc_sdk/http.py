@@ -1,7 +1,8 @@
-"""HTTP requests, over `wasi:http`: `http.post(url, headers={"Authorization": token}, json=order).json()`.
+"""HTTP requests, over `wasi:http`: `http.post(url, headers={"Authorization": token},
+json=order).json()`.
 
-The manifest must list the origin in `http` of `[class.allow]`. Redirects are not followed. A unit test cannot send
-requests: replace `oprc_sdk.http.request`, which `get` and `post` call.
+The manifest must list the origin in `http` of `[class.allow]`. Redirects are not followed. A unit
+test cannot send requests: replace `oprc_sdk.http.request`, which `get` and `post` call.
 """
 
 import re
@@ -51,18 +52,28 @@ def get(url: str, *, headers: Mapping[str, str] | None = None) -> Response:
 
 
 def post(
-    url: str, *, headers: Mapping[str, str] | None = None, data: bytes | str | None = None, json: Any = None
+    url: str,
+    *,
+    headers: Mapping[str, str] | None = None,
+    data: bytes | str | None = None,
+    json: Any = None,
 ) -> Response:
     """Sends a POST request, like `request`."""
     return request("POST", url, headers=headers, data=data, json=json)
 
 
 def request(
-    method: str, url: str, *, headers: Mapping[str, str] | None = None, data: bytes | str | None = None, json: Any = None
+    method: str,
+    url: str,
+    *,
+    headers: Mapping[str, str] | None = None,
+    data: bytes | str | None = None,
+    json: Any = None,
 ) -> Response:
     """Sends a request and waits for the response. The body is `data`, or `json` as JSON.
 
-    Raises `RequestError` if there is no complete response, and `ValueError` for a URL of another form.
+    Raises `RequestError` if there is no complete response, and `ValueError` for a URL of another
+    form.
     """
     parts = _URL.fullmatch(url)
     if not parts:
@@ -78,7 +89,12 @@ def request(
     if body is not None or method.upper() in ("POST", "PUT", "PATCH"):
         fields["content-length"] = str(len(body or b""))
     target = "/" + quote((parts[3] or "").removeprefix("/"), safe=_UNQUOTED)
-    exchange = Exchange(f"{parts[1]}://{parts[2]}", method.upper(), target, [(name, value.encode()) for name, value in fields.items()])
+    exchange = Exchange(
+        f"{parts[1]}://{parts[2]}",
+        method.upper(),
+        target,
+        [(name, value.encode()) for name, value in fields.items()],
+    )
     exchange.run(exchange.write(body or b""))
     return _receive(exchange)
 

@@ -1,4 +1,7 @@
-"""JSON text with exact numbers. In the trees here, a number with a fraction or an exponent can be a `Decimal`."""
+"""JSON text with exact numbers.
+
+In the trees here, a number with a fraction or an exponent can be a `Decimal`.
+"""
 
 import base64
 import json
@@ -33,5 +36,9 @@ def _text(tree: Any) -> str:
     if isinstance(tree, list):
         return f"[{','.join(map(_text, tree))}]"
     if isinstance(tree, dict):
-        return "{" + ",".join(f"{_scalar(name)}:{_text(member)}" for name, member in tree.items()) + "}"
+        return (
+            "{"
+            + ",".join(f"{_scalar(name)}:{_text(member)}" for name, member in tree.items())
+            + "}"
+        )
     return _scalar(tree)

@@ -1,30 +1,62 @@
 """Lets a component fill the interpreter's part of its function table on demand.
 
-componentize-py links shared libraries: the first module defines the table, and libpython writes its 5,000 function pointers into it.
-Wasmtime fills a table lazily only for the module that defines it, so these writes were the largest cost of each new instance.
+componentize-py links shared libraries: the first module defines the table, and libpython writes its
+5,000 function pointers into it. Wasmtime fills a table lazily only for the module that defines it,
+so these writes were the largest cost of each new instance.
 
-This is the lazy binding of a dynamic linker. The pointers move to a table that libpython defines. In the shared table, each slot begins
-with a stub of the first module, which calls `bind` to copy the real pointer into the slot, and then calls that. No existing code changes.
+This is the lazy binding of a dynamic linker. The pointers move to a table that libpython defines.
+In the shared table, each slot begins with a stub of the first module, which calls `bind` to copy
+the real pointer into the slot, and then calls that. No existing code changes.
 """
 
-from .wasm import CODE, CORE_MODULE, CUSTOM, ELEMENT, EXPORT, FUNCTION, GLOBAL, IMPORT, TABLE, TYPE, Binary, number, sized
+from .wasm import (
+    CODE,
+    CORE_MODULE,
+    CUSTOM,
+    ELEMENT,
+    EXPORT,
+    FUNCTION,
+    GLOBAL,
+    IMPORT,
+    TABLE,
+    TYPE,
+    Binary,
+    number,
+    sized,
+)
 
 _LIBRARY = b"libpython3.14.so"
 
-_END, _CALL_INDIRECT, _LOCAL_GET, _GLOBAL_GET, _TABLE_GET, _TABLE_SET, _I32_CONST = b"\x0b", b"\x11", b"\x20", b"\x23", b"\x25", b"\x26", b"\x41"
+_END, _CALL_INDIRECT, _LOCAL_GET, _GLOBAL_GET, _TABLE_GET, _TABLE_SET, _I32_CONST = (
+    b"\x0b",
+    b"\x11",
+    b"\x20",
+    b"\x23",
+    b"\x25",
+    b"\x26",
+    b"\x41",
+)
 _I32, _FUNCTION_TYPE, _NO_LOCALS = b"\x7f", b"\x60", b"\x00"
 # A table of functions without a maximum. Its size follows.
 _TABLE_TYPE = b"\x70\x00"
 _SHARED_TABLE, _OWN_TABLE = number(0), number(1)
 _BIND_TYPE = _FUNCTION_TYPE + sized(_I32) + sized(b"")
 _SLOT = _LOCAL_GET + number(0)
-_BIND = sized(_NO_LOCALS + _SLOT + _SLOT + _TABLE_GET + _OWN_TABLE + _TABLE_SET + _SHARED_TABLE + _END)
+_BIND = sized(
+    _NO_LOCALS + _SLOT + _SLOT + _TABLE_GET + _OWN_TABLE + _TABLE_SET + _SHARED_TABLE + _END
+)
 
 
 def with_lazy_table(data: bytes) -> bytes:
-    """Raises `ValueError` if the component does not have the layout of the pinned version of componentize-py."""
+    """Raises `ValueError` if the component does not have the layout of the pinned version of
+    componentize-py.
+    """
     component = Binary(data)
-    modules = {index: Binary(content) for index, (id, content) in enumerate(component.sections) if id == CORE_MODULE}
+    modules = {
+        index: Binary(content)
+        for index, (id, content) in enumerate(component.sections)
+        if id == CORE_MODULE
+    }
     main = min(modules)
     [library] = [index for index, module in modules.items() if _is_library(module)]
     _bind_lazily(modules[main], modules[library])
@@ -53,20 +85,34 @@ def _bind_lazily(main: Binary, library: Binary) -> None:
     library.append(FUNCTION, [number(library.append(TYPE, [_BIND_TYPE]))])
     library.append(CODE, [_BIND])
     library.remove(ELEMENT)
-    library.append(ELEMENT, [_segment(_OWN_TABLE, base, pointers), _segment(_SHARED_TABLE, bind_slot, [len(function_types)])])
+    library.append(
+        ELEMENT,
+        [
+            _segment(_OWN_TABLE, base, pointers),
+            _segment(_SHARED_TABLE, bind_slot, [len(function_types)]),
+        ],
+    )
 
     bind_type = main.append(TYPE, [_BIND_TYPE])
-    first_type = main.append(TYPE, [_FUNCTION_TYPE + sized(params) + sized(results) for params, results in types])
+    first_type = main.append(
+        TYPE, [_FUNCTION_TYPE + sized(params) + sized(results) for params, results in types]
+    )
     first_stub = len(_function_types(main))
 
     def stub(slot: int, type_index: int) -> bytes:
-        arguments = b"".join(_LOCAL_GET + number(index) for index in range(len(types[type_index][0])))
+        arguments = b"".join(
+            _LOCAL_GET + number(index) for index in range(len(types[type_index][0]))
+        )
         bind = _I32_CONST + number(slot) + _call(bind_slot, bind_type)
         return sized(_NO_LOCALS + bind + arguments + _call(slot, first_type + type_index) + _END)
 
     main.append(FUNCTION, [number(first_type + function_types[pointer]) for pointer in pointers])
-    main.append(CODE, [stub(slot, function_types[pointer]) for slot, pointer in enumerate(pointers, base)])
-    main.append(ELEMENT, [_segment(_SHARED_TABLE, base, [*range(first_stub, first_stub + len(pointers))])])
+    main.append(
+        CODE, [stub(slot, function_types[pointer]) for slot, pointer in enumerate(pointers, base)]
+    )
+    main.append(
+        ELEMENT, [_segment(_SHARED_TABLE, base, [*range(first_stub, first_stub + len(pointers))])]
+    )
 
 
 def _call(slot: int, type_index: int) -> bytes:
@@ -75,7 +121,15 @@ def _call(slot: int, type_index: int) -> bytes:
 
 def _segment(table: bytes, offset: int, functions: list[int]) -> bytes:
     """An active element segment, in the form that names its table."""
-    return b"\x02" + table + _I32_CONST + number(offset) + _END + b"\x00" + b"".join(map(number, [len(functions), *functions]))
+    return (
+        b"\x02"
+        + table
+        + _I32_CONST
+        + number(offset)
+        + _END
+        + b"\x00"
+        + b"".join(map(number, [len(functions), *functions]))
+    )
 
 
 def _pointers(library: Binary) -> list[int]:

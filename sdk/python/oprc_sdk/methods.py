@@ -1,7 +1,9 @@
-"""Runs a method for a call: converts its arguments, loads and stores the state, and converts the outcome.
+"""Runs a method for a call: converts its arguments, loads and stores the state, and converts the
+outcome.
 
-Each call begins with a snapshot of the memory that the build has left, so a cache that a call fills is of no use to the next.
-All that can be known beforehand is therefore computed when a `Method` is created.
+Each call begins with a snapshot of the memory that the build has left, so a cache that a call fills
+is of no use to the next. All that can be known beforehand is therefore computed when a `Method` is
+created.
 """
 
 import functools
@@ -20,42 +22,66 @@ from .wit_values import JsonTree, Signature, WitType, from_tree, to_tree
 from .workflows import run_turn
 
 # The kinds of WIT whose values componentize-py gives and takes as they are.
-_NATIVE = {"bool": bool, "string": str, "f64": float} | {f"{sign}{bits}": int for sign in "us" for bits in (8, 16, 32, 64)}
+_NATIVE = {"bool": bool, "string": str, "f64": float} | {
+    f"{sign}{bits}": int for sign in "us" for bits in (8, 16, 32, 64)
+}
 
 
 class Method:
-    """A method with its signature in WIT. `result_hint` and `error_hint` have the classes that componentize-py has generated."""
+    """A method with its signature in WIT.
 
-    def __init__(self, model: StateModel, name: str, signature: Signature, result_hint: Any, error_hint: Any) -> None:
+    `result_hint` and `error_hint` have the classes that componentize-py has generated.
+    """
+
+    def __init__(
+        self, model: StateModel, name: str, signature: Signature, result_hint: Any, error_hint: Any
+    ) -> None:
         self._model, self._name, self._signature = model, name, signature
         parameters = parameters_of(model.cls, name)
         if len(parameters) < len(signature.params):
-            raise ValueMismatch(f"{name} has {len(parameters)} parameters, but {len(signature.params)} in WIT")
+            raise ValueMismatch(
+                f"{name} has {len(parameters)} parameters, but {len(signature.params)} in WIT"
+            )
         self._parameters = parameters[: len(signature.params)]
         self._arguments = [
             _argument(f"the argument {parameter.name} of {name}", wit, parameter.annotation)
             for parameter, (_, wit) in zip(parameters, signature.params)
         ]
-        self._is_positional = all(one.kind <= one.POSITIONAL_OR_KEYWORD and one.default is one.empty for one in self._parameters)
+        self._is_positional = all(
+            one.kind <= one.POSITIONAL_OR_KEYWORD and one.default is one.empty
+            for one in self._parameters
+        )
         self._is_workflow = "workflow" in marks_of(getattr(model.cls, name))
         returned = hints_of(getattr(model.cls, name)).get("return", Any)
         self._result = _outcome(f"the result of {name}", signature.ok, returned, result_hint)
         self._error = _outcome(f"the error of {name}", signature.err, JsonTree, error_hint)
 
     def run(self, fields: Any, args: tuple[Any, ...]) -> Any:
-        """`fields` is None in a function, which runs without an object. Raises `InvalidArgument` or `ReturnedError`."""
+        """`fields` is None in a function, which runs without an object.
+
+        Raises `InvalidArgument` or `ReturnedError`.
+        """
         state = ObjectState(self._model, fields) if fields else None
         method = getattr(state.instance if state else self._model.without_object(), self._name)
         try:
             if state and self._is_workflow:
-                result = running_on(state, lambda: run_turn(state, lambda flow: self._call(functools.partial(method, flow), args)))
+                result = running_on(
+                    state,
+                    lambda: run_turn(
+                        state, lambda flow: self._call(functools.partial(method, flow), args)
+                    ),
+                )
             else:
                 result = running_on(state, lambda: _finished(self._call(method, args)))
         except MethodError as error:
             if not self._signature.can_fail:
-                raise ValueMismatch(f"{self._name} raised the error {error.payload!r}, but it has no `result` type in WIT") from error
+                raise ValueMismatch(
+                    f"{self._name} raised the error {error.payload!r}, but it has no `result` type in WIT"
+                ) from error
             has_any_json = self._signature.err and self._signature.err.kind == "json"
-            raise ReturnedError(self._error(tagged_payload(error) if has_any_json else error.payload)) from None
+            raise ReturnedError(
+                self._error(tagged_payload(error) if has_any_json else error.payload)
+            ) from None
         result = self._result(result)
         if state:
             state.save()
@@ -66,7 +92,11 @@ class Method:
             return method(*[convert(given) for convert, given in zip(self._arguments, args)])
         positional, named = [], {}
         for parameter, convert, given in zip(self._parameters, self._arguments, args):
-            value = parameter.default if given is None and parameter.default is not parameter.empty else convert(given)
+            value = (
+                parameter.default
+                if given is None and parameter.default is not parameter.empty
+                else convert(given)
+            )
             match parameter.kind:
                 case parameter.VAR_POSITIONAL:
                     positional.extend(value or ())
@@ -80,11 +110,17 @@ class Method:
 
 
 class ReturnedError(Exception):
-    """A method has raised a `MethodError`. The argument is its payload, as componentize-py takes it."""
+    """A method has raised a `MethodError`.
+
+    The argument is its payload, as componentize-py takes it.
+    """
 
 
 class InvalidArgument(Exception):
-    """An argument does not have its annotated type. That is the mistake of the caller, and the method has not run."""
+    """An argument does not have its annotated type.
+
+    That is the mistake of the caller, and the method has not run.
+    """
 
 
 def _argument(what: str, wit: WitType, hint: Any) -> Callable[[Any], Any]:
@@ -111,7 +147,9 @@ def _outcome(what: str, wit: WitType | None, hint: Any, generated: Any) -> Calla
     convert = functools.partial(_converted, what, wit, hint, generated)
     match wit.kind:
         case "s64" if hint is int:
-            return lambda value: value if type(value) is int and value.bit_length() < 64 else convert(value)
+            return lambda value: (
+                value if type(value) is int and value.bit_length() < 64 else convert(value)
+            )
         case "string" if hint is str:
             return lambda value: value if type(value) is str and value.isascii() else convert(value)
     return convert
@@ -133,7 +171,9 @@ def _prepare(hint: Any) -> None:
 
 
 def _converted(what: str, wit: WitType, source: Any, target: Any, value: Any) -> Any:
-    """Checks a value with the annotation `source`, and returns it with the classes of the annotation `target`."""
+    """Checks a value with the annotation `source`, and returns it with the classes of the
+    annotation `target`.
+    """
     try:
         return from_tree(wit, to_tree(wit, value, source), target)
     except ValueMismatch as error:

@@ -19,7 +19,9 @@ class Outcome(Generic[T_co]):
     A unit test creates one as `Outcome("answer", "text")`, or with `error=CallError(...)`.
     """
 
-    def __init__(self, key: str, value: T_co | None = None, *, error: CallError | None = None) -> None:
+    def __init__(
+        self, key: str, value: T_co | None = None, *, error: CallError | None = None
+    ) -> None:
         #: the key of the task or request
         self.key = key
         #: why there is no result, such as `Cancelled` or your own subclass of `MethodError`
@@ -65,7 +67,10 @@ class Failure:
 
 
 class Reply:
-    """An `Outcome` as the host passes it. `passed_type` creates a dataclass with these members for each type of result."""
+    """An `Outcome` as the host passes it.
+
+    `passed_type` creates a dataclass with these members for each type of result.
+    """
 
     key: str
     value: Any
@@ -76,7 +81,9 @@ class Reply:
         if self.failure:
             return Outcome(self.key, error=exception_of(self.key, self.failure))
         # The record allows a missing value for any type.
-        return Outcome(self.key, codec_of(self.result_hint).decode(None) if self.value is None else self.value)
+        return Outcome(
+            self.key, codec_of(self.result_hint).decode(None) if self.value is None else self.value
+        )
 
 
 def passed_type(hint: Any) -> Any:
@@ -85,19 +92,34 @@ def passed_type(hint: Any) -> Any:
         return hint
     result: Any = [*typing.get_args(hint), Any][0]
     members: Any = [("key", str), ("value", typing.Optional[result]), ("failure", Failure | None)]
-    return dataclasses.make_dataclass("Outcome", members, bases=(Reply,), namespace={"result_hint": result})
+    return dataclasses.make_dataclass(
+        "Outcome", members, bases=(Reply,), namespace={"result_hint": result}
+    )
 
 
 def tagged_payload(error: MethodError) -> Any:
     """Returns the payload of an error. That of a subclass is tagged with its name."""
-    return error.payload if type(error) is MethodError else {"$type": type(error).__name__, "$value": error.payload}
+    return (
+        error.payload
+        if type(error) is MethodError
+        else {"$type": type(error).__name__, "$value": error.payload}
+    )
 
 
 def method_error(tagged: Any) -> MethodError:
-    """The inverse of `tagged_payload`. The constructor of a subclass does not run, because it may take other arguments."""
-    classes = {cls for cls in _subclasses(MethodError) if cls.__name__ == tagged["$type"]} if is_tag(tagged) else set()
+    """The inverse of `tagged_payload`.
+
+    The constructor of a subclass does not run, because it may take other arguments.
+    """
+    classes = (
+        {cls for cls in _subclasses(MethodError) if cls.__name__ == tagged["$type"]}
+        if is_tag(tagged)
+        else set()
+    )
     if len(classes) > 1:
-        raise TypeError(f"several subclasses of MethodError have the name {tagged['$type']}; rename one")
+        raise TypeError(
+            f"several subclasses of MethodError have the name {tagged['$type']}; rename one"
+        )
     if not classes:
         return MethodError(tagged)
     cls = classes.pop()
@@ -107,14 +129,23 @@ def method_error(tagged: Any) -> MethodError:
 
 
 def returned_error(target: str, tagged: Any) -> CallError:
-    """Returns the exception for the error that a called method has returned. It also has the class that the method has raised."""
+    """Returns the exception for the error that a called method has returned.
+
+    It also has the class that the method has raised.
+    """
     own = method_error(tagged)
     payload = own.payload
-    detail = payload if isinstance(payload, str) else f"the method returned the error {json.dumps(tagged, ensure_ascii=False)}"
+    detail = (
+        payload
+        if isinstance(payload, str)
+        else f"the method returned the error {json.dumps(tagged, ensure_ascii=False)}"
+    )
     return _with_call_error(type(own))(target, "function-error", detail, payload)
 
 
-def exception_of(target: str, failure: Failure, returned: Callable[[str, Any], CallError] = returned_error) -> CallError:
+def exception_of(
+    target: str, failure: Failure, returned: Callable[[str, Any], CallError] = returned_error
+) -> CallError:
     """Returns the exception for a failure. `returned` converts the method's own error."""
     if failure.code == "function-error":
         return returned(target, json.loads(failure.error or "null"))
@@ -124,7 +155,11 @@ def exception_of(target: str, failure: Failure, returned: Callable[[str, Any], C
 
 @functools.cache
 def _with_call_error(cls: type) -> type[CallError]:
-    return CallError if cls is MethodError else type(cls.__name__, (CallError, cls), {"__module__": cls.__module__})
+    return (
+        CallError
+        if cls is MethodError
+        else type(cls.__name__, (CallError, cls), {"__module__": cls.__module__})
+    )
 
 
 def _subclasses(base: type[MethodError]) -> Iterator[type[MethodError]]:

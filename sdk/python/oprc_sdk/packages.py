@@ -10,29 +10,38 @@ from importlib import metadata
 from pathlib import Path
 from typing import Any
 
-# A folder of a package with more subfolders is a catalogue, such as the 400 services of botocore. If it is also larger
-# than these bytes, the component gets only the subfolders that the project names in a string.
+# A folder of a package with more subfolders is a catalogue, such as the 400 services of botocore.
+# If it is also larger than these bytes, the component gets only the subfolders that the project
+# names in a string.
 _CATALOGUE_FOLDERS = 100
 _CATALOGUE_BYTES = 8 << 20
 
 
 def prepare(folder: Path) -> None:
-    """Writes into `folder` what `runtime` must know about the project in the current directory and its packages.
+    """Writes into `folder` what `runtime` must know about the project in the current directory and
+    its packages.
 
-    The component's Python path must begin with `folder`, the project and site-packages. Most edits do not change the
-    result: it depends on the project's imports, on the parts of catalogues that it names, and on what is installed.
+    The component's Python path must begin with `folder`, the project and site-packages. Most edits
+    do not change the result: it depends on the project's imports, on the parts of catalogues that
+    it names, and on what is installed.
     """
     project = Project(Path())
     plan = {
         "project": sorted(project.roots),
         "imports": sorted(project.imports),
-        "packages": {_canonical(found.name): _package(found, project.strings) for found in metadata.distributions() if found.name},
+        "packages": {
+            _canonical(found.name): _package(found, project.strings)
+            for found in metadata.distributions()
+            if found.name
+        },
     }
     (folder / "oprc_packages.json").write_text(json.dumps(plan, sort_keys=True), encoding="utf-8")
 
 
 class Project:
-    """What the module `app` imports, directly or through other modules of the project, at any place in their code."""
+    """What the module `app` imports, directly or through other modules of the project, at any place
+    in their code.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -40,7 +49,9 @@ class Project:
         self.roots: set[str] = set()
         """The project's own files and folders."""
         self.imports: set[tuple[str, str, bool]] = set()
-        """Other modules, each with the member of `from ... import` or "", and whether the import is inside of `try`."""
+        """Other modules, each with the member of `from ... import` or "", and whether the import is
+        inside of `try`.
+        """
         self.strings: set[str] = set()
         self._add("app", "", is_optional=False)
 
@@ -78,9 +89,14 @@ class Project:
                 case ast.ImportFrom(module, names, level):
                     base = package[: len(package) + 1 - level] if level else ()
                     for alias in names:
-                        self._add(".".join(filter(None, [*base, module])), alias.name.strip("*"), is_optional)
+                        self._add(
+                            ".".join(filter(None, [*base, module])),
+                            alias.name.strip("*"),
+                            is_optional,
+                        )
                 case ast.Call(
-                    ast.Name("import_module" | "__import__" | "files") | ast.Attribute(_, "import_module" | "files" | "get_data"),
+                    ast.Name("import_module" | "__import__" | "files")
+                    | ast.Attribute(_, "import_module" | "files" | "get_data"),
                     [ast.Constant(str(name)) | ast.JoinedStr([ast.Constant(str(name)), *_]), *_],
                 ) if re.fullmatch(r"(\w+\.)*\w*", name):
                     self._add(name.rstrip("."), "", is_optional=True)
@@ -93,24 +109,44 @@ class Project:
 
 
 def _nodes(node: ast.AST, is_in_try: bool) -> Iterator[tuple[ast.AST, bool]]:
-    """Yields the nodes that can run in a component, each with whether `try` lets it do without a module."""
+    """Yields the nodes that can run in a component, each with whether `try` lets it do without a
+    module.
+    """
     yield node, is_in_try
-    never_runs = isinstance(node, ast.If) and re.fullmatch(r"(\w+\.)?TYPE_CHECKING|__name__ == '__main__'", ast.unparse(node.test))
-    is_guard = isinstance(node, ast.Try) and bool(node.handlers) or isinstance(node, ast.With) and "suppress(" in ast.unparse(node.items[0])
+    never_runs = isinstance(node, ast.If) and re.fullmatch(
+        r"(\w+\.)?TYPE_CHECKING|__name__ == '__main__'", ast.unparse(node.test)
+    )
+    is_guard = (
+        isinstance(node, ast.Try)
+        and bool(node.handlers)
+        or isinstance(node, ast.With)
+        and "suppress(" in ast.unparse(node.items[0])
+    )
     for child in getattr(node, "orelse") if never_runs else ast.iter_child_nodes(node):
         yield from _nodes(child, is_in_try or is_guard)
 
 
 def _package(found: metadata.Distribution, strings: set[str]) -> dict[str, Any]:
     rows = csv.reader((found.read_text("RECORD") or "").splitlines())
-    sizes = {row[0]: int(row[2] or 0) for row in rows if row and not row[0].startswith((".", "/")) and "__pycache__" not in row[0]}
-    extensions = [path.partition(".")[0] for path in sizes if path.endswith((".so", ".pyd")) and "wasm32-wasi" not in path]
+    sizes = {
+        row[0]: int(row[2] or 0)
+        for row in rows
+        if row and not row[0].startswith((".", "/")) and "__pycache__" not in row[0]
+    }
+    extensions = [
+        path.partition(".")[0]
+        for path in sizes
+        if path.endswith((".so", ".pyd")) and "wasm32-wasi" not in path
+    ]
     requirements = [text for text in found.requires or [] if not re.search(r";.*\bextra\b", text)]
     return {
         "roots": sorted({path.partition("/")[0] for path in sizes}),
         "requires": [_canonical(re.split(r"[^\w.-]", text)[0]) for text in requirements],
         # a source beside an extension is the same module in plain Python
-        "native": {stem.removesuffix("/__init__").replace("/", "."): f"{stem}.py" in sizes for stem in extensions},
+        "native": {
+            stem.removesuffix("/__init__").replace("/", "."): f"{stem}.py" in sizes
+            for stem in extensions
+        },
         "left_out": _unnamed_parts(sizes, strings),
     }
 

@@ -1,4 +1,6 @@
-"""Replaces the sources of a project by those in a buffer, which `development` fills after the component is built."""
+"""Replaces the sources of a project by those in a buffer, which `development` fills after the
+component is built.
+"""
 
 import json
 

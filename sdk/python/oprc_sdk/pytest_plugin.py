@@ -1,4 +1,7 @@
-"""The pytest fixture `oprc`. A project enables it in `conftest.py`: `pytest_plugins = ["oprc_sdk.pytest_plugin"]`."""
+"""The pytest fixture `oprc`.
+
+A project enables it in `conftest.py`: `pytest_plugins = ["oprc_sdk.pytest_plugin"]`.
+"""
 
 from collections.abc import Iterator
 

@@ -37,14 +37,18 @@ def find(
     limit: int = 100,
     after: bytes | None = None,
 ) -> Page:
-    """Finds objects by the values of their fields: `find(Order, "status=open", order="-due", fields=["due"])`.
+    """Finds objects by the values of their fields: `find(Order, "status=open", order="-due",
+    fields=["due"])`.
 
-    Conditions are written like `status=open`, `due<5` or `name^=Al` (begins with), and objects meet all of them. A
-    class with many objects needs a fitting `[[class.index]]` in its manifest, or the query ends the call. A page has
-    up to `limit` objects, 1 to 1000. It can have fewer even if more follow: pass its `next` as `after`.
+    Conditions are written like `status=open`, `due<5` or `name^=Al` (begins with), and objects meet
+    all of them. A class with many objects needs a fitting `[[class.index]]` in its manifest, or the
+    query ends the call. A page has up to `limit` objects, 1 to 1000. It can have fewer even if more
+    follow: pass its `next` as `after`.
     """
     objects = imports().objects
-    page = objects.find(cls.__name__, objects.Query(list(conditions), order, list(fields), after), limit)
+    page = objects.find(
+        cls.__name__, objects.Query(list(conditions), order, list(fields), after), limit
+    )
     return Page([_found(cls, item) for item in page.items], page.next)
 
 
@@ -54,6 +58,8 @@ def _found(cls: type, item: Any) -> FoundObject:
     def value(key: str, text: bytes) -> Any:
         if key not in hints:
             return from_json(text)
-        return value_of(f"{key} of {cls.__name__}/{item.id}", codec_of(hints[key], declared.get(key)), text)
+        return value_of(
+            f"{key} of {cls.__name__}/{item.id}", codec_of(hints[key], declared.get(key)), text
+        )
 
     return FoundObject(item.id, item.version, {key: value(key, text) for key, text in item.fields})

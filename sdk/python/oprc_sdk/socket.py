@@ -28,7 +28,9 @@ def _send(topic: str, data: str | bytes) -> None:
     elif isinstance(data, bytes | bytearray):
         _emit(*encoded_event(topic, data))
     else:
-        raise TypeError("a message to a WebSocket is a str or bytes; `emit` sends other values as JSON")
+        raise TypeError(
+            "a message to a WebSocket is a str or bytes; `emit` sends other values as JSON"
+        )
 
 
 def _emit(topic: str, payload: bytes) -> None:

@@ -15,7 +15,8 @@ from .values import ANY, Codec, codec_of, is_cache, plain
 
 # The host keeps the state version of an object in this field.
 _VERSION_FIELD = "$state-version"
-# The entries of each map and list that are read after an upgrade. All of them could exceed the limits of a turn.
+# The entries of each map and list that are read after an upgrade. All of them could exceed the
+# limits of a turn.
 _CHECKED_ENTRIES = 100
 
 # The state of the running method.
@@ -38,10 +39,14 @@ def running() -> "ObjectState | None":
 
 
 def save_before_effect() -> None:
-    """A write that exceeds a limit must fail before a call or request, because their effects stand if the method fails."""
+    """A write that exceeds a limit must fail before a call or request, because their effects stand
+    if the method fails.
+    """
     if _running:
         if _running.is_workflow:
-            raise RuntimeError("each turn of the workflow would repeat this; make calls with flow.call, and HTTP requests in flow.task")
+            raise RuntimeError(
+                "each turn of the workflow would repeat this; make calls with flow.call, and HTTP requests in flow.task"
+            )
         _running.save()
 
 
@@ -52,7 +57,10 @@ def note_write() -> None:
 
 
 class StateModel:
-    """A class with the types of its state. Creating it raises `TypeError` if an attribute cannot be stored."""
+    """A class with the types of its state.
+
+    Creating it raises `TypeError` if an attribute cannot be stored.
+    """
 
     def __init__(self, cls: Any) -> None:
         if not dataclasses.is_dataclass(cls):
@@ -74,11 +82,20 @@ class StateModel:
     def _add(self, field: dataclasses.Field[Any], hint: Any) -> None:
         kind = typing.get_origin(hint) or hint
         if field.name == "STATE_VERSION":
-            raise ValueMismatch("it is no state of an object: write it without an annotation, or as a ClassVar")
-        if field.init and field.default is dataclasses.MISSING and field.default_factory is dataclasses.MISSING:
+            raise ValueMismatch(
+                "it is no state of an object: write it without an annotation, or as a ClassVar"
+            )
+        if (
+            field.init
+            and field.default is dataclasses.MISSING
+            and field.default_factory is dataclasses.MISSING
+        ):
             raise ValueMismatch("it needs a default, which a new object begins with")
         if kind in (FieldMap, FieldList):
-            self.collections[field.name] = (kind, codec_of(typing.get_args(hint)[0]) if typing.get_args(hint) else ANY)
+            self.collections[field.name] = (
+                kind,
+                codec_of(typing.get_args(hint)[0]) if typing.get_args(hint) else ANY,
+            )
         else:
             self.values[field.name] = codec_of(hint, field)
 
@@ -87,38 +104,62 @@ class StateModel:
         if type(self.version) is not int or self.version < 1:
             raise TypeError(f"{name}.STATE_VERSION must be a whole number from 1")
         if self.version > 1 and not callable(getattr(self.cls, "upgrade_state", None)):
-            raise TypeError(f"{name} has the state version {self.version}, so it needs the static method upgrade_state")
+            raise TypeError(
+                f"{name} has the state version {self.version}, so it needs the static method upgrade_state"
+            )
         for base in self.cls.__mro__:
             for attribute, value in vars(base).items():
-                is_mutable = isinstance(value, list | dict | set | bytearray | collections.deque | FieldMap | FieldList)
-                is_instance = dataclasses.is_dataclass(type(value)) and not value.__dataclass_params__.frozen
-                is_constant = attribute.isupper() or attribute.startswith("__") or attribute in hints
+                is_mutable = isinstance(
+                    value, list | dict | set | bytearray | collections.deque | FieldMap | FieldList
+                )
+                is_instance = (
+                    dataclasses.is_dataclass(type(value)) and not value.__dataclass_params__.frozen
+                )
+                is_constant = (
+                    attribute.isupper() or attribute.startswith("__") or attribute in hints
+                )
                 if (is_mutable or is_instance) and not is_constant:
-                    raise TypeError(f"{name}.{attribute} has no annotation, so it would not be stored; if it is a constant, declare a ClassVar")
+                    raise TypeError(
+                        f"{name}.{attribute} has no annotation, so it would not be stored; if it is a constant, declare a ClassVar"
+                    )
 
     def _notice_assignments(self) -> None:
         """An assignment is a write, also one of the default."""
         assign = self.cls.__setattr__
 
         def noticing(instance: Any, name: str, value: Any) -> None:
-            if _running and instance is _running.instance and name in self.values and name not in _running.stored:
+            if (
+                _running
+                and instance is _running.instance
+                and name in self.values
+                and name not in _running.stored
+            ):
                 note_write()
             assign(instance, name, value)
 
         self.cls.__setattr__ = noticing
 
     def without_object(self) -> Any:
-        """Returns the instance on which a function runs. Its attributes raise: a read would give defaults, and a write would be lost."""
+        """Returns the instance on which a function runs.
+
+        Its attributes raise: a read would give defaults, and a write would be lost.
+        """
 
         def refused(name: str) -> property:
             def fail(*_: Any) -> None:
-                raise RuntimeError(f"the method uses the stored attribute {name}, but the call names no object; call it on CLASS/ID")
+                raise RuntimeError(
+                    f"the method uses the stored attribute {name}, but the call names no object; call it on CLASS/ID"
+                )
 
             return property(fail, fail)
 
         attributes = {name: refused(name) for name in [*self.values, *self.collections]}
         instance = self.cls()
-        object.__setattr__(instance, "__class__", type(self.cls.__name__, (self.cls,), {"__slots__": (), **attributes}))
+        object.__setattr__(
+            instance,
+            "__class__",
+            type(self.cls.__name__, (self.cls,), {"__slots__": (), **attributes}),
+        )
         return instance
 
     def schema(self) -> str:
@@ -130,12 +171,16 @@ class StateModel:
         return json.dumps({"type": "object", "properties": properties, "$defs": definitions})
 
     def upgrade(self, from_version: int, fields: Any) -> None:
-        """Runs the upgrade hook if it is due, checks that the class can read the result, and stores the defaults of new attributes."""
+        """Runs the upgrade hook if it is due, checks that the class can read the result, and stores
+        the defaults of new attributes.
+        """
         if from_version < self.version:
             stored: FieldMap[Any] = FieldMap()
             stored._attach(fields, "", _PlainJson())
             if self.cls.upgrade_state(from_version, stored) is not None:
-                raise TypeError("upgrade_state changes the state that it gets; it cannot return a value, or be async")
+                raise TypeError(
+                    "upgrade_state changes the state that it gets; it cannot return a value, or be async"
+                )
             stored._flush()
             self._check_upgraded(fields)
         state = ObjectState(self, fields)
@@ -143,7 +188,9 @@ class StateModel:
         state.save()
 
     def _check_upgraded(self, fields: Any) -> None:
-        """The hook runs only once, so what it has forgotten must fail now: a field that nothing reads, or entries of the old type."""
+        """The hook runs only once, so what it has forgotten must fail now: a field that nothing
+        reads, or entries of the old type.
+        """
         after = ""
         while items := fields.list("", after, 1).items:
             after = items[0].key
@@ -151,7 +198,9 @@ class StateModel:
                 continue
             name, slash, _ = after.partition("/")
             if not slash or name not in self.collections:
-                raise ValueMismatch(f"the class does not declare the field {after}; convert or delete it in upgrade_state")
+                raise ValueMismatch(
+                    f"the class does not declare the field {after}; convert or delete it in upgrade_state"
+                )
             kind, codec = self.collections[name]
             for item in fields.list(f"{name}/", "", _CHECKED_ENTRIES).items:
                 if kind is FieldMap or item.key != f"{name}/bounds":
@@ -160,7 +209,10 @@ class StateModel:
 
 
 class _PlainJson(Codec):
-    """The values of the upgrade hook. A number with a fraction is a `Decimal`, which keeps its digits."""
+    """The values of the upgrade hook.
+
+    A number with a fraction is a `Decimal`, which keeps its digits.
+    """
 
     def encode(self, value: Any, depth: int = 0) -> Any:
         return plain(value)
@@ -191,7 +243,10 @@ def _entries_of(collection: Any) -> FieldMap[Any]:
 
 
 class ObjectState:
-    """An instance of a class with the stored values of an object. An attribute without a stored value keeps its default."""
+    """An instance of a class with the stored values of an object.
+
+    An attribute without a stored value keeps its default.
+    """
 
     def __init__(self, model: StateModel, fields: Any) -> None:
         self._model = model
@@ -206,7 +261,9 @@ class ObjectState:
         self._attached = {name: getattr(self.instance, name) for name in model.collections}
         for name, (kind, codec) in model.collections.items():
             if not isinstance(self._attached[name], kind) or self._attached[name]:
-                raise ValueMismatch(f"it must begin as an empty {kind.__name__}; add its entries in a method").within(name)
+                raise ValueMismatch(
+                    f"it must begin as an empty {kind.__name__}; add its entries in a method"
+                ).within(name)
             _entries_of(self._attached[name])._attach(self._fields, f"{name}/", codec)
         names = list(model.values)
         for name, text in zip(names, fields.get_many(names) if names else [], strict=True):
@@ -218,7 +275,11 @@ class ObjectState:
                 self.stored.add(name)
 
     def save(self) -> None:
-        """Stores what has changed. Once the method has written anything, it also stores the defaults, so that queries find them."""
+        """Stores what has changed.
+
+        Once the method has written anything, it also stores the defaults, so that queries find
+        them.
+        """
         self._reject_undeclared()
         self._save_collections()
         texts = {name: self._text(name) for name in self._texts}
@@ -236,7 +297,11 @@ class ObjectState:
     def _reject_undeclared(self) -> None:
         model = self._model
         for name in getattr(self.instance, "__dict__", ()):
-            if name not in model.values and name not in model.collections and not is_cache(model.cls, name):
+            if (
+                name not in model.values
+                and name not in model.collections
+                and not is_cache(model.cls, name)
+            ):
                 reason = f"{model.cls.__name__} does not declare it with an annotation, such as `{name}: int = 0`"
                 raise ValueMismatch(reason).within(f"cannot store the attribute {name}")
 
@@ -245,13 +310,21 @@ class ObjectState:
         replaced = [name for name in current if current[name] is not self._attached[name]]
         for name in replaced:
             kind = self._model.collections[name][0]
-            if not isinstance(current[name], kind) or sum(other is current[name] for other in current.values()) > 1:
-                raise ValueMismatch(f"it must be a {kind.__name__} that no other attribute has").within(f"cannot store {name}")
-        # All leave their fields first, because one may move to those of another: `self.archive = self.basket`.
+            if (
+                not isinstance(current[name], kind)
+                or sum(other is current[name] for other in current.values()) > 1
+            ):
+                raise ValueMismatch(
+                    f"it must be a {kind.__name__} that no other attribute has"
+                ).within(f"cannot store {name}")
+        # All leave their fields first, because one may move to those of another:
+        # `self.archive = self.basket`.
         for name in replaced:
             _entries_of(self._attached[name])._detach()
         for name in replaced:
-            _entries_of(current[name])._attach(self._fields, f"{name}/", self._model.collections[name][1])
+            _entries_of(current[name])._attach(
+                self._fields, f"{name}/", self._model.collections[name][1]
+            )
         self._attached = current
         for collection in current.values():
             _entries_of(collection)._flush()

@@ -19,30 +19,47 @@ ReplyMethod = Callable[[Outcome[T]], object]
 
 
 def task(function: F) -> F:
-    """Marks a function that runs for minutes beside an object, without its state. `start_task` and `Flow.task` start it.
+    """Marks a function that runs for minutes beside an object, without its state.
 
-    It is a static method, or a function that the module of the class defines or imports. It may be `async`. A `MethodError` is its
-    outcome. After any other exception or a crash it runs again, and its HTTP requests keep their `Idempotency-Key`.
+    `start_task` and `Flow.task` start it.
+
+    It is a static method, or a function that the module of the class defines or imports. It may be
+    `async`. A `MethodError` is its outcome. After any other exception or a crash it runs again, and
+    its HTTP requests keep their `Idempotency-Key`.
     """
-    if isinstance(function, classmethod) or [*inspect.signature(function).parameters][:1] == ["self"]:
-        raise TypeError(f"the task {function.__name__} has no object: make it a static method, and pass what it needs")
+    if isinstance(function, classmethod) or [*inspect.signature(function).parameters][:1] == [
+        "self"
+    ]:
+        raise TypeError(
+            f"the task {function.__name__} has no object: make it a static method, and pass what it needs"
+        )
     return marked(function, "task")
 
 
 @overload
-def start_task(function: Callable[P, Awaitable[T]], *, key: str | None = None, reply: ReplyMethod[T] | None = None) -> Callable[P, None]: ...
+def start_task(
+    function: Callable[P, Awaitable[T]],
+    *,
+    key: str | None = None,
+    reply: ReplyMethod[T] | None = None,
+) -> Callable[P, None]: ...
 @overload
-def start_task(function: Callable[P, T], *, key: str | None = None, reply: ReplyMethod[T] | None = None) -> Callable[P, None]: ...
+def start_task(
+    function: Callable[P, T], *, key: str | None = None, reply: ReplyMethod[T] | None = None
+) -> Callable[P, None]: ...
 def start_task(function: Any, *, key: str | None = None, reply: Any = None) -> Any:
-    """Starts a task if this method succeeds: `start_task(generate, key="answer", reply=self.answered)(prompt)`.
+    """Starts a task if this method succeeds: `start_task(generate, key="answer",
+    reply=self.answered)(prompt)`.
 
-    It cancels this object's unfinished task with the same key. `reply` gets exactly one `Outcome`, also after a cancellation.
+    It cancels this object's unfinished task with the same key. `reply` gets exactly one `Outcome`,
+    also after a cancellation.
     """
     _check_marked(function)
     reply_name = reply and _reply_name(reply)
 
     def start(*args: Any, **kwargs: Any) -> None:
-        # Without a state this is a unit test, in which nothing starts, or a function, which the host rejects.
+        # Without a state this is a unit test, in which nothing starts, or a function, which the
+        # host rejects.
         payload = task_call(function, args, kwargs).payload if running() else b""
         note_write()
         imports().tasks.start(wit_name(function.__name__), payload, key, reply_name)
@@ -51,16 +68,22 @@ def start_task(function: Any, *, key: str | None = None, reply: Any = None) -> A
 
 
 def cancel_task(key: str) -> None:
-    """Cancels a task of this object, if this method succeeds. Unless the task has finished, its reply has the error `Cancelled`."""
+    """Cancels a task of this object, if this method succeeds.
+
+    Unless the task has finished, its reply has the error `Cancelled`.
+    """
     imports().tasks.cancel(key)
 
 
 @overload
-def request(method: Callable[P, Workflow[T] | Awaitable[T]], *, key: str, reply: ReplyMethod[T]) -> Callable[P, None]: ...
+def request(
+    method: Callable[P, Workflow[T] | Awaitable[T]], *, key: str, reply: ReplyMethod[T]
+) -> Callable[P, None]: ...
 @overload
 def request(method: Callable[P, T], *, key: str, reply: ReplyMethod[T]) -> Callable[P, None]: ...
 def request(method: Any, *, key: str, reply: Any) -> Any:
-    """Sends a message with a reply: `request(remote(Stock, "tea").reserve, key="tea", reply=self.reserved)(2)`.
+    """Sends a message with a reply: `request(remote(Stock, "tea").reserve, key="tea",
+    reply=self.reserved)(2)`.
 
     `reply` gets exactly one `Outcome`, with this key.
     """
@@ -75,7 +98,10 @@ def request(method: Any, *, key: str, reply: Any) -> Any:
 
 
 def publish(topic: str, value: Any) -> None:
-    """In a task: adds to the events of its object at once. `bytes` are sent as they are, any other value as JSON."""
+    """In a task: adds to the events of its object at once.
+
+    `bytes` are sent as they are, any other value as JSON.
+    """
     imports().tasks.publish(*encoded_event(topic, value))
 
 
@@ -95,7 +121,9 @@ def current_task() -> RunningTask:
     """Returns the task that this code runs in."""
     current = imports().tasks.current()
     if current is None:
-        raise RuntimeError("current_task() is for tasks: start the function with start_task or flow.task")
+        raise RuntimeError(
+            "current_task() is for tasks: start the function with start_task or flow.task"
+        )
     return RunningTask(current.owner.id, current.key, current.attempt)
 
 
@@ -104,19 +132,28 @@ def task_call(function: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> C
     _check_marked(function)
     cls, name = type(getattr(running(), "instance", None)), function.__name__
     if getattr(cls, name, None) is not function:
-        raise TypeError(f"{function.__qualname__} is no task of {cls.__name__}: import the function itself into the module {cls.__module__}")
+        raise TypeError(
+            f"{function.__qualname__} is no task of {cls.__name__}: import the function itself into the module {cls.__module__}"
+        )
     return own_method(cls, name).prepare(args, kwargs)
 
 
 def _check_marked(function: Any) -> None:
     if "task" not in marks_of(function):
-        raise TypeError(f"{getattr(function, '__name__', function)} is no task: write @task above a function, and pass it without calling it")
+        raise TypeError(
+            f"{getattr(function, '__name__', function)} is no task: write @task above a function, and pass it without calling it"
+        )
 
 
 def _reply_name(reply: Any) -> str:
     """A method that cannot take the reply would fail only when the work is done."""
     if inspect.ismethod(reply) and not reply.__name__.startswith("_"):
-        hints = [parameter.annotation for parameter in parameters_of(type(reply.__self__), reply.__name__)]
+        hints = [
+            parameter.annotation
+            for parameter in parameters_of(type(reply.__self__), reply.__name__)
+        ]
         if len(hints) == 1 and Reply in getattr(hints[0], "__bases__", ()):
             return wit_name(reply.__name__)
-    raise TypeError("`reply` is a public method of this object, such as self.done for `def done(self, outcome: Outcome[str])`")
+    raise TypeError(
+        "`reply` is a public method of this object, such as self.done for `def done(self, outcome: Outcome[str])`"
+    )

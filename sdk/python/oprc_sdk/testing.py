@@ -1,7 +1,7 @@
 """Tests of a class with a real server. Its data is in memory, and tests move its clock.
 
-The program `oprc` must be in the virtual environment or in the `PATH`, or the environment variable `OPRC_BINARY` names it.
-The module `pytest_plugin` provides a server as the fixture `oprc`.
+The program `oprc` must be in the virtual environment or in the `PATH`, or the environment variable
+`OPRC_BINARY` names it. The module `pytest_plugin` provides a server as the fixture `oprc`.
 """
 
 import http.client
@@ -51,18 +51,25 @@ class Event:
 class TestServer:
     """A server with the classes of one or more projects: directories with an `oprc.toml`.
 
-    The projects are built first if they have changed. The server ends with the tests, or with `close`.
+    The projects are built first if they have changed. The server ends with the tests, or with
+    `close`.
     """
 
     __test__ = False  # for pytest
 
     def __init__(self, *projects: str | Path) -> None:
-        program = os.environ.get("OPRC_BINARY") or shutil.which("oprc", path=sysconfig.get_path("scripts")) or "oprc"
+        program = (
+            os.environ.get("OPRC_BINARY")
+            or shutil.which("oprc", path=sysconfig.get_path("scripts"))
+            or "oprc"
+        )
         command = [program, "test-server", *map(str, projects)]
         try:
             self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         except OSError as error:
-            raise RuntimeError(f"cannot start {program}: add oprc to the PATH, or set OPRC_BINARY") from error
+            raise RuntimeError(
+                f"cannot start {program}: add oprc to the PATH, or set OPRC_BINARY"
+            ) from error
         assert self._process.stdout
         line = self._process.stdout.readline()
         if not line:
@@ -82,9 +89,10 @@ class TestServer:
     def object(self, cls: type[T], id: str | None = None) -> T:
         """Returns an object of a class; by default a new one with an id of its own.
 
-        Its methods raise `CallError` if they fail: with the code `function-error` and the error in `payload` if the method
-        has raised a `MethodError`. The text of the `CallError` has this error, or the message of any other exception.
-        Calling a workflow returns a `Workflow` at once.
+        Its methods raise `CallError` if they fail: with the code `function-error` and the error in
+        `payload` if the method has raised a `MethodError`. The text of the `CallError` has this
+        error, or the message of any other exception. Calling a workflow returns a `Workflow` at
+        once.
         """
         name = cls.__name__
         id = str(uuid.uuid4()) if id is None else id
@@ -96,19 +104,25 @@ class TestServer:
         return self._methods(cls, f"{cls.__name__}.", f"classes/{cls.__name__}/functions")
 
     def events(self, target: Any) -> Iterator[Event]:
-        """Yields the events of a result of `object`, from its first one. Raises `TimeoutError` if the next does not come.
+        """Yields the events of a result of `object`, from its first one.
+
+        Raises `TimeoutError` if the next does not come.
 
         It has no end, so take what you expect: `next(events)`, or `itertools.islice(events, 3)`.
         """
         path = target._object_ref
-        with closing(http.client.HTTPConnection(urllib.parse.urlsplit(self.url).netloc, timeout=_WAIT_TIME)) as connection:
+        with closing(
+            http.client.HTTPConnection(urllib.parse.urlsplit(self.url).netloc, timeout=_WAIT_TIME)
+        ) as connection:
             connection.request("GET", f"/api/v1/{path}/events?since=oldest")
             response = connection.getresponse()
             if response.status != 200:
                 raise RuntimeError(f"the events of {path}: {response.read().decode()}")
             end = time.monotonic() + _WAIT_TIME
             for line in response:
-                document = json.loads(line.removeprefix(b"data:")) if line.startswith(b"data:") else {}
+                document = (
+                    json.loads(line.removeprefix(b"data:")) if line.startswith(b"data:") else {}
+                )
                 task = document.get("task") or {}
                 for one in document.get("emitted", ()):
                     yield Event(one["topic"], one["payload"], task.get("key"), task.get("attempt"))
@@ -116,10 +130,14 @@ class TestServer:
                 # An idle stream has comments, so the timeout of the connection does not end it.
                 if time.monotonic() >= end:
                     raise TimeoutError(f"{path} has had no further event for {_WAIT_TIME} seconds")
-        raise RuntimeError(f"the server has ended the events of {path}; after a restart, call `events` again")
+        raise RuntimeError(
+            f"the server has ended the events of {path}; after a restart, call `events` again"
+        )
 
     def advance(self, time: timedelta) -> None:
-        """Advances the clock, and waits until the messages, timers and schedules that are due have run."""
+        """Advances the clock, and waits until the messages, timers and schedules that are due have
+        run.
+        """
         self._control("advance", {"ms": round(time.total_seconds() * 1000)})
 
     def wait_until_idle(self) -> None:
@@ -153,22 +171,43 @@ class TestServer:
         def send(call: Call) -> Any:
             callee = target + call.method
             is_workflow = self._method(cls.__name__, call.method).get("workflow", False)
-            status, body = self._send(callee, f"{path}/{call.method}", call.payload, is_async=is_workflow)
+            status, body = self._send(
+                callee, f"{path}/{call.method}", call.payload, is_async=is_workflow
+            )
             if status >= 300:
                 raise _error(call, callee, json.loads(body))
-            return _Workflow(self, call, callee, json.loads(body)["id"]) if is_workflow else call.result(body, is_json=True)
+            return (
+                _Workflow(self, call, callee, json.loads(body)["id"])
+                if is_workflow
+                else call.result(body, is_json=True)
+            )
 
-        return cast(T, Methods(cls, lambda name: self._method(cls.__name__, name).get("signature"), send, object_path))
+        return cast(
+            T,
+            Methods(
+                cls,
+                lambda name: self._method(cls.__name__, name).get("signature"),
+                send,
+                object_path,
+            ),
+        )
 
     def _method(self, class_name: str, name: str) -> dict[str, Any]:
         """Returns the document of a method; an empty one if the class has none with this name."""
         if class_name not in self._classes:
-            methods = json.loads(self._send(class_name, f"classes/{class_name}", None)[1]).get("methods", [])
+            methods = json.loads(self._send(class_name, f"classes/{class_name}", None)[1]).get(
+                "methods", []
+            )
             self._classes[class_name] = {letters(method["name"]): method for method in methods}
         return self._classes[class_name].get(letters(name), {})
 
-    def _send(self, target: str, path: str, payload: bytes | None, is_async: bool = False) -> tuple[int, bytes]:
-        """Sends a call, or without `payload` a GET, until the server can answer it. The idempotency key makes a call take effect once."""
+    def _send(
+        self, target: str, path: str, payload: bytes | None, is_async: bool = False
+    ) -> tuple[int, bytes]:
+        """Sends a call, or without `payload` a GET, until the server can answer it.
+
+        The idempotency key makes a call take effect once.
+        """
         headers = {"Accept": "application/json", "Idempotency-Key": str(uuid.uuid4())}
         if is_async:
             headers["Prefer"] = "respond-async"
@@ -195,14 +234,20 @@ class _Workflow:
         document = json.loads(body)
         problem = document.get("problem")
         if document["state"] not in ("done", "failed"):
-            reason = f"its last turn failed: {problem['detail']}" if problem else "send its signal, or advance the clock"
+            reason = (
+                f"its last turn failed: {problem['detail']}"
+                if problem
+                else "send its signal, or advance the clock"
+            )
             raise TimeoutError(f"{self._callee} has not ended in {_WAIT_TIME} seconds; {reason}")
         if problem:
             raise _error(self._call, self._callee, problem)
         # Unlike `json.loads`, this keeps the digits of a `Decimal`.
         result = json_text.parse(body).get("result")
         is_bytes = isinstance(result, dict) and result.keys() == {"$base64"}
-        return self._call.result(json_text.write(result["$base64"] if is_bytes else result), is_json=True)
+        return self._call.result(
+            json_text.write(result["$base64"] if is_bytes else result), is_json=True
+        )
 
     def state(self) -> str:
         return cast(str, json.loads(self._document(""))["state"])
@@ -231,7 +276,12 @@ def _request(url: str, body: bytes | None, headers: dict[str, str]) -> tuple[int
     parts = urllib.parse.urlsplit(url)
     connection = http.client.HTTPConnection(parts.netloc)
     try:
-        connection.request("GET" if body is None else "POST", url.partition(parts.netloc)[2], body, {"Content-Type": "application/json", **headers})
+        connection.request(
+            "GET" if body is None else "POST",
+            url.partition(parts.netloc)[2],
+            body,
+            {"Content-Type": "application/json", **headers},
+        )
         response = connection.getresponse()
         return response.status, response.read()
     finally:

@@ -6,7 +6,10 @@ from typing import Literal
 
 @dataclass(frozen=True)
 class Change:
-    """A field has changed, or a method has ended. Triggers are declared in the manifest, as `[[class.trigger]]`."""
+    """A field has changed, or a method has ended.
+
+    Triggers are declared in the manifest, as `[[class.trigger]]`.
+    """
 
     class_: str
     #: the id of the object

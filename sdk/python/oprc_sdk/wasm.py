@@ -1,4 +1,7 @@
-"""The parts of WebAssembly's binary format that the build needs to add to a component. Components and modules are lists of sections."""
+"""The parts of WebAssembly's binary format that the build needs to add to a component.
+
+Components and modules are lists of sections.
+"""
 
 CUSTOM, TYPE, IMPORT, FUNCTION, TABLE, GLOBAL, EXPORT, ELEMENT, CODE = 0, 1, 2, 3, 4, 6, 7, 9, 10
 #: the section of a component that contains a module
@@ -69,7 +72,9 @@ class Binary:
             self.sections.append((reader.number(), reader.sized()))
 
     def __bytes__(self) -> bytes:
-        return b"".join([self._header, *(bytes([id]) + sized(content) for id, content in self.sections)])
+        return b"".join(
+            [self._header, *(bytes([id]) + sized(content) for id, content in self.sections)]
+        )
 
     def read(self, id: int) -> Reader:
         """Reads a section of a module. A missing one has no entries."""
@@ -79,11 +84,20 @@ class Binary:
         self.sections = [section for section in self.sections if section[0] != id]
 
     def append(self, id: int, entries: list[bytes]) -> int:
-        """Adds entries to a section of a module that has code. Returns the position of the first one in the section."""
+        """Adds entries to a section of a module that has code.
+
+        Returns the position of the first one in the section.
+        """
         reader = self.read(id)
         count = reader.number()
         ids = [other for other, _ in self.sections]
-        position = ids.index(id) if id in ids else next(index for index, other in enumerate(ids) if other > id)
+        position = (
+            ids.index(id)
+            if id in ids
+            else next(index for index, other in enumerate(ids) if other > id)
+        )
         self.remove(id)
-        self.sections.insert(position, (id, b"".join([number(count + len(entries)), reader.rest(), *entries])))
+        self.sections.insert(
+            position, (id, b"".join([number(count + len(entries)), reader.rest(), *entries]))
+        )
         return count

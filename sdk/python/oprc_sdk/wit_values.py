@@ -1,9 +1,13 @@
-"""Passed values: arguments, results and errors. Their types are those of WIT, from the signature that the host gives.
+"""Passed values: arguments, results and errors.
 
-`to_tree` checks a value and returns the JSON of a call, with `bytes` as they are. `from_tree` builds the value that an annotation asks
-for. Both match classes by names, so they work for those of the user and for those that componentize-py generates.
+Their types are those of WIT, from the signature that the host gives.
 
-`record { json-text: string }` has the kind `json` here. It stands for any JSON, which the codecs of `values` write and read.
+`to_tree` checks a value and returns the JSON of a call, with `bytes` as they are. `from_tree`
+builds the value that an annotation asks for. Both match classes by names, so they work for those of
+the user and for those that componentize-py generates.
+
+`record { json-text: string }` has the kind `json` here. It stands for any JSON, which the codecs of
+`values` write and read.
 """
 
 import base64
@@ -42,11 +46,16 @@ class WitType(NamedTuple):
 
 
 class JsonTree:
-    """The annotation for a `json` value whose receiver has no declared type, such as the error of a method. It has no tags."""
+    """The annotation for a `json` value whose receiver has no declared type, such as the error of a
+    method. It has no tags.
+    """
 
 
 class Signature:
-    """Parses `add: func(by: u32) -> result<u64, string>`. `ok` is the type that the method returns, and `err` that of its error."""
+    """Parses `add: func(by: u32) -> result<u64, string>`.
+
+    `ok` is the type that the method returns, and `err` that of its error.
+    """
 
     def __init__(self, text: str) -> None:
         self._tokens = ["", *reversed(_TOKEN.findall(text))]
@@ -55,7 +64,9 @@ class Signature:
         self.params: list[tuple[str, WitType]] = self._until(")", self._member)
         result = self._type() if self._take("->") else None
         self.can_fail = result is not None and result.kind == "result"
-        self.ok, self.err = [*result.parts, None, None][:2] if result and self.can_fail else (result, None)
+        self.ok, self.err = (
+            [*result.parts, None, None][:2] if result and self.can_fail else (result, None)
+        )
 
     def _take(self, token: str) -> bool:
         return self._tokens[-1] == token and bool(self._tokens.pop())
@@ -69,11 +80,19 @@ class Signature:
 
     def _member(self) -> tuple[str, WitType | None]:
         name = self._tokens.pop()
-        return name, self._type() if self._take(":") else self._until(")", self._type)[0] if self._take("(") else None
+        return name, self._type() if self._take(":") else self._until(")", self._type)[
+            0
+        ] if self._take("(") else None
 
     def _type(self) -> WitType | None:
         kind = self._tokens.pop()
-        parts = self._until(">", self._type) if self._take("<") else self._until("}", self._member) if self._take("{") else []
+        parts = (
+            self._until(">", self._type)
+            if self._take("<")
+            else self._until("}", self._member)
+            if self._take("{")
+            else []
+        )
         if kind == "record" and parts == [("json-text", WitType("string", []))]:
             return WitType("json", [])
         return None if kind == "_" else WitType(kind, parts)
@@ -85,11 +104,20 @@ def _is_generated(cls: Any) -> bool:
 
 def _part_hints(hint: Any) -> tuple[Any, ...]:
     """The annotations of the items of a list or tuple."""
-    return next((arguments for option in alternatives(hint) if (arguments := typing.get_args(option))), ())
+    return next(
+        (arguments for option in alternatives(hint) if (arguments := typing.get_args(option))), ()
+    )
 
 
 def _member_hints(hint: Any, value: Any) -> dict[str, Any]:
-    cls = next((cls for cls in [*alternatives(hint), type(value)] if dataclasses.is_dataclass(cls) or typing.is_typeddict(cls)), None)
+    cls = next(
+        (
+            cls
+            for cls in [*alternatives(hint), type(value)]
+            if dataclasses.is_dataclass(cls) or typing.is_typeddict(cls)
+        ),
+        None,
+    )
     return hints_of(cls) if cls and not _is_generated(cls) else {}
 
 
@@ -99,12 +127,16 @@ def _cases(wit: WitType) -> dict[str, WitType | None] | None:
         return dict(wit.parts)
     if wit.kind == "result":
         return dict(zip(["ok", "err"], [*wit.parts, None, None]))
-    return {"some": wit.parts[0]} if wit.kind == "option" and wit.parts[0].kind == "option" else None
+    return (
+        {"some": wit.parts[0]} if wit.kind == "option" and wit.parts[0].kind == "option" else None
+    )
 
 
 def _is_case(cls: Any, name: str) -> bool:
     """The class of the case `card` is `Card`, or `Payment_Card`."""
-    return dataclasses.is_dataclass(cls) and letters(cls.__name__.rpartition("_")[2]) == letters(name)
+    return dataclasses.is_dataclass(cls) and letters(cls.__name__.rpartition("_")[2]) == letters(
+        name
+    )
 
 
 def to_tree(wit: WitType, value: Any, hint: Any = Any) -> Any:
@@ -118,7 +150,11 @@ def to_tree(wit: WitType, value: Any, hint: Any = Any) -> Any:
 
     def name_of(item: Any) -> str:
         spelled = item.name if isinstance(item, enum.Enum) else item
-        names = [name for name, _ in parts if isinstance(spelled, str) and letters(name) == letters(spelled)]
+        names = [
+            name
+            for name, _ in parts
+            if isinstance(spelled, str) and letters(name) == letters(spelled)
+        ]
         check(names, " or ".join(name for name, _ in parts))
         return typing.cast(str, names[0])
 
@@ -140,33 +176,60 @@ def to_tree(wit: WitType, value: Any, hint: Any = Any) -> Any:
             return check(isinstance(value, bool))
         case "string" | "char":
             check(isinstance(value, str) and (kind == "string" or len(value) == 1))
-            check(value.isascii() or not re.search("[\ud800-\udfff]", value), "a string without lone surrogates")
+            check(
+                value.isascii() or not re.search("[\ud800-\udfff]", value),
+                "a string without lone surrogates",
+            )
             return str.__str__(value)
         case "f32" | "f64":
             is_number = isinstance(value, float | int) and not isinstance(value, bool)
-            return float(check(is_number and abs(value) <= (_F32_MAX if kind == "f32" else math.nextafter(math.inf, 0)), f"a finite {kind}"))
+            return float(
+                check(
+                    is_number
+                    and abs(value) <= (_F32_MAX if kind == "f32" else math.nextafter(math.inf, 0)),
+                    f"a finite {kind}",
+                )
+            )
         case "enum":
             return name_of(value)
         case "flags":
-            return [name_of(flag) for flag in check(isinstance(value, enum.Flag | set | frozenset | list | tuple))]
+            return [
+                name_of(flag)
+                for flag in check(isinstance(value, enum.Flag | set | frozenset | list | tuple))
+            ]
         case "option":
             return to_tree(parts[0], value, hint)
         case "list":
             if isinstance(value, bytes | bytearray | memoryview) and parts[0].kind in ("u8", "s8"):
-                return bytes(value) if parts[0].kind == "u8" else memoryview(value).cast("b").tolist()
+                return (
+                    bytes(value) if parts[0].kind == "u8" else memoryview(value).cast("b").tolist()
+                )
             check(isinstance(value, Collection | Iterator) and not isinstance(value, str | Mapping))
             item_hint = [*_part_hints(hint), Any][0]
             items = each(enumerate(value), lambda _, item: to_tree(parts[0], item, item_hint))
             return bytes(items) if parts[0].kind == "u8" else items
         case "tuple":
-            check(isinstance(value, tuple | list) and len(value) == len(parts), f"a tuple of {len(parts)}")
+            check(
+                isinstance(value, tuple | list) and len(value) == len(parts),
+                f"a tuple of {len(parts)}",
+            )
             hints = [*_part_hints(hint), *[Any] * len(parts)]
-            return each(enumerate(value), lambda index, item: to_tree(parts[index], item, hints[index]))
+            return each(
+                enumerate(value), lambda index, item: to_tree(parts[index], item, hints[index])
+            )
         case "record":
-            return dict(each(parts, functools.partial(_member_tree, value, _member_hints(hint, value)), ".{}"))
+            return dict(
+                each(
+                    parts, functools.partial(_member_tree, value, _member_hints(hint, value)), ".{}"
+                )
+            )
     bits = int(kind[1:])
     low = -(2 ** (bits - 1)) if kind[0] == "s" else 0
-    return int(check(isinstance(value, int) and not isinstance(value, bool) and low <= value < low + 2**bits))
+    return int(
+        check(
+            isinstance(value, int) and not isinstance(value, bool) and low <= value < low + 2**bits
+        )
+    )
 
 
 def _member_tree(record: Any, hints: dict[str, Any], name: str, wit: WitType) -> tuple[str, Any]:
@@ -174,7 +237,11 @@ def _member_tree(record: Any, hints: dict[str, Any], name: str, wit: WitType) ->
     snake = name.lower().replace("-", "_")
     for spelled in (snake, f"{snake}_", name):
         if spelled in members if members is not None else hasattr(record, spelled):
-            return name, to_tree(wit, getattr(record, spelled) if members is None else members[spelled], hints.get(spelled, Any))
+            return name, to_tree(
+                wit,
+                getattr(record, spelled) if members is None else members[spelled],
+                hints.get(spelled, Any),
+            )
     if members is not None and wit.kind == "option":
         return name, None
     raise ValueMismatch(f"{shown(record)} has no such member")
@@ -191,26 +258,46 @@ def _case_tree(cases: dict[str, WitType | None], value: Any) -> Any:
         name = next((name for name in cases if _is_case(type(value), name)), None)
         fields = dataclasses.fields(value)
         # a class with several fields is the record of its case
-        payload = getattr(value, fields[0].name) if len(fields) == 1 and not _is_own_record(type(value), cases.get(name or "")) else value
+        payload = (
+            getattr(value, fields[0].name)
+            if len(fields) == 1 and not _is_own_record(type(value), cases.get(name or ""))
+            else value
+        )
     if name not in cases:
         raise ValueMismatch(f"expected the case {' or '.join(cases)}, found {shown(value)}")
-    return dict(each([(name, cases[name])], lambda name, wit: (name, wit and to_tree(wit, payload)), ".{}"))
+    return dict(
+        each([(name, cases[name])], lambda name, wit: (name, wit and to_tree(wit, payload)), ".{}")
+    )
 
 
 def _is_own_record(cls: Any, wit: WitType | None) -> bool:
     """Whether the fields of a dataclass are the members of a record."""
     if wit is None or wit.kind != "record" or not dataclasses.is_dataclass(cls):
         return False
-    return {letters(field.name) for field in dataclasses.fields(cls)} >= {letters(name) for name, _ in wit.parts}
+    return {letters(field.name) for field in dataclasses.fields(cls)} >= {
+        letters(name) for name, _ in wit.parts
+    }
 
 
 def from_tree(wit: WitType, tree: Any, hint: Any = Any) -> Any:
-    """Without a fitting class in `hint`, a record is a `dict`, an enum a `str`, flags are a `set`, and a variant is its JSON."""
+    """Without a fitting class in `hint`, a record is a `dict`, an enum a `str`, flags are a `set`,
+    and a variant is its JSON.
+    """
     kind, parts = wit
-    options = [(typing.get_origin(option) or option, typing.get_args(option)) for option in alternatives(hint)]
+    options = [
+        (typing.get_origin(option) or option, typing.get_args(option))
+        for option in alternatives(hint)
+    ]
 
     def declared(base: Any) -> tuple[Any, tuple[Any, ...]]:
-        return next(((cls, args) for cls, args in options if isinstance(cls, type) and issubclass(cls, base)), (None, ()))
+        return next(
+            (
+                (cls, args)
+                for cls, args in options
+                if isinstance(cls, type) and issubclass(cls, base)
+            ),
+            (None, ()),
+        )
 
     if kind == "json":
         return _json_value(tree, hint)
@@ -222,7 +309,11 @@ def from_tree(wit: WitType, tree: Any, hint: Any = Any) -> Any:
         case "option":
             return from_tree(parts[0], tree, hint)
         case "f32" | "f64":
-            return struct.unpack("f", struct.pack("f", float(tree)))[0] if kind == "f32" else float(tree)
+            return (
+                struct.unpack("f", struct.pack("f", float(tree)))[0]
+                if kind == "f32"
+                else float(tree)
+            )
         case "enum" | "flags":
             cls, _ = declared(enum.Enum)
             if cls is None:
@@ -231,20 +322,48 @@ def from_tree(wit: WitType, tree: Any, hint: Any = Any) -> Any:
             found = [members.get(letters(name)) for name in ([tree] if kind == "enum" else tree)]
             if None in found:
                 raise ValueMismatch(f"{cls.__name__} has no member for {tree}")
-            return found[0] if kind == "enum" else functools.reduce(lambda flags, flag: flags | flag, found, cls(0))
+            return (
+                found[0]
+                if kind == "enum"
+                else functools.reduce(lambda flags, flag: flags | flag, found, cls(0))
+            )
         case "list":
-            cls, arguments = declared(list | tuple | set | frozenset | bytes | bytearray)[0], _part_hints(hint)
+            cls, arguments = (
+                declared(list | tuple | set | frozenset | bytes | bytearray)[0],
+                _part_hints(hint),
+            )
             if parts[0].kind == "u8":
                 return (cls or bytes)(base64.b64decode(tree) if isinstance(tree, str) else tree)
-            items = each(enumerate(tree), lambda _, item: from_tree(parts[0], item, arguments[0] if arguments else Any))
+            items = each(
+                enumerate(tree),
+                lambda _, item: from_tree(parts[0], item, arguments[0] if arguments else Any),
+            )
             return struct.pack(f"{len(items)}b", *items) if cls is bytes else (cls or list)(items)
         case "tuple":
             cls, arguments = declared(tuple)
             hints = [*(arguments or hints_of(cls or tuple).values()), *[Any] * len(parts)]
-            return tuple.__new__(cls or tuple, each(enumerate(tree), lambda index, item: from_tree(parts[index], item, hints[index])))
+            return tuple.__new__(
+                cls or tuple,
+                each(
+                    enumerate(tree), lambda index, item: from_tree(parts[index], item, hints[index])
+                ),
+            )
         case "record":
-            return _record_value(wit, tree, next((cls for cls, _ in options if dataclasses.is_dataclass(cls) or typing.is_typeddict(cls)), None))
-    if all(cls is not type(tree) for cls, _ in options) and any(cls in (*TEXT_TYPES, Decimal, typing.Literal) for cls, _ in options):
+            return _record_value(
+                wit,
+                tree,
+                next(
+                    (
+                        cls
+                        for cls, _ in options
+                        if dataclasses.is_dataclass(cls) or typing.is_typeddict(cls)
+                    ),
+                    None,
+                ),
+            )
+    if all(cls is not type(tree) for cls, _ in options) and any(
+        cls in (*TEXT_TYPES, Decimal, typing.Literal) for cls, _ in options
+    ):
         return passing(codec_of(hint).decode, tree)
     cls, _ = declared(enum.Enum)
     try:
@@ -256,7 +375,11 @@ def from_tree(wit: WitType, tree: Any, hint: Any = Any) -> Any:
 def _json_value(tree: Any, hint: Any) -> Any:
     for cls in filter(_is_generated, alternatives(hint)):
         return cls(json_text.write(tree).decode())
-    return json.loads(json_text.write(tree)) if hint is JsonTree else passing(codec_of(hint).decode, tree)
+    return (
+        json.loads(json_text.write(tree))
+        if hint is JsonTree
+        else passing(codec_of(hint).decode, tree)
+    )
 
 
 def _record_value(wit: WitType, tree: Any, cls: Any) -> Any:
@@ -273,12 +396,18 @@ def _record_value(wit: WitType, tree: Any, cls: Any) -> Any:
     return constructed(cls, values) if dataclasses.is_dataclass(cls) else values
 
 
-def _case_value(cases: dict[str, WitType | None], tree: Any, options: list[tuple[Any, tuple[Any, ...]]]) -> Any:
+def _case_value(
+    cases: dict[str, WitType | None], tree: Any, options: list[tuple[Any, tuple[Any, ...]]]
+) -> Any:
     [(name, payload)] = [(tree, None)] if isinstance(tree, str) else tree.items()
     wit = cases[name]
-    cls, arguments = next(((cls, arguments) for cls, arguments in options if _is_case(cls, name)), (None, ()))
+    cls, arguments = next(
+        ((cls, arguments) for cls, arguments in options if _is_case(cls, name)), (None, ())
+    )
     if cls is None:
-        return {name: from_tree(wit, payload)} if wit else name if "ok" not in cases else {name: None}
+        return (
+            {name: from_tree(wit, payload)} if wit else name if "ok" not in cases else {name: None}
+        )
     if wit and _is_own_record(cls, wit):
         return _record_value(wit, payload, cls)
     # the payload of a generic class, such as `Ok[int]`, has the type of its argument

@@ -1,8 +1,9 @@
 """Workflows: methods that wait for days, while their object answers other calls.
 
-Each turn runs the method from its beginning, in an event loop of its own. A step that waits is a future. When nothing else can run,
-the loop asks the host for the next step that ends. The host returns the recorded ends in their order, so concurrent code takes the
-same path in each turn. If no step can end yet, the host ends the turn inside that call, and no `finally` block runs.
+Each turn runs the method from its beginning, in an event loop of its own. A step that waits is a
+future. When nothing else can run, the loop asks the host for the next step that ends. The host
+returns the recorded ends in their order, so concurrent code takes the same path in each turn. If no
+step can end yet, the host ends the turn inside that call, and no `finally` block runs.
 
 asyncio is imported late, so that a class without `async` methods does not contain it.
 """
@@ -35,10 +36,12 @@ _ERROR_TAG = "error"
 
 
 class Flow:
-    """The steps of a workflow. Each has a name that is unique in the workflow, and takes effect once.
+    """The steps of a workflow.
 
-    A step that is awaited raises `CallError` if it fails, and its subclass `Cancelled` if the workflow is cancelled meanwhile.
-    `asyncio.gather`, `wait` and `TaskGroup` run several at once.
+    Each has a name that is unique in the workflow, and takes effect once.
+
+    A step that is awaited raises `CallError` if it fails, and its subclass `Cancelled` if the
+    workflow is cancelled meanwhile. `asyncio.gather`, `wait` and `TaskGroup` run several at once.
     """
 
     def __init__(self, state: ObjectState) -> None:
@@ -55,10 +58,13 @@ class Flow:
         return cast(str, self._host.id())
 
     def step(self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        """Runs a function once, and returns a copy of its result in this turn and all later ones. It is not awaited.
+        """Runs a function once, and returns a copy of its result in this turn and all later ones.
 
-        The function can change the state, emit, send messages, and read the time and random numbers. Its `MethodError` is
-        recorded like a result, and its changes until then stay. Any other exception ends the turn, which stores nothing.
+        It is not awaited.
+
+        The function can change the state, emit, send messages, and read the time and random
+        numbers. Its `MethodError` is recorded like a result, and its changes until then stay. Any
+        other exception ends the turn, which stores nothing.
         """
         with _uncatchable(f"the step {name}: "):
             self._state.save()
@@ -73,30 +79,49 @@ class Flow:
         raise method_error(json.loads(recorded)["$value"])
 
     def set(self, name: str, /, **attributes: object) -> None:
-        """A step that assigns attributes of the object: `flow.set("paid", status=Status.PAID)`. It is not awaited."""
+        """A step that assigns attributes of the object: `flow.set("paid", status=Status.PAID)`.
+
+        It is not awaited.
+        """
 
         def assign() -> None:
-            # Later turns skip this step, so a variable of the workflow must not share its value with an attribute.
+            # Later turns skip this step, so a variable of the workflow must not share its value
+            # with an attribute.
             for attribute, value in copy.deepcopy(attributes).items():
                 setattr(self._state.instance, attribute, value)
 
         self.step(name, assign)
 
     @overload
-    async def call(self, name: str, method: Callable[P, Workflow[T] | Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
+    async def call(
+        self,
+        name: str,
+        method: Callable[P, Workflow[T] | Awaitable[T]],
+        /,
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> T: ...
     @overload
-    async def call(self, name: str, method: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
+    async def call(
+        self, name: str, method: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs
+    ) -> T: ...
     async def call(self, name: str, method: Any, /, *args: Any, **kwargs: Any) -> Any:
-        """Calls a method or workflow of any object, exactly once: `await flow.call("reserve", remote(Stock, "tea").reserve, 2)`."""
+        """Calls a method or workflow of any object, exactly once: `await flow.call("reserve",
+        remote(Stock, "tea").reserve, 2)`.
+        """
         callee = addressed(method)
         call = callee.prepare(args, kwargs)
         self._host.call(name, callee.object_ref, call.method, call.payload)
         return call.result(await self._end_of(name, call), is_json=True)
 
     @overload
-    async def task(self, name: str, function: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
+    async def task(
+        self, name: str, function: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> T: ...
     @overload
-    async def task(self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
+    async def task(
+        self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs
+    ) -> T: ...
     async def task(self, name: str, function: Any, /, *args: Any, **kwargs: Any) -> Any:
         """Runs a function with `@task`, at least once, and returns its result."""
         call = task_call(function, args, kwargs)
@@ -109,13 +134,32 @@ class Flow:
         await self._end_of(name)
 
     @overload
-    async def signal(self, name: str, expected: type[T], *, timeout: timedelta | None = None, step: str | None = None) -> T: ...
+    async def signal(
+        self,
+        name: str,
+        expected: type[T],
+        *,
+        timeout: timedelta | None = None,
+        step: str | None = None,
+    ) -> T: ...
     @overload
-    async def signal(self, name: str, *, timeout: timedelta | None = None, step: str | None = None) -> Any: ...
-    async def signal(self, name: str, expected: Any = Any, *, timeout: timedelta | None = None, step: str | None = None) -> Any:
-        """Waits for a signal, and returns its value, which must have the type `expected`. One that came earlier counts.
+    async def signal(
+        self, name: str, *, timeout: timedelta | None = None, step: str | None = None
+    ) -> Any: ...
+    async def signal(
+        self,
+        name: str,
+        expected: Any = Any,
+        *,
+        timeout: timedelta | None = None,
+        step: str | None = None,
+    ) -> Any:
+        """Waits for a signal, and returns its value, which must have the type `expected`.
 
-        Raises `TimeoutError` after `timeout`. The step has the name of the signal; to wait for it again, give another one in `step`.
+        One that came earlier counts.
+
+        Raises `TimeoutError` after `timeout`. The step has the name of the signal; to wait for it
+        again, give another one in `step`.
         """
         step = step or name
         self._host.await_signal(step, name, None if timeout is None else milliseconds(timeout))
@@ -129,7 +173,8 @@ class Flow:
     async def race(self, *steps: Awaitable[T]) -> T:
         """Returns or raises what the first of several steps ends with.
 
-        The others are abandoned: a task is cancelled, and a signal is left for a later step. A call still takes effect.
+        The others are abandoned: a task is cancelled, and a signal is left for a later step. A call
+        still takes effect.
         """
         import asyncio
 
@@ -152,7 +197,9 @@ class Flow:
         self._last_ends[asyncio.current_task()] = self._ends
         if not isinstance(outcome, imports().Err):
             return cast(bytes, outcome.value)
-        error = exception_of(f"the step {name}", outcome.value, call.failure if call else returned_error)
+        error = exception_of(
+            f"the step {name}", outcome.value, call.failure if call else returned_error
+        )
         error.step = name
         raise error
 
@@ -168,32 +215,47 @@ class Flow:
         self._waiting.pop(completion.step).set_result(completion.outcome)
 
 
-def workflow(method: Callable[Concatenate[S, Flow, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[S, P], Workflow[T]]:
-    """Marks `async def checkout(self, flow: Flow, ...)` as a workflow. Callers pass only the arguments after `flow`.
+def workflow(
+    method: Callable[Concatenate[S, Flow, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[S, P], Workflow[T]]:
+    """Marks `async def checkout(self, flow: Flow, ...)` as a workflow.
 
-    The method runs again from its beginning after each wait. So it changes its object in steps only, or after its last wait, and
-    decides by its arguments and the results of steps. Its changes are stored even if it raises a `MethodError`.
+    Callers pass only the arguments after `flow`.
+
+    The method runs again from its beginning after each wait. So it changes its object in steps
+    only, or after its last wait, and decides by its arguments and the results of steps. Its changes
+    are stored even if it raises a `MethodError`.
     """
     if not inspect.iscoroutinefunction(method) or len(inspect.signature(method).parameters) < 2:
-        raise TypeError(f"a workflow has the form `async def {method.__name__}(self, flow: Flow, ...)`")
+        raise TypeError(
+            f"a workflow has the form `async def {method.__name__}(self, flow: Flow, ...)`"
+        )
 
     # Without the check, a direct call would only create a coroutine that never runs.
     @functools.wraps(method)
     def checked(self: Any, flow: Any = None, /, *args: Any, **kwargs: Any) -> Any:
         if not isinstance(flow, Flow):
-            raise TypeError(f"{method.__qualname__} is a workflow: start it with message or flow.call, or in a test with a server")
+            raise TypeError(
+                f"{method.__qualname__} is a workflow: start it with message or flow.call, or in a test with a server"
+            )
         return method(self, flow, *args, **kwargs)
 
     return cast(Any, marked(checked, "workflow"))  # type: ignore[no-any-return]
 
 
 def signal(name: str, value: object = None, *, workflow: str | None = None) -> None:
-    """Sends a signal to all workflows of this object, or to the one with this id. Without a workflow, it is dropped."""
+    """Sends a signal to all workflows of this object, or to the one with this id.
+
+    Without a workflow, it is dropped.
+    """
     imports().workflows.signal(name, _text(f"the signal {name}", value), workflow)
 
 
 def cancel_workflow(id: str | None = None) -> None:
-    """Cancels all workflows of this object, or the one with this id. Its current wait raises `Cancelled`, and later steps work."""
+    """Cancels all workflows of this object, or the one with this id.
+
+    Its current wait raises `Cancelled`, and later steps work.
+    """
     imports().workflows.cancel(id)
 
 
@@ -249,7 +311,10 @@ def _text(what: str, value: object) -> bytes:
 
 @contextmanager
 def _uncatchable(during: str = "") -> Iterator[None]:
-    """Ends the turn after an exception that is not recorded. A workflow that caught it could take another path in its next turn."""
+    """Ends the turn after an exception that is not recorded.
+
+    A workflow that caught it could take another path in its next turn.
+    """
     try:
         yield
     except BaseException as error:

@@ -25,4 +25,7 @@ class MemoryFields:
 
     def list(self, prefix: str, after: str, limit: int) -> Any:
         keys = sorted(key for key in self._stored if key.startswith(prefix) and key > after)
-        return SimpleNamespace(items=[SimpleNamespace(key=key, value=self.get(key)) for key in keys[:limit]], more=len(keys) > limit)
+        return SimpleNamespace(
+            items=[SimpleNamespace(key=key, value=self.get(key)) for key in keys[:limit]],
+            more=len(keys) > limit,
+        )

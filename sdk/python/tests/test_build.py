@@ -19,4 +19,7 @@ class FailureMessageTest(unittest.TestCase):
         self.assertEqual(failure_message(output), "error: numpy needs more")
 
     def test_keyword_gets_a_hint(self) -> None:
-        self.assertIn("%list", failure_message(TOOL + "expected an identifier or string, found keyword `list`"))
+        self.assertIn(
+            "%list",
+            failure_message(TOOL + "expected an identifier or string, found keyword `list`"),
+        )

@@ -38,7 +38,9 @@ class HostError(Exception):
         self.value = value
 
 
-SIGNATURES = {"take-all": "take-all: func(line: record { unit-price: u64 }, count: u32) -> record { unit-price: u64 }"}
+SIGNATURES = {
+    "take-all": "take-all: func(line: record { unit-price: u64 }, count: u32) -> record { unit-price: u64 }"
+}
 
 
 def tagged(name: str) -> Any:
@@ -57,11 +59,20 @@ class CallsTest(unittest.TestCase):
             return self.answer
 
         this = SimpleNamespace(class_="Order", id="7")
-        current = {"invocation_id": "i", "caller": None, "calling_class": "Shop", "deadline": 1500, "headers": [("x-a", "1")]}
+        current = {
+            "invocation_id": "i",
+            "caller": None,
+            "calling_class": "Shop",
+            "deadline": 1500,
+            "headers": [("x-a", "1")],
+        }
         self.addCleanup(host.use, host.imports())
         host.use(
             SimpleNamespace(
-                context=SimpleNamespace(self=lambda: this, **{name: lambda v=value: v for name, value in current.items()}),
+                context=SimpleNamespace(
+                    self=lambda: this,
+                    **{name: lambda v=value: v for name, value in current.items()},
+                ),
                 events=SimpleNamespace(emit=record),
                 fields=SimpleNamespace(expire=record),
                 messages=SimpleNamespace(
@@ -73,7 +84,11 @@ class CallsTest(unittest.TestCase):
                     Due_Delay=tagged("delay"),
                 ),
                 objects=SimpleNamespace(
-                    invoke=record, call=record, find=record, Query=tagged("query"), signature=lambda _, name: SIGNATURES.get(name)
+                    invoke=record,
+                    call=record,
+                    find=record,
+                    Query=tagged("query"),
+                    signature=lambda _, name: SIGNATURES.get(name),
                 ),
                 Err=HostError,
                 types=SimpleNamespace(ObjectRef=lambda name, id: f"{name}/{id}"),
@@ -103,7 +118,9 @@ class CallsTest(unittest.TestCase):
         self.answer = SimpleNamespace(items=[found], next=b"n")
         page = find(Stock, "status=open", order="-due", fields=["due"], limit=9, after=b"a")
         self.assertEqual(page, Page([FoundObject("o", 3, {"due": 5})], b"n"))
-        self.assertEqual(self.calls, [("Stock", ("query", ["status=open"], "-due", ["due"], b"a"), 9)])
+        self.assertEqual(
+            self.calls, [("Stock", ("query", ["status=open"], "-due", ["due"], b"a"), 9)]
+        )
 
     def test_method_without_result_returns_none(self) -> None:
         self.assertIsNone(remote(Stock, "apple").clear())
@@ -116,8 +133,12 @@ class CallsTest(unittest.TestCase):
         self.answer = HostError(SimpleNamespace(value='{"too-many":3}'))
         with self.assertRaises(CallError) as raised:
             remote(Stock, "apple").clear()
-        self.assertEqual((raised.exception.code, raised.exception.payload), ("function-error", {"too-many": 3}))
-        self.answer = HostError(SimpleNamespace(value=SimpleNamespace(code="not-found", detail="no such class")))
+        self.assertEqual(
+            (raised.exception.code, raised.exception.payload), ("function-error", {"too-many": 3})
+        )
+        self.answer = HostError(
+            SimpleNamespace(value=SimpleNamespace(code="not-found", detail="no such class"))
+        )
         with self.assertRaisesRegex(CallError, r"Stock/apple.clear: no such class \(not-found\)"):
             remote(Stock, "apple").clear()
 
@@ -129,7 +150,12 @@ class CallsTest(unittest.TestCase):
         self.assertTrue(cancel_timer("expiry"))
         options = [call[3] for call in self.calls[:3]]
         self.assertEqual(
-            options, [("options", ("now",), None), ("options", ("at", 5000), None), ("options", ("delay", 1000), "expiry")]
+            options,
+            [
+                ("options", ("now",), None),
+                ("options", ("at", 5000), None),
+                ("options", ("delay", 1000), "expiry"),
+            ],
         )
 
     def test_time_of_a_field_is_in_milliseconds(self) -> None:
@@ -139,7 +165,9 @@ class CallsTest(unittest.TestCase):
 
     def test_context_and_events(self) -> None:
         current = context()
-        self.assertEqual((current.id, current.calling_class, current.headers), ("7", "Shop", {"x-a": "1"}))
+        self.assertEqual(
+            (current.id, current.calling_class, current.headers), ("7", "Shop", {"x-a": "1"})
+        )
         self.assertEqual(current.remaining, timedelta(seconds=1.5))
         emit("paid", {"amount": 5})
         self.assertEqual(self.calls, [("paid", b'{"amount":5}')])

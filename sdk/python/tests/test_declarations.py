@@ -51,11 +51,15 @@ def signature_for(hint: Any) -> str:
 
 
 def sent(hint: Any, value: Any) -> str:
-    return json_text.write(to_tree(Signature(signature_for(hint)).params[0][1], value, hint)).decode()
+    return json_text.write(
+        to_tree(Signature(signature_for(hint)).params[0][1], value, hint)
+    ).decode()
 
 
 def received(hint: Any, text: str) -> Any:
-    return from_tree(Signature(signature_for(hint)).params[0][1], json_text.parse(text.encode()), hint)
+    return from_tree(
+        Signature(signature_for(hint)).params[0][1], json_text.parse(text.encode()), hint
+    )
 
 
 class DeclarationsTest(unittest.TestCase):
@@ -64,7 +68,12 @@ class DeclarationsTest(unittest.TestCase):
         for hint, wit, value, text in [
             (set[int], "list<s64>", {-1}, "[-1]"),
             (Sequence[date] | None, "option<list<string>>", [day], '["2026-01-02"]'),
-            (tuple[UUID, Decimal], "tuple<string, json>", (UUID(int=0), Decimal("1.0")), f'["{UUID(int=0)}",1.0]'),
+            (
+                tuple[UUID, Decimal],
+                "tuple<string, json>",
+                (UUID(int=0), Decimal("1.0")),
+                f'["{UUID(int=0)}",1.0]',
+            ),
             (datetime, "string", datetime(2026, 1, 2, tzinfo=UTC), '"2026-01-02T00:00:00+00:00"'),
             (timedelta, "json", timedelta(seconds=1), "1.000000"),
             (Colour, "enum { dark-green }", Colour.DARK_GREEN, '"dark-green"'),
@@ -72,7 +81,12 @@ class DeclarationsTest(unittest.TestCase):
             (Swapped, "string", Swapped.A, '"b"'),
             (Level, "s64", Level.LOW, "1"),
             (Literal["a", "b"], "enum { a, b }", "b", '"b"'),
-            (Visit, "record { day: string, price: option<json> }", Visit(day, Decimal(2)), '{"day":"2026-01-02","price":2}'),
+            (
+                Visit,
+                "record { day: string, price: option<json> }",
+                Visit(day, Decimal(2)),
+                '{"day":"2026-01-02","price":2}',
+            ),
             (Line, "json", Line(Decimal("4.50")), '{"unit_price":4.50,"count":1,"total":4.50}'),
             (Note, "json", {}, "{}"),
             (dict[int, bytes], "json", {1: b"a"}, '{"1":"YQ=="}'),
@@ -105,10 +119,14 @@ class DeclarationsTest(unittest.TestCase):
                 received(hint, text)
 
     def test_what_cannot_be_declared_is_named(self) -> None:
-        with self.assertRaisesRegex(DeclarationError, "Shop.take: the parameter value: .* Callable"):
+        with self.assertRaisesRegex(
+            DeclarationError, "Shop.take: the parameter value: .* Callable"
+        ):
             signature_for(Callable[[], int])
         with self.assertRaisesRegex(DeclarationError, "cannot tell get_url from getURL"):
-            Interface("Shop", type("Shop", (), dict.fromkeys(["get_url", "getURL"], lambda self: None)))
+            Interface(
+                "Shop", type("Shop", (), dict.fromkeys(["get_url", "getURL"], lambda self: None))
+            )
 
     def test_only_public_methods_are_declared_with_their_marks(self) -> None:
         class Base:

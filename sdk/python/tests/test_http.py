@@ -40,7 +40,11 @@ class HttpTest(unittest.TestCase):
         http.post("https://a.example:8?q=ä %20#b", headers={"X-Key": "k\n"}, json="x" * 4095)
         self.outgoing.set_authority.assert_called_once_with("a.example:8")
         self.outgoing.set_path_with_query.assert_called_once_with("/?q=%C3%A4%20%20")
-        headers = [("x-key", b"k"), ("content-type", b"application/json"), ("content-length", b"4097")]
+        headers = [
+            ("x-key", b"k"),
+            ("content-type", b"application/json"),
+            ("content-length", b"4097"),
+        ]
         self.host.http_types.Fields.from_list.assert_called_once_with(headers)
         self.assertEqual([len(call.args[0]) for call in self.write.call_args_list], [4096, 1])
 
@@ -50,14 +54,18 @@ class HttpTest(unittest.TestCase):
 
     def test_response_has_its_headers_and_all_parts_of_its_body(self) -> None:
         response = http.get("http://a")
-        self.assertEqual((response.status_code, response.ok, response.headers), (404, False, {"vary": "a, b"}))
+        self.assertEqual(
+            (response.status_code, response.ok, response.headers), (404, False, {"vary": "a, b"})
+        )
         self.assertEqual(response.json(), {"a": 1})
         self.future.__exit__.assert_called_once()
 
     def test_error_has_a_code_and_shows_only_the_origin(self) -> None:
         self.write.side_effect = Err("StreamError_Closed")
         self.future.get().value = Err("ErrorCode_DestinationIpProhibited")
-        with self.assertRaisesRegex(http.RequestError, "^request to http://a: destination-IP-prohibited$") as raised:
+        with self.assertRaisesRegex(
+            http.RequestError, "^request to http://a: destination-IP-prohibited$"
+        ) as raised:
             http.post("http://a/?key=secret", data="x")
         self.assertEqual(raised.exception.code, "destination-IP-prohibited")
 

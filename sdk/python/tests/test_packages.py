@@ -17,10 +17,15 @@ class PackagesTest(unittest.TestCase):
         return folder
 
     def import_ahead(self, app: str, package: str) -> None:
-        """Does what the build does for a project that uses the package `fast`, which has the extension `_core`."""
+        """Does what the build does for a project that uses the package `fast`, which has the
+        extension `_core`.
+        """
         finder = native.Finder({"fast-lib": {"native": {"fast._core": False}}})
         site = self.folder_with({"fast/__init__.py": package})
-        with mock.patch.multiple(sys, path=[str(site)], meta_path=[finder, *sys.meta_path]), mock.patch.dict(sys.modules):
+        with (
+            mock.patch.multiple(sys, path=[str(site)], meta_path=[finder, *sys.meta_path]),
+            mock.patch.dict(sys.modules),
+        ):
             native.import_ahead(Project(self.folder_with({"app.py": app})).imports)
 
     def test_project_has_only_what_app_can_import(self) -> None:
@@ -37,7 +42,10 @@ class PackagesTest(unittest.TestCase):
 
     def test_native_extension_fails_the_build_although_a_function_imports_it(self) -> None:
         package = "try:\n  from . import _core\nexcept ImportError:\n  raise ImportError('install again') from None"
-        with self.assertRaisesRegex(ImportError, "fast-lib needs the native extension fast._core.*; use a package in pure Python"):
+        with self.assertRaisesRegex(
+            ImportError,
+            "fast-lib needs the native extension fast._core.*; use a package in pure Python",
+        ):
             self.import_ahead("def f():\n  import fast", package)
 
     def test_optional_native_extension_does_not_fail_the_build(self) -> None:

@@ -81,11 +81,15 @@ class StateTest(unittest.TestCase):
 
     def test_value_of_another_type_is_rejected_with_its_path(self) -> None:
         for value in [datetime.now(), b"bytes", {1, 2}, float("nan"), True, "1"]:
-            with self.assertRaisesRegex(TypeError, r"cannot store the field lines\[0\].unit_price: expected integer"):
+            with self.assertRaisesRegex(
+                TypeError, r"cannot store the field lines\[0\].unit_price: expected integer"
+            ):
                 self.change(lines=[Line(value)])  # type: ignore[arg-type]
         self.assertEqual(self.fields.written, [])
         self.fields.set("lines", b'[{"price":5}]')
-        with self.assertRaisesRegex(TypeError, r'cannot read the field lines\[0\].unit_price: .*it has \[{"price":5}\]'):
+        with self.assertRaisesRegex(
+            TypeError, r'cannot read the field lines\[0\].unit_price: .*it has \[{"price":5}\]'
+        ):
             self.call(lambda cart: None)
 
     def test_undeclared_attribute_is_rejected(self) -> None:
@@ -95,7 +99,9 @@ class StateTest(unittest.TestCase):
         self.assertEqual(self.fields.written, [])
 
     def test_class_that_cannot_be_stored_is_rejected(self) -> None:
-        with self.assertRaisesRegex(TypeError, "Room.wallet: values of the type Wallet cannot be stored"):
+        with self.assertRaisesRegex(
+            TypeError, "Room.wallet: values of the type Wallet cannot be stored"
+        ):
             StateModel(make_dataclass("Room", [("wallet", Wallet | None, None)]))
         with self.assertRaisesRegex(TypeError, "Room.names has no annotation"):
             StateModel(make_dataclass("Room", [], namespace={"names": []}))
@@ -103,7 +109,10 @@ class StateTest(unittest.TestCase):
     def test_map_has_one_field_for_each_entry(self) -> None:
         self.fields.set("stock2", b"1")
         self.call(lambda cart: cart.stock.update(apple=Line(5)))
-        self.assertEqual(self.fields.texts(), {**INITIAL, "stock/apple": '{"unit_price":5,"note":null}', "stock2": "1"})
+        self.assertEqual(
+            self.fields.texts(),
+            {**INITIAL, "stock/apple": '{"unit_price":5,"note":null}', "stock2": "1"},
+        )
         self.assertEqual(self.call(lambda cart: dict(cart.stock)), {"apple": Line(5)})
         self.call(lambda cart: cart.stock.pop("apple"))
         self.assertRaises(KeyError, self.call, lambda cart: cart.stock.__delitem__("apple"))
@@ -123,16 +132,27 @@ class StateTest(unittest.TestCase):
         def check_out(cart: Cart) -> None:
             cart.archive, cart.basket = cart.basket, FieldList()
 
-        self.call(lambda cart: [cart.basket.append("tea"), cart.archive.append("old"), cart.archive.append("older")])
+        self.call(
+            lambda cart: [
+                cart.basket.append("tea"),
+                cart.archive.append("old"),
+                cart.archive.append("older"),
+            ]
+        )
         self.call(check_out)
-        self.assertEqual(self.fields.texts(), {**INITIAL, "archive/0": '"tea"', "archive/bounds": "[0,1]"})
+        self.assertEqual(
+            self.fields.texts(), {**INITIAL, "archive/0": '"tea"', "archive/bounds": "[0,1]"}
+        )
 
     def test_copy_of_a_collection_is_stored(self) -> None:
         self.call(lambda cart: [cart.basket.append("tea"), cart.stock.update(apple=Line(1))])
         for duplicate in (copy.copy, copy.deepcopy):
             self.call(lambda cart: setattr(cart, "archive", duplicate(cart.basket)))
             self.call(lambda cart: setattr(cart, "stock", duplicate(cart.stock)))
-            self.assertEqual(self.call(lambda cart: [*cart.basket, *cart.archive, *cart.stock]), ["tea", "tea", "apple"])
+            self.assertEqual(
+                self.call(lambda cart: [*cart.basket, *cart.archive, *cart.stock]),
+                ["tea", "tea", "apple"],
+            )
 
     def test_upgrade_hook_gets_exact_numbers(self) -> None:
         def upgrade_state(_: int, state: FieldMap[Any]) -> None:
@@ -141,7 +161,9 @@ class StateTest(unittest.TestCase):
 
         namespace = {"STATE_VERSION": 2, "upgrade_state": staticmethod(upgrade_state)}
         self.fields.set("price", b"19.99")
-        StateModel(make_dataclass("Item", [("cents", int, 0)], namespace=namespace)).upgrade(1, self.fields)
+        StateModel(make_dataclass("Item", [("cents", int, 0)], namespace=namespace)).upgrade(
+            1, self.fields
+        )
         self.assertEqual(self.fields.texts(), {"cents": "1999"})
 
     def test_upgrade_fails_if_its_hook_has_forgotten_something(self) -> None:
@@ -149,7 +171,10 @@ class StateTest(unittest.TestCase):
         model = StateModel(make_dataclass("Cart2", [], bases=(Cart,), namespace=namespace))
         self.call(lambda cart: [cart.basket.append("tea"), cart.stock.update(apple=Line(1))])
         model.upgrade(1, self.fields)
-        for key, error in [("total", "does not declare the field total"), ("stock/pear", "cannot read the field stock/pear")]:
+        for key, error in [
+            ("total", "does not declare the field total"),
+            ("stock/pear", "cannot read the field stock/pear"),
+        ]:
             self.fields.set(key, b"9")
             self.assertRaisesRegex(TypeError, error, model.upgrade, 1, self.fields)
             self.fields.delete(key)

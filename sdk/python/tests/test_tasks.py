@@ -1,7 +1,20 @@
 import unittest
 from dataclasses import dataclass
 
-from oprc_sdk import CallError, Flow, MethodError, Outcome, current_task, publish, remote, request, signal, start_task, task, workflow
+from oprc_sdk import (
+    CallError,
+    Flow,
+    MethodError,
+    Outcome,
+    current_task,
+    publish,
+    remote,
+    request,
+    signal,
+    start_task,
+    task,
+    workflow,
+)
 from oprc_sdk.classes import parameters_of, with_module_tasks
 from oprc_sdk.declarations import Interface, section_entry
 from oprc_sdk.outcomes import returned_error
@@ -40,9 +53,14 @@ class TasksTest(unittest.TestCase):
     def test_declarations_have_the_tasks_of_the_module_and_no_flow(self) -> None:
         signatures = Interface("Chat", with_module_tasks(Chat)).signatures
         self.assertIn("func(amount: s64)", signatures["approve"])
-        self.assertIn("record { key: string, value: option<string>, failure: option<record {", signatures["answered"])
+        self.assertIn(
+            "record { key: string, value: option<string>, failure: option<record {",
+            signatures["answered"],
+        )
         methods = section_entry(Chat, signatures)["methods"]
-        self.assertEqual((methods["generate"], methods["approve"]), ({"task": True}, {"workflow": True}))
+        self.assertEqual(
+            (methods["generate"], methods["approve"]), ({"task": True}, {"workflow": True})
+        )
 
     def test_mistakes_are_rejected_before_anything_starts(self) -> None:
         mistakes = {
@@ -50,8 +68,12 @@ class TasksTest(unittest.TestCase):
             "async def ask": lambda: workflow(Chat.ask),
             "print is no task": lambda: start_task(print),
             "`reply` is a public method": lambda: start_task(generate, reply=Chat().ask),
-            "expected a method of an object": lambda: request(Chat.ask, key="k", reply=Chat().answered),
-            "same name as Other.generate": lambda: with_module_tasks(type("Other", (), {"generate": 0})),
+            "expected a method of an object": lambda: request(
+                Chat.ask, key="k", reply=Chat().answered
+            ),
+            "same name as Other.generate": lambda: with_module_tasks(
+                type("Other", (), {"generate": 0})
+            ),
         }
         for message, mistake in mistakes.items():
             with self.subTest(message), self.assertRaisesRegex(TypeError, message):

@@ -25,7 +25,10 @@ class Handler(BaseHTTPRequestHandler):
     responses: list[tuple[int, str] | None] = []
 
     def do_GET(self) -> None:
-        method = {"name": "take-all", "signature": "take-all: func(count: u32, note: string) -> u32"}
+        method = {
+            "name": "take-all",
+            "signature": "take-all: func(count: u32, note: string) -> u32",
+        }
         self.respond(200, json.dumps({"methods": [method]}))
 
     def do_POST(self) -> None:
@@ -71,7 +74,9 @@ class TestingTest(unittest.TestCase):
         first, *others = Handler.requests
         self.assertEqual(others, [first, first])
         path, key, body = first
-        self.assertEqual((path, body), ("/api/v1/classes/Stock/objects/a%2Fb/invoke/take-all", '[5,"x"]'))
+        self.assertEqual(
+            (path, body), ("/api/v1/classes/Stock/objects/a%2Fb/invoke/take-all", '[5,"x"]')
+        )
         self.assertTrue(key)
 
     def test_objects_are_new_by_default(self) -> None:
@@ -81,10 +86,14 @@ class TestingTest(unittest.TestCase):
         self.assertNotEqual(Handler.requests[0][0], Handler.requests[1][0])
 
     def test_error_of_a_method_is_in_the_exception(self) -> None:
-        Handler.responses = [(422, '{"code": "function-error", "detail": "failed", "error": {"left": 3}}')]
+        Handler.responses = [
+            (422, '{"code": "function-error", "detail": "failed", "error": {"left": 3}}')
+        ]
         with self.assertRaises(CallError) as raised:
             self.server.functions(Stock).clear()
-        self.assertEqual((raised.exception.code, raised.exception.payload), ("function-error", {"left": 3}))
+        self.assertEqual(
+            (raised.exception.code, raised.exception.payload), ("function-error", {"left": 3})
+        )
 
     def test_control_api_gets_the_requests_of_the_test(self) -> None:
         Handler.responses = [(200, "{}"), (400, '{"detail": "no such point"}')]
@@ -92,7 +101,9 @@ class TestingTest(unittest.TestCase):
         with self.assertRaisesRegex(RuntimeError, "no such point"):
             self.server.crash_at("somewhere")
         sent = [(path, body) for path, _, body in Handler.requests]
-        self.assertEqual(sent, [("/control/advance", '{"ms": 1500}'), ("/control/crash", '{"at": "somewhere"}')])
+        self.assertEqual(
+            sent, [("/control/advance", '{"ms": 1500}'), ("/control/crash", '{"at": "somewhere"}')]
+        )
 
     def test_missing_program_is_reported(self) -> None:
         with mock.patch.dict(os.environ, OPRC_BINARY="/no/such/oprc"):

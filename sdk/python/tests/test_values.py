@@ -1,4 +1,7 @@
-"""Generates types and values of them. Each value must come back as it was, or be rejected when it is stored."""
+"""Generates types and values of them.
+
+Each value must come back as it was, or be rejected when it is stored.
+"""
 
 import dataclasses
 import enum
@@ -41,7 +44,10 @@ BUILT_IN: dict[Any, list[Any]] = {
     int: [0, 1, -1, 2**53 + 1, -(10**30)],
     float: [0.0, -0.0, 1.0, 0.1 + 0.2, 1e22, 5e-324, 1.7976931348623157e308],
     str: TEXTS,
-    Decimal: [Decimal(text) for text in ("1", "9.00", "-0.0", "1E+3", "0.1234567890123456789012345678901234567890")],
+    Decimal: [
+        Decimal(text)
+        for text in ("1", "9.00", "-0.0", "1E+3", "0.1234567890123456789012345678901234567890")
+    ],
     bytes: [b"", b"\x01", b"\xff\x00"],
     datetime: [datetime.min, datetime(2026, 12, 24, 18, 0, 0, 1, UTC)],
     date: [date(2026, 12, 24)],
@@ -49,7 +55,12 @@ BUILT_IN: dict[Any, list[Any]] = {
     timedelta: [timedelta(0), timedelta(microseconds=-1), timedelta.max],
     UUID: [UUID(int=7)],
 }
-DECLARED: dict[Any, list[Any]] = {Status: [*Status], Level: [*Level], Rights: [Rights(0), ~Rights(0)], Literal["a", 1]: ["a", 1]}
+DECLARED: dict[Any, list[Any]] = {
+    Status: [*Status],
+    Level: [*Level],
+    Rights: [Rights(0), ~Rights(0)],
+    Literal["a", 1]: ["a", 1],
+}
 
 # An annotation, and a function that returns a value of it.
 Type = tuple[Any, Callable[[], Any]]
@@ -67,7 +78,10 @@ def some(make: Callable[[], Any]) -> list[Any]:
 def generated(depth: int, is_declared: bool = True) -> Type:
     if depth == 0:
         return scalar(is_declared)
-    (first, one), (second, other) = generated(depth - 1, is_declared), generated(rng.randrange(depth), is_declared)
+    (first, one), (second, other) = (
+        generated(depth - 1, is_declared),
+        generated(rng.randrange(depth), is_declared),
+    )
     key, make_key = scalar(is_declared)
     types: list[Type] = [
         (list[first], lambda: some(one)),
@@ -78,10 +92,24 @@ def generated(depth: int, is_declared: bool = True) -> Type:
     ]
     if not is_declared:
         return rng.choice(types)
-    record = dataclasses.make_dataclass(f"Record{rng.getrandbits(32)}", [("a", first), ("b", second)])
+    record = dataclasses.make_dataclass(
+        f"Record{rng.getrandbits(32)}", [("a", first), ("b", second)]
+    )
     # A union with `Any` is `Any`, which knows no classes of the user.
-    union = (first, one) if Any in (first, second) else (Union[first, second], lambda: rng.choice([one, other])())
-    return rng.choice([*types, union, union, (record, lambda: record(one(), other())), (Any, generated(depth - 1, False)[1])])
+    union = (
+        (first, one)
+        if Any in (first, second)
+        else (Union[first, second], lambda: rng.choice([one, other])())
+    )
+    return rng.choice(
+        [
+            *types,
+            union,
+            union,
+            (record, lambda: record(one(), other())),
+            (Any, generated(depth - 1, False)[1]),
+        ]
+    )
 
 
 def described(value: Any) -> Any:
@@ -89,7 +117,13 @@ def described(value: Any) -> Any:
     if isinstance(value, set):
         return set, sorted(map(repr, value))
     if isinstance(value, dict | list | tuple) or dataclasses.is_dataclass(value):
-        parts = value.items() if isinstance(value, dict) else value if isinstance(value, list | tuple) else vars(value).items()
+        parts = (
+            value.items()
+            if isinstance(value, dict)
+            else value
+            if isinstance(value, list | tuple)
+            else vars(value).items()
+        )
         return type(value), [described(part) for part in parts]
     return repr(value)
 
@@ -110,11 +144,18 @@ class ValuesTest(unittest.TestCase):
                 self.assertEqual(described(value_of("field", codec, text)), described(value), text)
         self.assertLess(rejected, ROUNDS / 100)
 
-    def test_only_a_type_that_json_lacks_is_tagged_and_only_beside_one_of_the_same_form(self) -> None:
+    def test_only_a_type_that_json_lacks_is_tagged_and_only_beside_one_of_the_same_form(
+        self,
+    ) -> None:
         self.assertEqual(text_of("field", codec_of(Status | int | None), Status.OPEN), b'"a"')
         codec = codec_of(Status | str)
-        self.assertEqual([text_of("field", codec, value) for value in ("a", Status.OPEN)], [b'"a"', b'{"$type":"Status","$value":"a"}'])
-        self.assertEqual([branch.get("tag") for branch in codec.schema({})["anyOf"]], ["Status", None])
+        self.assertEqual(
+            [text_of("field", codec, value) for value in ("a", Status.OPEN)],
+            [b'"a"', b'{"$type":"Status","$value":"a"}'],
+        )
+        self.assertEqual(
+            [branch.get("tag") for branch in codec.schema({})["anyOf"]], ["Status", None]
+        )
 
     def test_values_that_cannot_come_back_are_rejected(self) -> None:
         cycle: list[Any] = []

@@ -1,4 +1,5 @@
-"""Calls a server through the clients that `oprc class client` generated for the guests `types` and `counter`.
+"""Calls a server through the clients that `oprc class client` generated for the guests `types` and
+`counter`.
 
 The arguments are the server's URL and the names of the two client classes.
 """
@@ -10,7 +11,13 @@ import types_client
 
 url, types_name, counter_name = sys.argv[1:]
 client = getattr(types_client, types_name)(url)
-person = {"first-name": "Ada", "age": None, "home": {"x": 1, "y": -1}, "picture": b"\0\xff", "tags": ["a", ""]}
+person = {
+    "first-name": "Ada",
+    "age": None,
+    "home": {"x": 1, "y": -1},
+    "picture": b"\0\xff",
+    "tags": ["a", ""],
+}
 values = {
     "echo_bool": [True, False],
     "echo_u64": [2**64 - 1],
@@ -52,16 +59,24 @@ for target in (client.functions(), client.object("alice")):
     assert target.nothing() is None
     assert target.checked_bytes(False) == b"\x01\x02\xfe"
     error = failure(target.checked_bytes, True)
-    assert (error.code, error.error, error.may_have_taken_effect) == ("function-error", b"\0\xff", False), error
+    assert (error.code, error.error, error.may_have_taken_effect) == (
+        "function-error",
+        b"\0\xff",
+        False,
+    ), error
     assert failure(target.checked_point, True).error == {"x": -1, "y": 1}
     error = failure(target.echo_u8, 256)
     assert error.code == "invalid" and "u8" in error.detail, error
 
-counters = getattr(counter_client, counter_name)(f"http://127.0.0.1:1,{url}")  # the first server is dead
+counters = getattr(counter_client, counter_name)(
+    f"http://127.0.0.1:1,{url}"
+)  # the first server is dead
 once = counters.object("a", idempotency_key="order-4711")
 assert [once.increment(5), once.increment(5)] == [5, 5]
 assert [counters.object("a").increment(5), counters.object("a").increment(5)] == [10, 15]
 assert counters.object("a").value() == 15
-error = failure(getattr(counter_client, counter_name)("http://127.0.0.1:1", timeout=0.3).object("a").value)
+error = failure(
+    getattr(counter_client, counter_name)("http://127.0.0.1:1", timeout=0.3).object("a").value
+)
 assert (error.code, error.may_have_taken_effect) == ("unreachable", False), error
 print("all calls succeeded")

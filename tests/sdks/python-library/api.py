@@ -22,11 +22,20 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         match self.path:
             case "/echo":
-                self.respond(200, json.dumps({"body": self.body().decode(), "cookie": self.headers["Cookie"]}).encode())
+                self.respond(
+                    200,
+                    json.dumps(
+                        {"body": self.body().decode(), "cookie": self.headers["Cookie"]}
+                    ).encode(),
+                )
             case "/login":
                 self.respond(302, b"", {"Location": "/echo", "Set-Cookie": "user=ann"})
             case "/gzip":
-                self.respond(200, gzip.compress("Schöne Grüße aus Köln".encode()), {"Content-Encoding": "gzip"})
+                self.respond(
+                    200,
+                    gzip.compress("Schöne Grüße aus Köln".encode()),
+                    {"Content-Encoding": "gzip"},
+                )
             case "/meet":
                 self.server.meeting.wait()
                 self.respond(200, b"met")
@@ -35,10 +44,14 @@ class Handler(BaseHTTPRequestHandler):
                 self.server.meeting.wait()
                 self.wfile.write(b"second\n")
             case "/broken":
-                self.wfile.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n")
+                self.wfile.write(
+                    b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n"
+                )
             case "/silent":
                 self.rfile.read()
-            case "/bucket/note" if self.headers["Authorization"].startswith("AWS4-HMAC-SHA256 Credential=ann/"):
+            case "/bucket/note" if self.headers["Authorization"].startswith(
+                "AWS4-HMAC-SHA256 Credential=ann/"
+            ):
                 previous, self.server.note = self.server.note, self.body()
                 self.respond(200, previous)
             case _:

@@ -13,4 +13,8 @@ class Probe:
         return str(await PROBES[name](api))
 
 
-PROBES = {name: probe for module in (clients, library, popular, tasks) for name, probe in inspect.getmembers(module, inspect.isfunction)}
+PROBES = {
+    name: probe
+    for module in (clients, library, popular, tasks)
+    for name, probe in inspect.getmembers(module, inspect.isfunction)
+}

@@ -17,7 +17,18 @@ from oprc_sdk.testing import TestServer
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[2]
-PACKAGES = ["boto3", "urllib3", "requests", "cryptography", "python-dateutil", "pyyaml", "pydantic", "pygments", "click", "httpx"]
+PACKAGES = [
+    "boto3",
+    "urllib3",
+    "requests",
+    "cryptography",
+    "python-dateutil",
+    "pyyaml",
+    "pydantic",
+    "pygments",
+    "click",
+    "httpx",
+]
 MANIFEST = """
 [class]
 name = "Probe"
@@ -34,18 +45,27 @@ def call(tmp_path_factory):
     shutil.copytree(HERE, project, dirs_exist_ok=True)
     shutil.copytree(ROOT / "sdk/python/oprc_sdk", project / "oprc_sdk")
     (project / "oprc.toml").write_text(MANIFEST.format(python=sys.executable, api=api.url))
-    with TestServer(project) as server, httpx.Client(base_url=server.url, timeout=60, trust_env=False) as client:
+    with (
+        TestServer(project) as server,
+        httpx.Client(base_url=server.url, timeout=60, trust_env=False) as client,
+    ):
 
         def call(name):
             """Returns the result of a probe as text, or the problem."""
             method = "run-async" if inspect.iscoroutinefunction(PROBES[name]) else "run"
-            return client.post(f"/api/v1/classes/Probe/objects/{name}/invoke/{method}", json=[name, api.url]).json()
+            return client.post(
+                f"/api/v1/classes/Probe/objects/{name}/invoke/{method}", json=[name, api.url]
+            ).json()
 
         yield call
 
 
 def place(file, code, function):
-    number = next(number for number, line in enumerate((HERE / file).read_text().splitlines(), 1) if code in line)
+    number = next(
+        number
+        for number, line in enumerate((HERE / file).read_text().splitlines(), 1)
+        if code in line
+    )
     return f"{file}:{number} in {function}"
 
 
@@ -65,13 +85,18 @@ def test_exception_of_a_library_names_the_line_of_the_project(call):
     problem = call("log_and_fail")
     assert problem["code"] == "trap"
     assert problem["detail"].startswith("JSONDecodeError: Expecting property name")
-    assert problem["detail"].endswith(f"({place('probes/library.py', 'json.loads', 'log_and_fail')})")
+    assert problem["detail"].endswith(
+        f"({place('probes/library.py', 'json.loads', 'log_and_fail')})"
+    )
     assert "json/decoder.py" in str(problem["backtrace"])
     assert "INFO:shop:paid 3" in str(problem["output"])
 
 
 def test_exception_of_a_task_names_its_line(call):
-    assert call("fail_in_task")["detail"] == f"KeyError: 'ann' ({place('probes/tasks.py', 'return {}', 'look_up')})"
+    assert (
+        call("fail_in_task")["detail"]
+        == f"KeyError: 'ann' ({place('probes/tasks.py', 'return {}', 'look_up')})"
+    )
 
 
 def test_guide_has_the_results_of_the_popular_packages(call):
@@ -80,5 +105,7 @@ def test_guide_has_the_results_of_the_popular_packages(call):
         name = "use_" + package.replace("-", "_")
         result = call(name)
         table += f"| {package} | {metadata.version(package)} | {PROBES[name].__doc__} | {'works' if result == 'None' else result} |\n"
-    assert table + "\n" in (ROOT / "docs/build/python-packages.md").read_text(), f"the guide must have this table:\n{table}"
+    assert table + "\n" in (ROOT / "docs/build/python-packages.md").read_text(), (
+        f"the guide must have this table:\n{table}"
+    )
     assert table.count("| works |") >= 8

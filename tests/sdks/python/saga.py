@@ -121,7 +121,9 @@ class Saga:
     @workflow
     async def fan(self, flow: Flow, peer: str) -> str:
         other = remote(Saga, peer)
-        a, b = await asyncio.gather(flow.call("a", other.note, "a"), flow.call("b", other.note, "b"))
+        a, b = await asyncio.gather(
+            flow.call("a", other.note, "a"), flow.call("b", other.note, "b")
+        )
         first = await flow.race(flow.signal("left", str), flow.signal("right", str))
         again = await flow.signal("left", str, step="again")
         return ",".join([a, b, first, again])

@@ -69,7 +69,9 @@ class Receipt:
     note: str | UUID | None
 
 
-RECEIPT = Receipt(datetime(2026, 12, 24, 18, tzinfo=UTC), Decimal("9.00"), {Colour.RED}, {7: b"\xff"}, UUID(int=7))
+RECEIPT = Receipt(
+    datetime(2026, 12, 24, 18, tzinfo=UTC), Decimal("9.00"), {Colour.RED}, {7: b"\xff"}, UUID(int=7)
+)
 
 
 @dataclass

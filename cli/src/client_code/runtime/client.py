@@ -33,12 +33,15 @@ _UNCERTAIN = {"call-timeout", "deadline", "internal", "no-quorum", "unavailable"
 class CallError(Exception):
     """A call that failed.
 
-    `code` is stable: `function-error` if the method returned its own error, which is in `error`. `unreachable` and
-    `unexpected-response` come from this client, all others from the server. `may_have_taken_effect` is true if the
-    outcome is unknown. Otherwise the call has changed nothing.
+    `code` is stable: `function-error` if the method returned its own error, which is in `error`.
+    `unreachable` and `unexpected-response` come from this client, all others from the server.
+    `may_have_taken_effect` is true if the outcome is unknown. Otherwise the call has changed
+    nothing.
     """
 
-    def __init__(self, code: str, detail: str, may_have_taken_effect: bool = False, error: Any = None) -> None:
+    def __init__(
+        self, code: str, detail: str, may_have_taken_effect: bool = False, error: Any = None
+    ) -> None:
         super().__init__(f"{detail} ({code})")
         self.code = code
         self.detail = detail
@@ -55,8 +58,12 @@ class MyClassClient:
     """A client of one cluster. Threads can share it."""
 
     def __init__(self, url: str, *, api_key: str | None = None, timeout: float = 10.0) -> None:
-        """`url` can be several URLs with commas between them. The client stays with a server until that fails or says that
-        another host leads, and then takes the next one. `timeout` is the time for a call with all its retries, in seconds."""
+        """`url` can be several URLs with commas between them.
+
+        The client stays with a server until that fails or says that
+        another host leads, and then takes the next one. `timeout` is the time for a call with all
+        its retries, in seconds.
+        """
         self._urls = [one.strip().rstrip("/") for one in url.split(",")]
         self._current = 0
         self._api_key = api_key
@@ -66,24 +73,34 @@ class MyClassClient:
         if self._current == server:  # otherwise another call has done it
             self._current = (server + 1) % len(self._urls)
 
-    def object(self, id: str, *, timeout: float | None = None, idempotency_key: str | None = None) -> MyClass:
+    def object(
+        self, id: str, *, timeout: float | None = None, idempotency_key: str | None = None
+    ) -> MyClass:
         """The methods of an object.
 
-        Each call has a random idempotency key, so that its retries take effect once. Pass `idempotency_key` for a
-        single call that must take effect once even if your program restarts and repeats it.
+        Each call has a random idempotency key, so that its retries take effect once. Pass
+        `idempotency_key` for a single call that must take effect once even if your program restarts
+        and repeats it.
         """
         target = f"objects/{urllib.parse.quote(id, safe='')}/invoke"
         return MyClass(self, target, timeout or self._timeout, idempotency_key)
 
-    def functions(self, *, timeout: float | None = None, idempotency_key: str | None = None) -> MyClass:
-        """The functions of the class. They have no object, so a call is only retried if it did not run."""
+    def functions(
+        self, *, timeout: float | None = None, idempotency_key: str | None = None
+    ) -> MyClass:
+        """The functions of the class.
+
+        They have no object, so a call is only retried if it did not run.
+        """
         return MyClass(self, "functions", timeout or self._timeout, idempotency_key)
 
 
 class MyClass:
     """The exported methods. Each raises `CallError` if it fails."""
 
-    def __init__(self, client: MyClassClient, target: str, timeout: float, idempotency_key: str | None) -> None:
+    def __init__(
+        self, client: MyClassClient, target: str, timeout: float, idempotency_key: str | None
+    ) -> None:
         self._client = client
         self._target = target
         self._timeout = timeout
@@ -92,15 +109,33 @@ class MyClass:
     # methods
 
     def _call(
-        self, method: str, arguments: dict[str, Any], readonly: bool = False, result: Any = None, error: Any = None,
+        self,
+        method: str,
+        arguments: dict[str, Any],
+        readonly: bool = False,
+        result: Any = None,
+        error: Any = None,
         workflow: bool = False,
     ) -> Any:
         """Calls a method. `result` and `error` say where bytes are."""
         body = json.dumps(arguments, allow_nan=False, default=_base64_text).encode()
-        value = self._request("POST", f"classes/class-name/{self._target}/{method}", body, readonly, error)
-        return WorkflowCall(self, value["id"], result, error) if workflow else _with_bytes(value, result)
+        value = self._request(
+            "POST", f"classes/class-name/{self._target}/{method}", body, readonly, error
+        )
+        return (
+            WorkflowCall(self, value["id"], result, error)
+            if workflow
+            else _with_bytes(value, result)
+        )
 
-    def _request(self, verb: str, path: str, body: bytes | None = None, readonly: bool = False, error: Any = None) -> Any:
+    def _request(
+        self,
+        verb: str,
+        path: str,
+        body: bytes | None = None,
+        readonly: bool = False,
+        error: Any = None,
+    ) -> Any:
         """Sends a request until it has an outcome or the time is over."""
         headers = {
             "Accept": "application/json",
@@ -145,13 +180,21 @@ class WorkflowCall(Generic[_T]):
         self._target, self.id, self._result, self._error = target, id, result, error
 
     def result(self) -> _T:
-        """Waits for its end, without a time limit. Raises `CallError` if it has failed; its finished steps stand."""
+        """Waits for its end, without a time limit.
+
+        Raises `CallError` if it has failed; its finished steps stand.
+        """
         while True:
             call = self._target._request("GET", f"invocations/{self.id}?wait=5s")
             if call["state"] in ("done", "failed"):
                 break
         if problem := call.get("problem"):
-            raise CallError(problem["code"], problem["detail"], True, _with_bytes(problem.get("error"), self._error))
+            raise CallError(
+                problem["code"],
+                problem["detail"],
+                True,
+                _with_bytes(problem.get("error"), self._error),
+            )
         return _with_bytes(call.get("result"), self._result)
 
     def cancel(self) -> None:
@@ -160,7 +203,10 @@ class WorkflowCall(Generic[_T]):
 
 
 def _send(request: urllib.request.Request, timeout: float) -> tuple[Any, bool]:
-    """Sends a request once. Returns the JSON of the response, or None if it is empty, and whether another host leads."""
+    """Sends a request once.
+
+    Returns the JSON of the response, or None if it is empty, and whether another host leads.
+    """
     try:
         try:
             response = urllib.request.urlopen(request, timeout=timeout)
@@ -187,7 +233,9 @@ def _problem(status: int, headers: Any, document: dict[str, Any]) -> CallError:
     """The error for a problem document. Other servers, such as proxies, send none."""
     code = document.get("code")
     if code is None:
-        failure = CallError("unexpected-response", f"HTTP status {status} without a problem document", status != 429)
+        failure = CallError(
+            "unexpected-response", f"HTTP status {status} without a problem document", status != 429
+        )
         failure._can_retry = status in (429, 502, 503, 504)
         return failure
     is_replayed = headers.get("Idempotency-Replayed") == "true"
@@ -210,14 +258,20 @@ def _base64_text(value: Any) -> str:
 
 
 def _with_bytes(value: Any, rule: Any) -> Any:
-    """Decodes the base64 texts in a value. `rule` is `"bytes"` for such a text, otherwise it has a rule for each member
-    that contains one: by name, by position, or `each` for all items of a list."""
+    """Decodes the base64 texts in a value.
+
+    `rule` is `"bytes"` for such a text, otherwise it has a rule for each member
+    that contains one: by name, by position, or `each` for all items of a list.
+    """
     if rule is None or value is None:
         return value
     if rule == "bytes":
         return base64.b64decode(value)
     if isinstance(value, list):
-        return [_with_bytes(item, rule.get("each", rule.get(position))) for position, item in enumerate(value)]
+        return [
+            _with_bytes(item, rule.get("each", rule.get(position)))
+            for position, item in enumerate(value)
+        ]
     if isinstance(value, dict):
         return {name: _with_bytes(member, rule.get(name)) for name, member in value.items()}
     return value  # the name of a case without a payload

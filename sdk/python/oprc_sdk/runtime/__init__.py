@@ -1,7 +1,8 @@
-"""Python's ordinary library inside a component, which has no files, sockets or threads, and starts from a snapshot.
+"""Python's ordinary library inside a component, which has no files, sockets or threads, and starts
+from a snapshot.
 
-The build runs the interpreter with access to the sources, imports the project, and stores the memory as the snapshot.
-What is done until then costs nothing in a call.
+The build runs the interpreter with access to the sources, imports the project, and stores the
+memory as the snapshot. What is done until then costs nothing in a call.
 """
 
 import json
@@ -36,7 +37,10 @@ def before_import() -> None:
 
 
 def after_import() -> None:
-    """Completes the snapshot. The build calls it last. Raises an error if the project needs a native extension."""
+    """Completes the snapshot.
+
+    The build calls it last. Raises an error if the project needs a native extension.
+    """
     native.import_ahead(_plan["imports"])
     setattr(random.Random, "seed", _seed)
     bundle.drop_loaded_code()
@@ -53,7 +57,10 @@ def begin_call() -> None:
 
 
 def run(coroutine: Coroutine[Any, Any, Any]) -> Any:
-    """Runs the coroutine of an `async` method to its end, and returns its result. Cancels the tasks that remain."""
+    """Runs the coroutine of an `async` method to its end, and returns its result.
+
+    Cancels the tasks that remain.
+    """
     import asyncio
 
     return asyncio.run(coroutine)

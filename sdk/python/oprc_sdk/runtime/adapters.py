@@ -1,4 +1,7 @@
-"""Adapts modules to the host right after their import. A class that does not import a module does not pay for it."""
+"""Adapts modules to the host right after their import.
+
+A class that does not import a module does not pay for it.
+"""
 
 import os
 import sys
@@ -8,7 +11,9 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 from typing import Any, NoReturn
 
-NO_SOCKETS = "a class has no sockets; it can send HTTP requests with httpx, requests, aiohttp or urllib"
+NO_SOCKETS = (
+    "a class has no sockets; it can send HTTP requests with httpx, requests, aiohttp or urllib"
+)
 
 
 def install() -> None:
@@ -28,7 +33,9 @@ def refusal(kind: type[Exception], message: str) -> Callable[..., NoReturn]:
 
 
 class _Finder:
-    def find_spec(self, name: str, path: Sequence[str] | None, target: Any = None) -> ModuleSpec | None:
+    def find_spec(
+        self, name: str, path: Sequence[str] | None, target: Any = None
+    ) -> ModuleSpec | None:
         if name == "ssl":
             return ModuleSpec(name, SourceFileLoader(name, f"{os.path.dirname(__file__)}/tls.py"))
         spec = PathFinder.find_spec(name, path) if name in _ADAPTERS else None
@@ -44,15 +51,22 @@ class _Loader(SourceFileLoader):
 
 
 def _socket(socket: Any) -> None:
-    socket.socket.__init__ = socket.getaddrinfo = socket.gethostbyname = socket.gethostbyaddr = refusal(OSError, NO_SOCKETS)
+    socket.socket.__init__ = socket.getaddrinfo = socket.gethostbyname = socket.gethostbyaddr = (
+        refusal(OSError, NO_SOCKETS)
+    )
 
 
 def _threading(threading: Any) -> None:
-    threading.Thread.start = refusal(RuntimeError, "a class has no threads; use the tasks of asyncio, or send messages to other objects")
+    threading.Thread.start = refusal(
+        RuntimeError,
+        "a class has no threads; use the tasks of asyncio, or send messages to other objects",
+    )
 
 
 def _tempfile(tempfile: Any) -> None:
-    tempfile._get_default_tempdir = refusal(FileNotFoundError, "a class has no temporary files; use io.BytesIO")
+    tempfile._get_default_tempdir = refusal(
+        FileNotFoundError, "a class has no temporary files; use io.BytesIO"
+    )
 
 
 def _adapter_in(module: str, function: str) -> Callable[[Any], None]:
@@ -61,7 +75,9 @@ def _adapter_in(module: str, function: str) -> Callable[[Any], None]:
 
 def _imports_ahead(*names: str) -> Callable[[Any], object]:
     """For a module that imports others at its first use, which would be in each call."""
-    return lambda _: [import_module(name) for name in names if PathFinder.find_spec(name.partition(".")[0])]
+    return lambda _: [
+        import_module(name) for name in names if PathFinder.find_spec(name.partition(".")[0])
+    ]
 
 
 def _asyncio(asyncio: Any) -> None:

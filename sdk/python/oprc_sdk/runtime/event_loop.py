@@ -1,4 +1,7 @@
-"""The event loop of asyncio, over `wasi:io/poll`. It waits for timers and HTTP requests; in a workflow, for steps."""
+"""The event loop of asyncio, over `wasi:io/poll`.
+
+It waits for timers and HTTP requests; in a workflow, for steps.
+"""
 
 import asyncio
 import functools
@@ -15,7 +18,9 @@ _NO_TIMERS = "a workflow cannot use timers or HTTP clients; wait with flow.sleep
 
 
 class EventLoop(asyncio.BaseEventLoop):
-    """The base class runs callbacks and timers, and calls `_selector.select` and `_process_events` in between."""
+    """The base class runs callbacks and timers, and calls `_selector.select` and `_process_events`
+    in between.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -30,7 +35,12 @@ class EventLoop(asyncio.BaseEventLoop):
         if closed or not self.waiters and timeout == 0:
             return closed
         waiters = list(self.waiters)
-        return [waiters[index] for index in sorted(wait_for_any([exchange.pollable for exchange in self.waiters.values()], timeout))]
+        return [
+            waiters[index]
+            for index in sorted(
+                wait_for_any([exchange.pollable for exchange in self.waiters.values()], timeout)
+            )
+        ]
 
     def _process_events(self, ready: list[asyncio.Future[None]]) -> None:
         for waiter in ready:
@@ -40,8 +50,13 @@ class EventLoop(asyncio.BaseEventLoop):
     def _write_to_self(self) -> None:
         """There is no other thread that would have to wake the loop."""
 
-    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
-        """In place of the default pool of threads, runs the function as a task. Other tasks wait meanwhile."""
+    def run_in_executor(
+        self, executor: Any, func: Callable[..., T], *args: Any
+    ) -> asyncio.Future[T]:  # type: ignore[override]
+        """In place of the default pool of threads, runs the function as a task.
+
+        Other tasks wait meanwhile.
+        """
         if executor is not None:
             return super().run_in_executor(executor, func, *args)
 
@@ -98,7 +113,8 @@ async def finish(exchange: Exchange, operation: Operation[T], timeout: float | N
         waiter = loop.create_future()
         loop.waiters[waiter] = exchange
         try:
-            # After a blocking call, the data and the timeout can both be due. `wait` then lets the data win.
+            # After a blocking call, the data and the timeout can both be due. `wait` then lets the
+            # data win.
             await asyncio.wait([waiter], timeout=timeout)
         finally:
             del loop.waiters[waiter]

@@ -15,32 +15,44 @@ _MAX_CAUSES = 4
 
 
 def fail(error: BaseException, during: str = "") -> None:
-    """Ends the turn with the problem `trap`. `during` comes before the message, such as `the upgrade: `."""
+    """Ends the turn with the problem `trap`.
+
+    `during` comes before the message, such as `the upgrade: `.
+    """
     message, stack = describe(error)
     imports().context.fail(during + message, stack)
 
 
 def describe(error: BaseException) -> tuple[str, str]:
-    """Returns the message with the innermost place in the project's code, and the frames with the innermost first."""
+    """Returns the message with the innermost place in the project's code, and the frames with the
+    innermost first.
+    """
     frames = _frames(error)
     # the message of a group, as from `asyncio.TaskGroup`, only counts its members
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
         frames = _frames(error) + frames
-    message = _headline(isinstance(error, ImportError) and native_cause(error) or error) + _place(frames)
+    message = _headline(isinstance(error, ImportError) and native_cause(error) or error) + _place(
+        frames
+    )
     lines = [text for text, _ in frames[:_MAX_FRAMES]]
     for _ in range(_MAX_CAUSES):
         cause = error.__cause__ if error.__suppress_context__ else error.__context__
         if cause is None:
             break
-        lines += [f"caused by {_headline(cause)}", *(text for text, _ in _frames(cause)[:_MAX_FRAMES])]
+        lines += [
+            f"caused by {_headline(cause)}",
+            *(text for text, _ in _frames(cause)[:_MAX_FRAMES]),
+        ]
         error = cause
     return message, "\n".join(lines)
 
 
 @contextmanager
 def naming_native_extensions() -> Iterator[None]:
-    """If an import fails for lack of a native extension, raises that error with the place in the project."""
+    """If an import fails for lack of a native extension, raises that error with the place in the
+    project.
+    """
     try:
         yield
     except ImportError as error:
@@ -70,6 +82,8 @@ def _frames(error: BaseException) -> list[tuple[str, bool]]:
         if not path.startswith((f"{SDK}/", "<frozen importlib")):
             # the first folder is a mount point of the build
             shown = path.split("/", 2)[-1] if path.startswith("/") else path
-            frames.append((f"{shown}:{line} in {frame.f_code.co_name}", path.startswith(f"{PROJECT}/")))
+            frames.append(
+                (f"{shown}:{line} in {frame.f_code.co_name}", path.startswith(f"{PROJECT}/"))
+            )
     first_own = next((index for index, (_, is_own) in enumerate(frames) if is_own), 0)
     return frames[first_own:][::-1]

@@ -1,7 +1,8 @@
 """Read-only files in the memory of the component, at the paths that they had during the build.
 
-`open` and the functions of `os` find them. So imports, `importlib.resources`, `importlib.metadata` and code that reads
-beside `__file__` work as they are. A call pays only for the files that it reads.
+`open` and the functions of `os` find them. So imports, `importlib.resources`, `importlib.metadata`
+and code that reads beside `__file__` work as they are. A call pays only for the files that it
+reads.
 """
 
 import errno
@@ -41,15 +42,21 @@ def serve_bytecode() -> None:
     from_source = SourceFileLoader.get_code
 
     def get_code(self: SourceFileLoader, name: str) -> Any:
-        return marshal.loads(zlib.decompress(bytecode[self.path])) if self.path in bytecode else from_source(self, name)
+        return (
+            marshal.loads(zlib.decompress(bytecode[self.path]))
+            if self.path in bytecode
+            else from_source(self, name)
+        )
 
     setattr(SourceFileLoader, "get_code", get_code)
 
 
 def intercept() -> None:
-    """Replaces the functions that access files, also in the modules that have imported them by name.
+    """Replaces the functions that access files, also in the modules that have imported them by
+    name.
 
-    They work as before until `mount`. This must precede the import of packages, which can keep them anywhere.
+    They work as before until `mount`. This must precede the import of packages, which can keep them
+    anywhere.
     """
     readers: dict[Any, Callable[..., Any]] = {
         io.open: _open,
@@ -60,11 +67,21 @@ def intercept() -> None:
         os.scandir: _Entries,
         os.stat: _stat,
     }
-    writers = dict.fromkeys((os.mkdir, os.remove, os.rename, os.replace, os.rmdir, os.unlink), _refuse_write)
-    replacements = {id(system): _overlay(system, own) for system, own in (readers | writers).items()}
+    writers = dict.fromkeys(
+        (os.mkdir, os.remove, os.rename, os.replace, os.rmdir, os.unlink), _refuse_write
+    )
+    replacements = {
+        id(system): _overlay(system, own) for system, own in (readers | writers).items()
+    }
     for module in list(sys.modules.values()):
         if type(module) is type(sys):
-            vars(module).update({name: replacements[id(value)] for name, value in vars(module).items() if id(value) in replacements})
+            vars(module).update(
+                {
+                    name: replacements[id(value)]
+                    for name, value in vars(module).items()
+                    if id(value) in replacements
+                }
+            )
 
 
 def mount() -> None:
@@ -76,13 +93,20 @@ def mount() -> None:
 
 
 def _overlay(system: Callable[..., Any], own: Callable[..., Any]) -> Callable[..., Any]:
-    """Returns a function that calls `own` for the files here. `system` serves descriptors, and the rest of the build."""
+    """Returns a function that calls `own` for the files here.
+
+    `system` serves descriptors, and the rest of the build.
+    """
 
     def function(path: Any = ".", *args: Any, **options: Any) -> Any:
         path = options.pop("file", path)
         if not _is_mounted or isinstance(path, int):
             return system(path, *args, **options)
-        if own is _refuse_write or own is _open and set(args[0] if args else options.get("mode", "r")) & set("wax+"):
+        if (
+            own is _refuse_write
+            or own is _open
+            and set(args[0] if args else options.get("mode", "r")) & set("wax+")
+        ):
             _refuse_write(path)
         if (key := _key(path)) in contents or key in folders:
             return own(path, *args, **options)
@@ -104,7 +128,13 @@ def _refuse_write(path: Any, *_: Any, **__: Any) -> None:
 
 
 def _open(
-    path: Any, mode: str = "r", buffering: int = -1, encoding: str | None = None, errors: str | None = None, newline: str | None = None, **_: Any
+    path: Any,
+    mode: str = "r",
+    buffering: int = -1,
+    encoding: str | None = None,
+    errors: str | None = None,
+    newline: str | None = None,
+    **_: Any,
 ) -> Any:
     key = _key(path)
     if key in folders:
@@ -114,7 +144,9 @@ def _open(
         raise FileNotFoundError(errno.ENOENT, "a class does not have the sources of libraries", key)
     if compressed is None:
         # no OSError, which a package could take for a file that it can do without
-        raise RuntimeError(f"the build has left out {key}: of this large package, a class has only the folders that its code names in a string")
+        raise RuntimeError(
+            f"the build has left out {key}: of this large package, a class has only the folders that its code names in a string"
+        )
     file = io.BytesIO(zlib.decompress(compressed))
     file.name = os.fspath(path)
     reader = io.BufferedReader(file)  # type: ignore[type-var]
@@ -123,8 +155,12 @@ def _open(
 
 def _stat(path: Any, **_: Any) -> os.stat_result:
     key = _key(path)
-    mode, size = (stat.S_IFDIR | 0o555, 0) if key in folders else (stat.S_IFREG | 0o444, contents[key][0])
-    return os.stat_result((mode, zlib.crc32(os.fsencode(key)), 0, 1, 0, 0, size, 0, 0, 0, 0.0, 0.0, 0.0, 0, 0, 0))
+    mode, size = (
+        (stat.S_IFDIR | 0o555, 0) if key in folders else (stat.S_IFREG | 0o444, contents[key][0])
+    )
+    return os.stat_result(
+        (mode, zlib.crc32(os.fsencode(key)), 0, 1, 0, 0, size, 0, 0, 0, 0.0, 0.0, 0.0, 0, 0, 0)
+    )
 
 
 def _listdir(path: Any) -> list[str]:

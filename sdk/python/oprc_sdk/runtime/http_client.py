@@ -1,7 +1,8 @@
-"""Sends the requests of `http.client` over `wasi:http`, and so those of urllib, urllib3, requests and botocore.
+"""Sends the requests of `http.client` over `wasi:http`, and so those of urllib, urllib3, requests
+and botocore.
 
-These clients override many methods of a connection, but all of them write and read HTTP/1.1 on its socket. So a
-connection gets an object in place of the socket that translates these bytes.
+These clients override many methods of a connection, but all of them write and read HTTP/1.1 on its
+socket. So a connection gets an object in place of the socket that translates these bytes.
 """
 
 import io
@@ -28,9 +29,13 @@ def adapt_urllib3(module: Any) -> None:
     receive = module.HTTPConnection.getresponse
 
     def connect_with_tls(self: Any) -> None:
-        ssl.create_default_context(cafile=self.ca_certs, capath=self.ca_cert_dir, cadata=self.ca_cert_data)
+        ssl.create_default_context(
+            cafile=self.ca_certs, capath=self.ca_cert_dir, cadata=self.ca_cert_data
+        )
         if self.cert_file or self.assert_fingerprint or self.assert_hostname:
-            raise ssl.SSLError("a class cannot use client certificates, or check those of a server itself")
+            raise ssl.SSLError(
+                "a class cannot use client certificates, or check those of a server itself"
+            )
         _connect(self, "https")
         self.is_verified = True
 
@@ -39,20 +44,29 @@ def adapt_urllib3(module: Any) -> None:
         try:
             return receive(self, *args, **options)
         except RequestError as error:
-            # After these types urllib3 sends the request again, but the host has already consumed a body from an iterator.
+            # After these types urllib3 sends the request again, but the host has already consumed a
+            # body from an iterator.
             if not error.is_unsent or is_streamed:
                 raise
-            raise (module.ConnectTimeoutError if isinstance(error, TimeoutError) else module.NewConnectionError)(self, str(error)) from None
+            raise (
+                module.ConnectTimeoutError
+                if isinstance(error, TimeoutError)
+                else module.NewConnectionError
+            )(self, str(error)) from None
 
     module.HTTPConnection.connect = lambda self: _connect(self, "http")
     module.HTTPSConnection.connect = connect_with_tls
     module.HTTPConnection.getresponse = getresponse
     # nothing arrives on an idle connection, or before the end of a request
-    setattr(sys.modules["urllib3.util.wait"], "wait_for_socket", lambda *_, write=False, **__: write)
+    setattr(
+        sys.modules["urllib3.util.wait"], "wait_for_socket", lambda *_, write=False, **__: write
+    )
 
 
 def adapt_urllib(module: Any) -> None:
-    """Lets `urllib.request` raise `URLError` for a failure to connect, which the host reports only with the response."""
+    """Lets `urllib.request` raise `URLError` for a failure to connect, which the host reports only
+    with the response.
+    """
     send = module.AbstractHTTPHandler.do_open
 
     def do_open(*args: Any, **options: Any) -> Any:
@@ -74,7 +88,9 @@ def _connect(connection: Any, scheme: str) -> None:
 
 
 class _Socket:
-    """Begins an exchange with the head of a request, and hands it to the file from which the client reads the response."""
+    """Begins an exchange with the head of a request, and hands it to the file from which the client
+    reads the response.
+    """
 
     def __init__(self, origin: str, timeout: Any) -> None:
         self._origin = origin
@@ -98,7 +114,9 @@ class _Socket:
     def makefile(self, *_: Any) -> io.BufferedReader:
         assert self._exchange, "http.client sends a request before it reads"
         exchange, self._exchange = self._exchange, None
-        return io.BufferedReader(_Reader(exchange, _response_bytes(exchange, self._method, self._timeout)))
+        return io.BufferedReader(
+            _Reader(exchange, _response_bytes(exchange, self._method, self._timeout))
+        )
 
     def close(self) -> None:
         if self._exchange:
@@ -110,7 +128,9 @@ class _Socket:
         self._exchange = Exchange(self._origin, self._method, target, headers)
 
     def _take_part(self) -> bytes:
-        """Removes and returns the next complete part of the body, without the framing of chunks (RFC 9112, 7.1)."""
+        """Removes and returns the next complete part of the body, without the framing of chunks
+        (RFC 9112, 7.1).
+        """
         if not self.is_chunked:
             part, self._unsent = self._unsent, b""
             return part
@@ -127,7 +147,14 @@ def parse_request_head(head: bytes) -> tuple[str, str, Headers]:
     method, target, _ = first.decode().split(" ")
     if target.startswith(("http:", "https:")):
         raise OSError(_NO_PROXY)
-    return method, target, [(name.decode().lower(), value) for name, _, value in (line.partition(b":") for line in lines)]
+    return (
+        method,
+        target,
+        [
+            (name.decode().lower(), value)
+            for name, _, value in (line.partition(b":") for line in lines)
+        ],
+    )
 
 
 def response_head(exchange: Exchange, method: str) -> Operation[tuple[bytes, bool]]:
@@ -141,7 +168,10 @@ def response_head(exchange: Exchange, method: str) -> Operation[tuple[bytes, boo
     # clients pass each chunk on when it arrives, whereas they fill a buffer from other bodies
     if is_chunked := length is None and not is_empty:
         headers.append(("transfer-encoding", b"chunked"))
-    lines = [f"HTTP/1.1 {status} {_REASONS.get(status, '')}".encode(), *(name.encode() + b": " + value for name, value in headers)]
+    lines = [
+        f"HTTP/1.1 {status} {_REASONS.get(status, '')}".encode(),
+        *(name.encode() + b": " + value for name, value in headers),
+    ]
     return b"\r\n".join(lines) + b"\r\n\r\n", is_chunked
 
 

@@ -30,7 +30,9 @@ def _send(pool: Any, request: Any) -> Any:
                 for part in request.stream:
                     exchange.run(exchange.write(part), _timeout(request, "write"))
                 head = exchange.run(exchange.response(), _timeout(request, "read"))
-                return _response(*head, _Body(exchange, _timeout(request, "read"), cleanup.pop_all()))
+                return _response(
+                    *head, _Body(exchange, _timeout(request, "read"), cleanup.pop_all())
+                )
         except (httpcore.ConnectError, httpcore.ConnectTimeout):
             if not _can_retry(pool, request, attempt):
                 raise
@@ -46,7 +48,9 @@ async def _send_async(pool: Any, request: Any) -> Any:
                 async for part in request.stream:
                     await finish(exchange, exchange.write(part), _timeout(request, "write"))
                 head = await finish(exchange, exchange.response(), _timeout(request, "read"))
-                return _response(*head, _Body(exchange, _timeout(request, "read"), cleanup.pop_all()))
+                return _response(
+                    *head, _Body(exchange, _timeout(request, "read"), cleanup.pop_all())
+                )
         except (httpcore.ConnectError, httpcore.ConnectTimeout):
             if not _can_retry(pool, request, attempt):
                 raise
@@ -58,9 +62,14 @@ async def _close_pool(_: Any) -> None:
 
 
 async def _take_slot(pool: Any, request: Any, cleanup: ExitStack) -> None:
-    """Waits while the pool has as many requests as it or the host allows. A pool can outlive a loop, but a semaphore cannot."""
+    """Waits while the pool has as many requests as it or the host allows.
+
+    A pool can outlive a loop, but a semaphore cannot.
+    """
     pools = vars(asyncio.get_running_loop()).setdefault("http_slots", {})
-    slots = pools.setdefault(pool, asyncio.Semaphore(min(pool._max_connections, MAX_CONCURRENT_REQUESTS)))
+    slots = pools.setdefault(
+        pool, asyncio.Semaphore(min(pool._max_connections, MAX_CONCURRENT_REQUESTS))
+    )
     try:
         await asyncio.wait_for(slots.acquire(), _timeout(request, "pool"))
     except TimeoutError:
@@ -75,13 +84,19 @@ def _begin(pool: Any, request: Any, cleanup: ExitStack) -> Exchange:
     if any(getattr(pool, name, None) for name in ("_proxy", "_proxy_url", "_uds")):
         raise httpcore.ProxyError("a class cannot use a proxy or a Unix socket")
     origin = origin_of(url.scheme.decode(), url.host.decode(), url.port)
-    exchange = Exchange(origin, request.method.decode(), url.target.decode(), [(name.decode(), value) for name, value in request.headers])
+    exchange = Exchange(
+        origin,
+        request.method.decode(),
+        url.target.decode(),
+        [(name.decode(), value) for name, value in request.headers],
+    )
     cleanup.callback(exchange.close)
     return exchange
 
 
 def _can_retry(pool: Any, request: Any, attempt: int) -> bool:
-    # The host reports a failure to connect after it has taken the body, which an iterator does not give again.
+    # The host reports a failure to connect after it has taken the body, which an iterator does not
+    # give again.
     return bool(attempt < pool._retries and type(request.stream).__name__ == "ByteStream")
 
 
@@ -90,7 +105,9 @@ def _timeout(request: Any, kind: str) -> Any:
 
 
 def _response(status: int, headers: Headers, body: "_Body") -> Any:
-    return httpcore.Response(status, headers=headers, content=body, extensions={"http_version": b"HTTP/1.1"})
+    return httpcore.Response(
+        status, headers=headers, content=body, extensions={"http_version": b"HTTP/1.1"}
+    )
 
 
 class _Body:
@@ -119,5 +136,9 @@ def _errors() -> Iterator[None]:
     try:
         yield
     except RequestError as error:
-        timeout, other = (httpcore.ConnectTimeout, httpcore.ConnectError) if error.is_unsent else (httpcore.ReadTimeout, httpcore.ReadError)
+        timeout, other = (
+            (httpcore.ConnectTimeout, httpcore.ConnectError)
+            if error.is_unsent
+            else (httpcore.ReadTimeout, httpcore.ReadError)
+        )
         raise (timeout if isinstance(error, TimeoutError) else other)(str(error)) from None

@@ -1,4 +1,6 @@
-"""Sends the requests of aiohttp over `wasi:http`, with a transport of asyncio that translates HTTP/1.1 like `http_client`."""
+"""Sends the requests of aiohttp over `wasi:http`, with a transport of asyncio that translates
+HTTP/1.1 like `http_client`.
+"""
 
 import asyncio
 from contextlib import closing
@@ -14,19 +16,27 @@ def adapt(aiohttp: Any) -> None:
     initialize = aiohttp.TCPConnector.__init__
 
     def within_limit(self: Any, *, limit: int = 0, **options: Any) -> None:
-        initialize(self, limit=min(limit or MAX_CONCURRENT_REQUESTS, MAX_CONCURRENT_REQUESTS), **options)
+        initialize(
+            self, limit=min(limit or MAX_CONCURRENT_REQUESTS, MAX_CONCURRENT_REQUESTS), **options
+        )
 
     async def connect(self: Any, request: Any, *_: Any) -> Any:
         if request.proxy or self._get_fingerprint(request):
-            raise aiohttp.ClientConnectionError("a class cannot use a proxy, or check the certificate of a server itself")
+            raise aiohttp.ClientConnectionError(
+                "a class cannot use a proxy, or check the certificate of a server itself"
+            )
         protocol = self._factory()
 
         def fail(error: Exception) -> None:
             if isinstance(error, RequestError) and error.is_unsent:
-                protocol.set_exception(aiohttp.ClientConnectorError(request.connection_key, OSError(None, str(error))))
+                protocol.set_exception(
+                    aiohttp.ClientConnectorError(request.connection_key, OSError(None, str(error)))
+                )
             protocol.connection_lost(error)
 
-        origin = origin_of("https" if request.is_ssl() else "http", request.url.raw_host, request.url.port)
+        origin = origin_of(
+            "https" if request.is_ssl() else "http", request.url.raw_host, request.url.port
+        )
         protocol.connection_made(_Transport(origin, protocol, fail))
         return protocol
 
@@ -35,7 +45,9 @@ def adapt(aiohttp: Any) -> None:
 
 
 class _Transport(asyncio.Transport):
-    """A task forwards one request after the other, until the protocol closes the transport or a request fails."""
+    """A task forwards one request after the other, until the protocol closes the transport or a
+    request fails.
+    """
 
     def __init__(self, origin: str, protocol: Any, fail: Any) -> None:
         super().__init__()
@@ -73,7 +85,9 @@ class _Transport(asyncio.Transport):
 
     async def _forward_requests(self) -> None:
         while True:
-            method, target, headers = parse_request_head((await self._written.readuntil(b"\r\n\r\n"))[:-4])
+            method, target, headers = parse_request_head(
+                (await self._written.readuntil(b"\r\n\r\n"))[:-4]
+            )
             with closing(Exchange(self._origin, method, target, headers)) as exchange:
                 await self._send_body(exchange, dict(headers))
                 await self._receive(exchange, method)
@@ -82,7 +96,9 @@ class _Transport(asyncio.Transport):
         if "expect" in headers:
             self._protocol.data_received(b"HTTP/1.1 100 Continue\r\n\r\n")
         if "transfer-encoding" in headers:
-            while part := (await self._written.readexactly(int(await self._written.readline(), 16) + 2))[:-2]:
+            while part := (
+                await self._written.readexactly(int(await self._written.readline(), 16) + 2)
+            )[:-2]:
                 await finish(exchange, exchange.write(part), None)
             return
         unsent = int(headers.get("content-length", 0))
@@ -93,7 +109,9 @@ class _Transport(asyncio.Transport):
     async def _receive(self, exchange: Exchange, method: str) -> None:
         head, is_chunked = await finish(exchange, response_head(exchange, method), None)
         self._protocol.data_received(head)
-        while await self._may_read.wait() and (part := await finish(exchange, exchange.read(), None)):
+        while await self._may_read.wait() and (
+            part := await finish(exchange, exchange.read(), None)
+        ):
             self._protocol.data_received(chunk(part) if is_chunked else part)
         if is_chunked:
             self._protocol.data_received(chunk(b""))

@@ -19,32 +19,50 @@ _ALTERNATIVES = {
 
 
 class NativeExtensionError(ModuleNotFoundError):
-    """An import needs machine code. A package that has a fallback in Python catches it like any missing module."""
+    """An import needs machine code.
+
+    A package that has a fallback in Python catches it like any missing module.
+    """
 
 
 class Finder:
-    """Answers the imports of native extensions: with the same module in Python if there is one, else with an error."""
+    """Answers the imports of native extensions: with the same module in Python if there is one,
+    else with an error.
+    """
 
     def __init__(self, packages: dict[str, Any]) -> None:
-        self._extensions = {module: (name, has_source) for name, package in packages.items() for module, has_source in package["native"].items()}
+        self._extensions = {
+            module: (name, has_source)
+            for name, package in packages.items()
+            for module, has_source in package["native"].items()
+        }
 
-    def find_spec(self, module: str, path: Sequence[str] | None, target: Any = None) -> ModuleSpec | None:
+    def find_spec(
+        self, module: str, path: Sequence[str] | None, target: Any = None
+    ) -> ModuleSpec | None:
         if module not in self._extensions:
             return None
         package, has_source = self._extensions[module]
         if has_source:
-            specs = (FileFinder(folder, (SourceFileLoader, [".py"])).find_spec(module) for folder in path or sys.path)
+            specs = (
+                FileFinder(folder, (SourceFileLoader, [".py"])).find_spec(module)
+                for folder in path or sys.path
+            )
             return next(filter(None, specs), None)
         known = (text for names, text in _ALTERNATIVES.items() if package in names.split())
         alternative = next(known, "a package in pure Python, or a class in Rust")
-        # Without `name`, because `from package import extension` would replace the error by one that lacks the reason.
-        raise NativeExtensionError(f"{package} needs the native extension {module}, which is not built for WASI; use {alternative}")
+        # Without `name`, because `from package import extension` would replace the error by one
+        # that lacks the reason.
+        raise NativeExtensionError(
+            f"{package} needs the native extension {module}, which is not built for WASI; use {alternative}"
+        )
 
 
 def import_ahead(imports: Iterable[tuple[str, str, bool]]) -> None:
     """Imports what the project's functions will import, so that calls find it in the snapshot.
 
-    Raises an error if an import that is not optional needs a native extension. Other errors come again in the function.
+    Raises an error if an import that is not optional needs a native extension. Other errors come
+    again in the function.
     """
     for module, member, is_optional in imports:
         try:
@@ -55,7 +73,10 @@ def import_ahead(imports: Iterable[tuple[str, str, bool]]) -> None:
 
 
 def native_cause(error: BaseException | None) -> NativeExtensionError | None:
-    """Returns the missing extension behind an error. Many packages replace it by advice on installing them again."""
+    """Returns the missing extension behind an error.
+
+    Many packages replace it by advice on installing them again.
+    """
     while error and not isinstance(error, NativeExtensionError):
         error = error.__context__
     return error

@@ -45,7 +45,10 @@ def check_parts_arrive_before_the_end(api):
 
 
 def check_errors_have_the_types_of_the_client(api):
-    for client, denied, broken in [(httpx, httpx.ConnectError, httpx.ReadError), (requests, requests.ConnectionError, requests.RequestException)]:
+    for client, denied, broken in [
+        (httpx, httpx.ConnectError, httpx.ReadError),
+        (requests, requests.ConnectionError, requests.RequestException),
+    ]:
         with raises(denied, f"{DENIED}: HTTP-request-denied"):
             client.get(DENIED)
         with raises(client.ReadTimeout):
@@ -79,7 +82,13 @@ def check_abandoned_requests_are_released(api):
 
 async def check_async_requests_overlap(api):
     async with httpx.AsyncClient(base_url=api) as client:
-        equal([response.text for response in await asyncio.gather(client.get("/meet"), client.get("/meet"))], ["met", "met"])
+        equal(
+            [
+                response.text
+                for response in await asyncio.gather(client.get("/meet"), client.get("/meet"))
+            ],
+            ["met", "met"],
+        )
         async with client.stream("GET", "/stream") as response:
             lines = response.aiter_lines()
             equal(await anext(lines), "first")
@@ -93,7 +102,9 @@ async def check_async_requests_overlap(api):
 
 async def check_requests_beyond_the_limit_of_the_host_wait(api):
     async with httpx.AsyncClient(base_url=api) as client:
-        responses = await asyncio.gather(*(client.post("/echo", json=number) for number in range(40)))
+        responses = await asyncio.gather(
+            *(client.post("/echo", json=number) for number in range(40))
+        )
     equal([int(response.json()["body"]) for response in responses], list(range(40)))
 
 

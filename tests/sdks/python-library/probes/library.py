@@ -23,7 +23,9 @@ def check_imports_in_functions(_):
 
     assert late.OBJECT
     # the build cannot see these names
-    xml, sqlite, statistics = map(importlib.import_module, ["xml.etree.ElementTree", "sqlite3", "statistics"])
+    xml, sqlite, statistics = map(
+        importlib.import_module, ["xml.etree.ElementTree", "sqlite3", "statistics"]
+    )
     equal(xml.fromstring("<a b='c'/>").get("b"), "c")
     equal(sqlite.connect(":memory:").execute("select 6 * 7").fetchone(), (42,))
     equal(statistics.median([1, 9, 4]), 4)
@@ -35,14 +37,23 @@ def check_package_data(_):
 
     equal((resources.files("probes") / "data/greeting.txt").read_text(), "Grüße\n")
     equal(pkgutil.get_data("probes", "data/greeting.txt"), "Grüße\n".encode())
-    equal([(path.name, path.is_file(), path.stat().st_size) for path in Path(__file__).parent.rglob("*.txt")], [("greeting.txt", True, 8)])
+    equal(
+        [
+            (path.name, path.is_file(), path.stat().st_size)
+            for path in Path(__file__).parent.rglob("*.txt")
+        ],
+        [("greeting.txt", True, 8)],
+    )
     equal(Loader().opener("probes/data/greeting.txt").read(), "Grüße\n")
     assert "late" in [module.name for module in pkgutil.iter_modules([Path(__file__).parent])]
     equal(metadata.version("httpx"), importlib.import_module("httpx").__version__)
 
 
 def check_codecs(_):
-    equal("€".encode("cp1252") + "あ".encode("shift_jis") + "a".encode("utf-16-be"), b"\x80\x82\xa0\x00a")
+    equal(
+        "€".encode("cp1252") + "あ".encode("shift_jis") + "a".encode("utf-16-be"),
+        b"\x80\x82\xa0\x00a",
+    )
     equal("bücher.example".encode("idna"), b"xn--bcher-kva.example")
 
 
@@ -80,7 +91,15 @@ def random_values(_):
     import secrets
     import uuid
 
-    return json.dumps([SEEDED.random(), random.random(), UNSEEDED.random(), str(uuid.uuid4()), secrets.token_hex()])
+    return json.dumps(
+        [
+            SEEDED.random(),
+            random.random(),
+            UNSEEDED.random(),
+            str(uuid.uuid4()),
+            secrets.token_hex(),
+        ]
+    )
 
 
 def log_and_fail(_):

@@ -1,4 +1,7 @@
-"""The packages of the table in docs/build/python-packages.md. A docstring is the row's text on what was tried."""
+"""The packages of the table in docs/build/python-packages.md.
+
+A docstring is the row's text on what was tried.
+"""
 
 from datetime import UTC, datetime
 
@@ -12,7 +15,9 @@ boto3.client("s3", aws_access_key_id="", aws_secret_access_key="")
 
 def use_boto3(api):
     """signed upload to and download from a stand-in for S3"""
-    s3 = boto3.client("s3", endpoint_url=api, aws_access_key_id="ann", aws_secret_access_key="secret")
+    s3 = boto3.client(
+        "s3", endpoint_url=api, aws_access_key_id="ann", aws_secret_access_key="secret"
+    )
     s3.put_object(Bucket="bucket", Key="note", Body=b"hello")
     equal(s3.get_object(Bucket="bucket", Key="note")["Body"].read(), b"hello")
     with raises(RuntimeError, "names in a string"):
@@ -24,7 +29,10 @@ def use_urllib3(api):
     import urllib3
 
     pool = urllib3.PoolManager()
-    assert 'filename="a.txt"' in pool.request("POST", f"{api}/echo", fields={"file": ("a.txt", "text")}).json()["body"]
+    assert (
+        'filename="a.txt"'
+        in pool.request("POST", f"{api}/echo", fields={"file": ("a.txt", "text")}).json()["body"]
+    )
     with raises(urllib3.exceptions.MaxRetryError, "too many 404"):
         pool.request("GET", f"{api}/missing", retries=urllib3.Retry(2, status_forcelist=[404]))
 
@@ -81,7 +89,9 @@ def use_pygments(_):
     """lexer and formatter by name"""
     from pygments import formatters, highlight, lexers
 
-    assert '<span class="kc">true</span>' in highlight("[true]", lexers.get_lexer_by_name("json"), formatters.get_formatter_by_name("html"))
+    assert '<span class="kc">true</span>' in highlight(
+        "[true]", lexers.get_lexer_by_name("json"), formatters.get_formatter_by_name("html")
+    )
 
 
 def use_click(_):

@@ -8,7 +8,21 @@ from decimal import Decimal
 from enum import StrEnum
 from time import sleep
 
-from oprc_sdk import Cancelled, Flow, MethodError, Outcome, current_task, http, publish, request, signal, socket, start_task, task, workflow
+from oprc_sdk import (
+    Cancelled,
+    Flow,
+    MethodError,
+    Outcome,
+    current_task,
+    http,
+    publish,
+    request,
+    signal,
+    socket,
+    start_task,
+    task,
+    workflow,
+)
 
 DAY = timedelta(days=1)
 
@@ -76,7 +90,13 @@ class Jobs:
     async def typed(self, flow: Flow) -> str:
         parcel = await flow.signal("parcel", Parcel)
         stepped = flow.step("step", lambda: {parcel.speed: (parcel, {parcel.due})})
-        return repr([stepped, await flow.task("task", self.track, parcel), await flow.call("workflow", self.echo)])
+        return repr(
+            [
+                stepped,
+                await flow.task("task", self.track, parcel),
+                await flow.call("workflow", self.echo),
+            ]
+        )
 
     @workflow
     async def errors(self, flow: Flow) -> list[str]:

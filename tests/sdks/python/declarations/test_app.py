@@ -32,8 +32,14 @@ VALUE = replace(INNER, next=INNER)
 
 
 def rest(oprc: TestServer, path: str, body: str | None = None) -> str:
-    request = urllib.request.Request(f"{oprc.url}/api/v1/classes/{path}", body and body.encode(), {"Content-Type": "application/json"})
-    return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request).read().decode()
+    request = urllib.request.Request(
+        f"{oprc.url}/api/v1/classes/{path}",
+        body and body.encode(),
+        {"Content-Type": "application/json"},
+    )
+    return (
+        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request).read().decode()
+    )
 
 
 def test_values_keep_their_types_in_calls_messages_and_timers(oprc: TestServer) -> None:
@@ -58,7 +64,10 @@ def test_time_zone_must_have_a_fixed_offset(oprc: TestServer) -> None:
 
 def test_rest_has_the_names_of_the_source(oprc: TestServer) -> None:
     invoke = "Shop/objects/rest/invoke"
-    assert rest(oprc, f"{invoke}/double", '{"line": {"unit_price": "4.50"}}') == '{"unit_price":9.00,"status":"on_hold"}'
+    assert (
+        rest(oprc, f"{invoke}/double", '{"line": {"unit_price": "4.50"}}')
+        == '{"unit_price":9.00,"status":"on_hold"}'
+    )
     assert rest(oprc, f"{invoke}/sendMessage", '{"from_": "ann"}') == '"hello ann 2 10"'
     assert oprc.object(Shop).sendMessage("ann", limit=None) == "hello ann 2 None"
 
@@ -94,7 +103,9 @@ def test_trigger_passes_a_change(oprc: TestServer) -> None:
     assert shop.add("tea", "tea") == {"tea": 2}
     assert shop.list() == ["tea", "tea"]
     oprc.wait_until_idle()
-    [change] = [change for change in oprc.object(Store, "audit").recorded() if change.object == "watched"]
+    [change] = [
+        change for change in oprc.object(Store, "audit").recorded() if change.object == "watched"
+    ]
     assert (change.class_, change.action, change.new) == ("Shop", "create", b'["tea","tea"]')
 
 
@@ -103,10 +114,19 @@ def test_edit_is_built_on_the_same_base_and_is_not_for_production(oprc: TestServ
     text = source.read_text(encoding="utf-8")
     try:
         source.write_text(text.replace('"hello"', '"howdy"'), encoding="utf-8")
-        build = subprocess.run([sys.executable, "-m", "oprc_sdk.build"], env={**os.environ, "OPRC_DEV": "1"}, capture_output=True, text=True)
+        build = subprocess.run(
+            [sys.executable, "-m", "oprc_sdk.build"],
+            env={**os.environ, "OPRC_DEV": "1"},
+            capture_output=True,
+            text=True,
+        )
     finally:
         source.write_text(text, encoding="utf-8")
     assert (build.returncode, build.stderr) == (0, "")
     assert b"howdy" in component.read_bytes()
-    deploy = subprocess.run([os.environ.get("OPRC_BINARY", "oprc"), "deploy", "--server", oprc.url], capture_output=True, text=True)
+    deploy = subprocess.run(
+        [os.environ.get("OPRC_BINARY", "oprc"), "deploy", "--server", oprc.url],
+        capture_output=True,
+        text=True,
+    )
     assert deploy.returncode != 0 and "development build" in deploy.stderr

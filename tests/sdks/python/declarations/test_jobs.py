@@ -19,7 +19,10 @@ def test_replies_have_their_types(oprc: TestServer) -> None:
     jobs.ask()
     oprc.wait_until_idle()
     assert jobs.logged() == [repr(PARCEL), "late by 2", "ask: None"]
-    assert list(islice(oprc.events(jobs), 2)) == [Event("owner", "ann", "track", 1), Event("socket", "sent", "track", 1)]
+    assert list(islice(oprc.events(jobs), 2)) == [
+        Event("owner", "ann", "track", 1),
+        Event("socket", "sent", "track", 1),
+    ]
 
 
 def test_replayed_steps_have_their_types(oprc: TestServer) -> None:

@@ -212,6 +212,7 @@ pub(crate) const PYTHON: Template = Template {
         "oprc_sdk/runtime/http_core.py",
         "oprc_sdk/runtime/http_transport.py",
         "oprc_sdk/runtime/native.py",
+        "oprc_sdk/runtime/refusals.py",
         "oprc_sdk/runtime/tls.py",
         "oprc_sdk/socket.py",
         "oprc_sdk/state.py",

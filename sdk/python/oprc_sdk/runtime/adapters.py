@@ -9,11 +9,9 @@ from collections.abc import Callable, Sequence
 from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
-from typing import Any, NoReturn
+from typing import Any
 
-NO_SOCKETS = (
-    "a class has no sockets; it can send HTTP requests with httpx, requests, aiohttp or urllib"
-)
+from .refusals import NO_SOCKETS, refusal
 
 
 def install() -> None:
@@ -21,15 +19,6 @@ def install() -> None:
     sys.meta_path.insert(0, _Finder())
     for name in [name for name in _ADAPTERS if name in sys.modules]:
         _ADAPTERS[name](sys.modules[name])
-
-
-def refusal(kind: type[Exception], message: str) -> Callable[..., NoReturn]:
-    """Returns a function that raises an error, in place of one that a class cannot have."""
-
-    def refuse(*_: Any, **__: Any) -> NoReturn:
-        raise kind(message)
-
-    return refuse
 
 
 class _Finder:

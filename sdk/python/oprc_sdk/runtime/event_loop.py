@@ -10,7 +10,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 from ..exchange import Exchange, Operation, wait_for_any
-from .adapters import NO_SOCKETS, refusal
+from .refusals import NO_SOCKETS, refusal
 
 T = TypeVar("T")
 

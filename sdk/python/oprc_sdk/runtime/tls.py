@@ -10,7 +10,7 @@ import os
 from enum import Enum, IntEnum
 from typing import Any
 
-from oprc_sdk.runtime.adapters import NO_SOCKETS, refusal
+from oprc_sdk.runtime.refusals import NO_SOCKETS, refusal
 from oprc_sdk.runtime.bundle import PROJECT
 
 # urllib3 refuses older versions, and warns about other names

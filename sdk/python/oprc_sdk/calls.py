@@ -9,13 +9,14 @@ from typing import Any, TypeVar, cast
 
 from . import json_text
 from .classes import exported, parameters_of
+from .codec import each
 from .errors import CallError, ValueMismatch
 from .hints import hints_of
 from .host import imports
 from .names import letters, wit_name
 from .outcomes import returned_error
 from .state import note_write, running, save_before_effect
-from .values import each, from_json, to_json
+from .values import from_json, to_json
 from .wit_values import JsonTree, Signature, WitType, from_tree, to_tree
 
 T = TypeVar("T")

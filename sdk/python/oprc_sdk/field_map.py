@@ -6,8 +6,9 @@ from collections.abc import Iterator, MutableMapping
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from . import json_text
+from .codec import Codec
 from .errors import ValueMismatch
-from .values import ANY, Codec
+from .values import ANY
 
 V = TypeVar("V")
 

@@ -7,8 +7,9 @@ import typing
 from collections.abc import Callable, Iterator
 from typing import Any, Generic, Protocol, TypeVar
 
+from .composite_codecs import is_tag
 from .errors import CallError, Cancelled, MethodError, SignalTimeout
-from .values import codec_of, is_tag
+from .values import codec_of
 
 T_co = TypeVar("T_co", covariant=True)
 

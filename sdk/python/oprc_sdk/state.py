@@ -7,11 +7,13 @@ import typing
 from collections.abc import Callable
 from typing import Any
 
+from .codec import Codec
+from .composite_codecs import is_cache
 from .errors import ValueMismatch
 from .field_list import FieldList
 from .field_map import FieldMap, text_of, value_of
 from .hints import type_hints
-from .values import ANY, Codec, codec_of, is_cache, plain
+from .values import ANY, codec_of, plain
 
 # The host keeps the state version of an object in this field.
 _VERSION_FIELD = "$state-version"

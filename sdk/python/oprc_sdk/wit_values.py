@@ -26,10 +26,12 @@ from typing import Any, NamedTuple
 from uuid import UUID
 
 from . import json_text
+from .codec import each, passing
+from .composite_codecs import constructed
 from .errors import ValueMismatch, shown
 from .hints import hints_of
 from .names import letters
-from .values import alternatives, codec_of, constructed, each, passing, plain
+from .values import alternatives, codec_of, plain
 
 #: The types that are passed as a `string`.
 TEXT_TYPES = (datetime, date, time, UUID)

@@ -20,12 +20,13 @@ from typing import Any, Concatenate, ParamSpec, TypeVar, cast, overload
 from . import json_text, runtime
 from .calls import Call, addressed, due_of, milliseconds
 from .classes import marked
+from .composite_codecs import is_tag
 from .errors import CallError, MethodError, ValueMismatch
 from .host import imports
 from .outcomes import Workflow, exception_of, method_error, returned_error, tagged_payload
 from .state import ObjectState
 from .tasks import task_call
-from .values import SELF_DESCRIBING, codec_of, is_tag, to_json
+from .values import SELF_DESCRIBING, codec_of, to_json
 
 P = ParamSpec("P")
 S = TypeVar("S")

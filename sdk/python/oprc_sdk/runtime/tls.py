@@ -10,8 +10,8 @@ import os
 from enum import Enum, IntEnum
 from typing import Any
 
-from oprc_sdk.runtime.refusals import NO_SOCKETS, refusal
 from oprc_sdk.runtime.bundle import PROJECT
+from oprc_sdk.runtime.refusals import NO_SOCKETS, refusal
 
 # urllib3 refuses older versions, and warns about other names
 OPENSSL_VERSION, OPENSSL_VERSION_INFO, OPENSSL_VERSION_NUMBER = (

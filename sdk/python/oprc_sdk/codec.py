@@ -1,0 +1,107 @@
+"""The base of codecs, which convert the values of one type to JSON and back.
+
+`values` chooses the codec for an annotation.
+"""
+
+import collections.abc as abc
+import enum
+from collections.abc import Callable, Iterable
+from contextvars import ContextVar
+from typing import Any
+
+from .errors import ValueMismatch, shown
+
+# Deeper values are rejected. It also ends a value that contains itself.
+DEPTH_MAX = 50
+
+Schema = dict[str, Any]
+
+# Whether the value is an argument or a result; see `passing`.
+is_passing = ContextVar("is_passing", default=False)
+
+
+def passing(convert: Callable[[Any], Any], value: Any) -> Any:
+    """Runs `encode` or `decode` of a codec for an argument or a result, which differ from stored
+    values in two ways.
+
+    A value need not come back to its sender, so it may be of a more special type than declared,
+    such as a `Counter` for a `dict`. And its JSON may be written by a person: an unknown member is
+    a mistake, `__post_init__` checks a dataclass, a `Decimal` can be a string, and a tag can be
+    left out if only one type of a union fits.
+    """
+    before = is_passing.set(True)
+    try:
+        return convert(value)
+    finally:
+        is_passing.reset(before)
+
+
+def more_general(value: Any) -> list[Any]:
+    """Returns a passed value as the built-in types that it can stand for."""
+    if not is_passing.get():
+        return []
+    if isinstance(value, str):
+        return [str.__str__(value)]
+    if isinstance(value, enum.IntEnum):
+        return [value.value]
+    if isinstance(value, bytes | bytearray):
+        return [bytes(value)]
+    if isinstance(value, abc.Mapping):
+        return [dict(value.items())]
+    if isinstance(value, set | frozenset):
+        return [set(value), list(value)]
+    return [list(value)] if isinstance(value, abc.Collection) else []
+
+
+class Codec:
+    """Converts the values of one type. Its methods raise `ValueMismatch`."""
+
+    #: the name of the type in a tag, and in errors
+    name: str
+    #: whether JSON has the type, so that its values need no tag
+    is_plain = False
+
+    def forms(self) -> set[str]:
+        """The types of JSON that it can be stored as."""
+        return {"array"}
+
+    def fits(self, value: Any) -> bool:
+        """Whether a value has the type, without looking at what it contains."""
+        raise NotImplementedError
+
+    def schema(self, definitions: Schema) -> Schema:
+        """Returns the JSON Schema. Adds the types that it refers to to `definitions`."""
+        raise NotImplementedError
+
+    def encode(self, value: Any, depth: int = 0) -> Any:
+        """Returns the JSON of a value."""
+        if depth > DEPTH_MAX:
+            raise ValueMismatch("the value contains itself, or is nested too deeply")
+        if self.fits(value):
+            return self._encode(value, depth + 1)
+        for general in filter(self.fits, more_general(value)):
+            return self._encode(general, depth + 1)
+        raise self.mismatch(value)
+
+    def _encode(self, value: Any, depth: int) -> Any:
+        raise NotImplementedError
+
+    def decode(self, tree: Any) -> Any:
+        """Returns the value of JSON."""
+        raise NotImplementedError
+
+    def mismatch(self, found: Any) -> ValueMismatch:
+        return ValueMismatch(f"expected {self.name}, found {shown(found)}")
+
+
+def each(
+    parts: Iterable[tuple[Any, Any]], convert: Callable[[Any, Any], Any], step: str = "[{!r}]"
+) -> list[Any]:
+    """Calls `convert` with each position and part. An error gets the position."""
+    converted = []
+    for position, part in parts:
+        try:
+            converted.append(convert(position, part))
+        except ValueMismatch as error:
+            raise error.within(step.format(position)) from None
+    return converted

@@ -1,0 +1,428 @@
+"""Codecs of the types that contain others: collections, records, unions and `Any`."""
+
+import collections
+import dataclasses
+import functools
+import re
+import types
+from collections.abc import Callable
+from decimal import Decimal
+from typing import Any
+
+from . import json_text
+from .codec import Codec, Schema, each, is_passing, more_general
+from .errors import ValueMismatch, shown
+from .hints import type_hints
+from .names import letters
+from .scalar_codecs import SCALARS
+
+
+class ItemsCodec(Codec):
+    """A list, set, deque, or tuple of any length. `make` builds it from its items."""
+
+    def __init__(self, cls: type, item: Codec, make: Callable[[Any], Any] | None = None) -> None:
+        self.name = "array" if cls is list else cls.__name__
+        self._cls, self._item, self._make = cls, item, make or cls
+        self._is_set, self.is_plain = cls in (set, frozenset), cls is list
+
+    def fits(self, value: Any) -> bool:
+        return type(value) is self._cls and (
+            self._cls is not collections.deque or value.maxlen == self._make([]).maxlen
+        )
+
+    def schema(self, definitions: Schema) -> Schema:
+        return {
+            "type": "array",
+            "items": self._item.schema(definitions),
+            **({"format": "set"} if self._is_set else {}),
+        }
+
+    def _encode(self, value: Any, depth: int) -> Any:
+        items = each(enumerate(value), lambda _, item: self._item.encode(item, depth))
+        # Equal sets must have the same text, or reading one could count as a change.
+        return sorted(items, key=json_text.write) if self._is_set else items
+
+    def decode(self, tree: Any) -> Any:
+        if not isinstance(tree, list):
+            raise self.mismatch(tree)
+        return self._make(each(enumerate(tree), lambda _, item: self._item.decode(item)))
+
+
+class TupleCodec(Codec):
+    """A tuple with a type for each position, also a `NamedTuple`."""
+
+    def __init__(self, cls: Any, items: list[Codec]) -> None:
+        self.name, self._cls, self._items = cls.__name__, cls, items
+
+    def fits(self, value: Any) -> bool:
+        return type(value) is self._cls and len(value) == len(self._items)
+
+    def schema(self, definitions: Schema) -> Schema:
+        return {"type": "array", "prefixItems": [item.schema(definitions) for item in self._items]}
+
+    def _encode(self, value: Any, depth: int) -> Any:
+        return each(enumerate(value), lambda index, item: self._items[index].encode(item, depth))
+
+    def decode(self, tree: Any) -> Any:
+        if not isinstance(tree, list) or len(tree) != len(self._items):
+            raise self.mismatch(tree)
+        return tuple.__new__(
+            self._cls, each(enumerate(tree), lambda index, item: self._items[index].decode(item))
+        )
+
+
+class MapCodec(Codec):
+    """A dictionary: a JSON object if its keys are texts or integers, otherwise an array of pairs.
+
+    `make` returns an empty one.
+    """
+
+    name = "map"
+
+    def __init__(self, key: Codec, value: Codec, make: Callable[[], Any] = dict) -> None:
+        self._key, self._value, self._make = key, value, make
+        self._has_integer_keys = key is SCALARS[int]
+        self.is_plain = key is SCALARS[str]
+
+    def forms(self) -> set[str]:
+        return {"object"} if self.is_plain else {"object", "array"}
+
+    def fits(self, value: Any) -> bool:
+        return type(value) is dict or (
+            isinstance(value, dict) and type(value) is type(self._make())
+        )
+
+    def schema(self, definitions: Schema) -> Schema:
+        keys, values = self._key.schema(definitions), self._value.schema(definitions)
+        form = "integer-map" if self._has_integer_keys else "map"
+        return {
+            "type": "object",
+            "format": form,
+            "propertyNames": keys,
+            "additionalProperties": values,
+        }
+
+    def _encode(self, value: Any, depth: int) -> Any:
+        pairs = each(
+            value.items(),
+            lambda key, item: [self._key.encode(key, depth), self._value.encode(item, depth)],
+        )
+        if self._has_integer_keys or all(isinstance(key, str) for key, _ in pairs):
+            return {str(key): item for key, item in pairs}
+        return pairs
+
+    def decode(self, tree: Any) -> Any:
+        if isinstance(tree, dict):
+            is_integer = self._has_integer_keys and all(
+                key.removeprefix("-").isdecimal() for key in tree
+            )
+            tree = [[int(key) if is_integer else key, item] for key, item in tree.items()]
+        elif (
+            self.is_plain
+            or not isinstance(tree, list)
+            or not all(isinstance(pair, list) and len(pair) == 2 for pair in tree)
+        ):
+            raise self.mismatch(tree)
+        result = self._make()
+        for key, item in each(
+            tree, lambda key, item: (self._key.decode(key), self._value.decode(item))
+        ):
+            result[key] = item
+        return result
+
+
+class RecordCodec(Codec):
+    """A dataclass or a `TypedDict`.
+
+    Its members are added after it is created, because they can contain it.
+    """
+
+    def __init__(self, cls: Any) -> None:
+        self.name, self._cls = cls.__name__, cls
+        self.members: dict[str, Codec] = {}
+        self._fields = (
+            {field.name: field for field in dataclasses.fields(cls)}
+            if dataclasses.is_dataclass(cls)
+            else None
+        )
+
+    def forms(self) -> set[str]:
+        return {"object"}
+
+    def add_members(self, codec_of: Callable[[Any, Any], Codec]) -> None:
+        """`codec_of` returns the codec for the annotation and the field of a member."""
+        hints = type_hints(self._cls)
+        for name in hints if self._fields is None else self._fields:
+            try:
+                self.members[name] = codec_of(hints[name], self._fields and self._fields[name])
+            except ValueMismatch as error:
+                raise error.within(f".{name}") from None
+
+    def _is_required(self, name: str) -> bool:
+        if self._fields is None:
+            return name in self._cls.__required_keys__
+        if not self._fields[name].init and is_passing.get():
+            return False
+        return (
+            self._fields[name].default is dataclasses.MISSING
+            and self._fields[name].default_factory is dataclasses.MISSING
+        )
+
+    def fits(self, value: Any) -> bool:
+        return type(value) is (dict if self._fields is None else self._cls)
+
+    def schema(self, definitions: Schema) -> Schema:
+        key = re.sub(r"\W", "-", f"{self._cls.__module__}.{self._cls.__qualname__}")
+        if key not in definitions:
+            definitions[key] = {
+                "type": "object",
+                "required": [name for name in self.members if self._is_required(name)],
+            }
+            definitions[key]["properties"] = {
+                name: member.schema(definitions) for name, member in self.members.items()
+            }
+        return {"$ref": f"#/$defs/{key}"}
+
+    def _encode(self, value: Any, depth: int) -> Any:
+        if self._fields is not None:
+            attributes = [*self._fields, *getattr(value, "__dict__", ())]
+            value = {
+                name: getattr(value, name)
+                for name in attributes
+                if hasattr(value, name) and not is_cache(self._cls, name)
+            }
+        for name in value.keys() - self.members.keys():
+            raise ValueMismatch(f"{self.name} does not declare it").within(f".{name}")
+        self._check_required(value)
+        return dict(
+            each(
+                value.items(),
+                lambda name, member: (name, self.members[name].encode(member, depth)),
+                ".{}",
+            )
+        )
+
+    def decode(self, tree: Any) -> Any:
+        if not isinstance(tree, dict):
+            raise self.mismatch(tree)
+        is_passed = is_passing.get()
+        if is_passed:
+            tree = self._as_declared(tree)
+        self._check_required(tree)
+        stored = [(name, member) for name, member in tree.items() if name in self.members]
+        values = dict(
+            each(stored, lambda name, member: (name, self.members[name].decode(member)), ".{}")
+        )
+        if self._fields is None:
+            return values
+        if is_passed:
+            return constructed(self._cls, values)
+        # As with `pickle`, `__init__` and `__post_init__` do not run again: they could change the
+        # values, or need others.
+        instance = object.__new__(self._cls)
+        for name, field in self._fields.items():
+            object.__setattr__(
+                instance, name, values[name] if name in values else default_of(field)
+            )
+        return instance
+
+    def _as_declared(self, tree: dict[str, Any]) -> dict[str, Any]:
+        """As the server does for a record of WIT, this ignores case, `-` and `_` in a name that has
+        no exact match.
+        """
+        declared = {}
+        for given, member in tree.items():
+            names = (
+                [given]
+                if given in self.members
+                else [name for name in self.members if letters(name) == letters(given)]
+            )
+            if len(names) != 1:
+                raise ValueMismatch(f"{self.name} has no such member").within(f".{given}")
+            if names[0] in declared:
+                raise ValueMismatch("it is given twice").within(f".{names[0]}")
+            declared[names[0]] = member
+        return declared
+
+    def _check_required(self, members: dict[str, Any]) -> None:
+        for name in self.members:
+            if name not in members and self._is_required(name):
+                raise ValueMismatch("it is missing, and has no default").within(f".{name}")
+
+
+def constructed(cls: Any, values: dict[str, Any]) -> Any:
+    """Calls the constructor of a dataclass, and then sets the values that it does not take."""
+    computed = {field.name for field in dataclasses.fields(cls) if not field.init}
+    instance = cls(**{name: value for name, value in values.items() if name not in computed})
+    for name in computed & values.keys():
+        object.__setattr__(instance, name, values[name])
+    return instance
+
+
+def default_of(field: dataclasses.Field[Any]) -> Any:
+    return (
+        field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
+    )
+
+
+def is_cache(cls: type, name: str) -> bool:
+    """Whether an attribute is computed from the others, and so is not stored."""
+    return isinstance(getattr(cls, name, None), functools.cached_property)
+
+
+def is_tag(tree: Any) -> bool:
+    return isinstance(tree, dict) and isinstance(tree.get("$type"), str) and "$value" in tree
+
+
+def _as_parsed(tree: Any) -> Any:
+    return json_text.parse(json_text.write(tree))
+
+
+def _is_same(one: Any, other: Any) -> bool:
+    """`==` alone does not tell a member of a `StrEnum` from its text, or 1 from `Decimal(1)`."""
+    return one == other and repr(one) == repr(other)
+
+
+class UnionCodec(Codec):
+    """One of several types.
+
+    A branch has a tag if JSON lacks its type, and another type of the union is stored in the same
+    form. This depends only on the types, so a deployment can tell whether the stored values remain
+    readable.
+    """
+
+    def __init__(self, branches: list[Codec]) -> None:
+        self.name = " or ".join(dict.fromkeys(branch.name for branch in branches))
+        self._tags: dict[Codec, str | None] = {}
+        for branch in branches:
+            has_rival = any(
+                other.name != branch.name or other.is_plain
+                for other in branches
+                if other.forms() & branch.forms()
+            )
+            self._tags[branch] = branch.name if has_rival and not branch.is_plain else None
+
+    def fits(self, value: Any) -> bool:
+        return any(branch.fits(value) for branch in self._tags)
+
+    def schema(self, definitions: Schema) -> Schema:
+        return {
+            "anyOf": [
+                branch.schema(definitions) | ({"tag": tag} if tag else {})
+                for branch, tag in self._tags.items()
+            ]
+        }
+
+    def _encode(self, value: Any, depth: int) -> Any:
+        candidates = [branch for branch in self._tags if branch.fits(value)]
+        results = self._results(candidates, lambda branch: branch.encode(value, depth - 1), value)
+        # A `Decimal` takes an `int` too, so a branch that returns the very same value is preferred.
+        exact = (
+            result
+            for result in results
+            if len(results) > 1 and _is_same(result[0].decode(_as_parsed(result[1])), value)
+        )
+        branch, tree = next(exact, results[0])
+        if self._tags[branch] or is_tag(tree):
+            tree = {"$type": branch.name, "$value": tree}
+        if sum(bool(other.forms() & branch.forms()) for other in self._tags) > 1:
+            reader, read = self._read(_as_parsed(tree))
+            if reader is not branch and not _is_same(read, value):
+                raise ValueMismatch("it could come back as another type of the union")
+        return tree
+
+    def decode(self, tree: Any) -> Any:
+        return self._read(tree)[1]
+
+    def _read(self, tree: Any) -> tuple[Codec, Any]:
+        """Returns the first branch that reads `tree`, and its value."""
+        if is_tag(tree):
+            branches, tree = (
+                [branch for branch in self._tags if branch.name == tree["$type"]],
+                tree["$value"],
+            )
+        elif is_passing.get():
+            return self._read_passed(tree)
+        else:
+            branches = [branch for branch, tag in self._tags.items() if not tag]
+        return self._results(branches, lambda branch: branch.decode(tree), tree)[0]
+
+    def _read_passed(self, tree: Any) -> tuple[Codec, Any]:
+        # A string is a `Decimal` only if no other type reads it.
+        branches = sorted(
+            self._tags,
+            key=lambda branch: (
+                bool(self._tags[branch]),
+                type(tree) is str and "str" not in branch.forms(),
+            ),
+        )
+        results = self._results(branches, lambda branch: branch.decode(tree), tree)
+        if self._tags[results[0][0]] and len(results) > 1:
+            names = [branch.name for branch, _ in results]
+            raise ValueMismatch(
+                f'it could be {" or ".join(names)}; write {{"$type": "{names[0]}", "$value": ...}}'
+            )
+        return results[0]
+
+    def _results(
+        self, branches: list[Codec], convert: Callable[[Codec], Any], found: Any
+    ) -> list[tuple[Codec, Any]]:
+        """The branches that `convert` succeeds with, and its results.
+
+        Raises the most precise error if there are none.
+        """
+        results, errors = [], [self.mismatch(found)]
+        for branch in branches:
+            try:
+                results.append((branch, convert(branch)))
+            except ValueMismatch as error:
+                errors.append(error)
+        if not results:
+            raise (
+                errors[1] if len(branches) == 1 else max(errors, key=lambda error: len(error.path))
+            )
+        return results
+
+
+class AnyCodec(Codec):
+    """A value without a declared type. It is tagged unless JSON has its type."""
+
+    name = "any"
+
+    def __init__(self) -> None:
+        items = {cls: ItemsCodec(cls, self) for cls in (list, tuple, set, frozenset)}
+        self._by_type: dict[Any, Codec] = {**SCALARS, **items, dict: MapCodec(self, self)}
+        tags = {codec.name: codec for codec in self._by_type.values()}
+        # With the tags that only TypeScript writes.
+        self._by_tag = tags | {
+            "bigint": tags["integer"],
+            "undefined": tags["null"],
+            "object": tags["map"],
+        }
+
+    def fits(self, value: Any) -> bool:
+        return True
+
+    def schema(self, definitions: Schema) -> Schema:
+        return {}
+
+    def _encode(self, value: Any, depth: int) -> Any:
+        codec = self._by_type.get(type(value))
+        if codec is None:
+            for general in more_general(value):
+                return self._encode(general, depth)
+            raise ValueMismatch(
+                f"{shown(value)} cannot be {'passed' if is_passing.get() else 'stored'} without a declared type that allows it"
+            )
+        tree = codec.encode(value, depth - 1)
+        is_json = type(value) in (types.NoneType, bool, int, float, str, list) or (
+            isinstance(tree, dict) and not is_tag(tree)
+        )
+        return tree if is_json else {"$type": codec.name, "$value": tree}
+
+    def decode(self, tree: Any) -> Any:
+        if not is_tag(tree):
+            return self._by_type[float if isinstance(tree, Decimal) else type(tree)].decode(tree)
+        if tree["$type"] not in self._by_tag:
+            raise ValueMismatch(f"a value with the tag {tree['$type']!r} needs a declared type")
+        return self._by_tag[tree["$type"]].decode(tree["$value"])

@@ -1,0 +1,224 @@
+"""Codecs of the types without parts: numbers, texts, bytes, times, enums and flags."""
+
+import base64
+import dataclasses
+import enum
+import functools
+import math
+import re
+import types
+from collections.abc import Callable, Iterable
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from typing import Any
+from uuid import UUID
+
+from .codec import Codec, Schema, is_passing
+from .errors import ValueMismatch
+
+
+def _form(cls: type) -> str:
+    return "number" if cls is int else cls.__name__
+
+
+@dataclasses.dataclass(eq=False)
+class _Scalar(Codec):
+    """A type without parts."""
+
+    name: str
+    json_schema: Schema
+    classes: tuple[type, ...]
+    json_classes: tuple[type, ...]
+    #: both raise `ValueError` for a value that they cannot convert
+    write: Callable[[Any], Any] = lambda value: value
+    read: Callable[[Any], Any] = lambda tree: tree
+
+    def __post_init__(self) -> None:
+        self.is_plain = "format" not in self.json_schema
+
+    def forms(self) -> set[str]:
+        return {_form(self.json_classes[0])}
+
+    def fits(self, value: Any) -> bool:
+        # A subclass would come back as its base.
+        return type(value) in self.classes
+
+    def schema(self, definitions: Schema) -> Schema:
+        return self.json_schema
+
+    def _encode(self, value: Any, depth: int) -> Any:
+        try:
+            return self.write(value)
+        except ValueError as error:
+            raise ValueMismatch(str(error)) from None
+
+    def decode(self, tree: Any) -> Any:
+        try:
+            if type(tree) in self.json_classes:
+                return self.read(tree)
+            if self.read is Decimal and type(tree) is str and is_passing.get():
+                return _finite(Decimal(tree))
+        except (ValueError, ArithmeticError):
+            pass
+        raise self.mismatch(tree)
+
+
+def _finite(number: Any) -> Any:
+    is_finite = (
+        number.is_finite()
+        if isinstance(number, Decimal)
+        else isinstance(number, int) or math.isfinite(number)
+    )
+    if not is_finite:
+        raise ValueError(f"JSON has no {number}")
+    return number
+
+
+def _iso_text(value: datetime | time) -> str:
+    # Only a zone with a fixed offset, such as `ZoneInfo("UTC")`, knows it without a date.
+    if value.tzinfo is not None and value.tzinfo.utcoffset(None) is None:
+        raise ValueError(
+            f"its time zone {value.tzinfo} would become a fixed offset; use `astimezone(UTC)`, and keep the zone beside it"
+        )
+    return value.isoformat()
+
+
+def _parser(pattern: str, parse: Callable[[str], Any]) -> Callable[[str], Any]:
+    """Python's parsers also accept other forms, such as `20261224` for a date."""
+    form = re.compile(pattern)
+
+    def read(text: str) -> Any:
+        if not form.match(text):
+            raise ValueError(text)
+        return parse(text)
+
+    return read
+
+
+def _text_type(
+    cls: type, name: str, write: Callable[[Any], Any], read: Callable[[str], Any]
+) -> _Scalar:
+    return _Scalar(name, {"type": "string", "format": name}, (cls,), (str,), write, read)
+
+
+def base64_text(value: bytes | bytearray) -> str:
+    return base64.b64encode(value).decode()
+
+
+_NUMBERS = (int, Decimal)
+_MICROSECOND = timedelta(microseconds=1)
+SCALARS: dict[Any, _Scalar] = {
+    types.NoneType: _Scalar("null", {"type": "null"}, (types.NoneType,), (types.NoneType,)),
+    bool: _Scalar("boolean", {"type": "boolean"}, (bool,), (bool,)),
+    int: _Scalar("integer", {"type": "integer"}, (int,), (int,)),
+    # As for type checkers, an `int` is a valid `float`. It remains one.
+    float: _Scalar(
+        "number",
+        {"type": ["number", "integer"]},
+        (float, int),
+        _NUMBERS,
+        _finite,
+        lambda tree: tree if isinstance(tree, int) else _finite(float(tree)),
+    ),
+    str: _Scalar("string", {"type": "string"}, (str,), (str,)),
+    Decimal: _Scalar(
+        "decimal",
+        {"type": "number", "format": "decimal"},
+        (Decimal, int),
+        _NUMBERS,
+        _finite,
+        Decimal,
+    ),
+    timedelta: _Scalar(
+        "seconds",
+        {"type": "number", "format": "seconds"},
+        (timedelta,),
+        _NUMBERS,
+        lambda value: Decimal(f"{value // _MICROSECOND}E-6"),
+        lambda tree: timedelta(microseconds=int(Decimal(f"{Decimal(tree):f}E6"))),
+    ),
+    bytes: _text_type(
+        bytes, "bytes", base64_text, lambda text: base64.b64decode(text, validate=True)
+    ),
+    datetime: _text_type(
+        datetime, "date-time", _iso_text, _parser(r"\d{4}-\d\d-\d\dT", datetime.fromisoformat)
+    ),
+    date: _text_type(
+        date, "date", date.isoformat, _parser(r"\d{4}-\d\d-\d\d$", date.fromisoformat)
+    ),
+    time: _text_type(time, "time", _iso_text, _parser(r"\d\d:\d\d", time.fromisoformat)),
+    UUID: _text_type(UUID, "uuid", str, _parser(r"[0-9a-fA-F]{8}-", UUID)),
+}
+BYTEARRAY = _text_type(
+    bytearray, "bytes", base64_text, lambda text: bytearray(base64.b64decode(text, validate=True))
+)
+
+
+class ChoiceCodec(Codec):
+    """An enum or a `Literal`.
+
+    A member of an enum is stored as its value if that is a string or an integer, otherwise by its
+    name.
+    """
+
+    def __init__(self, name: str, values: Iterable[Any]) -> None:
+        self.name = name
+        self._trees = {(type(value), value): self._tree(value) for value in values}
+        self._values = {(type(tree), tree): value for (_, value), tree in self._trees.items()}
+        self.is_plain = not any(issubclass(cls, enum.Enum) for cls, _ in self._trees)
+
+    def forms(self) -> set[str]:
+        return {_form(cls) for cls, _ in self._values}
+
+    @staticmethod
+    def _tree(value: Any) -> Any:
+        if not isinstance(value, enum.Enum):
+            return value
+        return value.value if type(value.value) in (str, int) else value.name
+
+    def fits(self, value: Any) -> bool:
+        return (
+            isinstance(value, enum.Enum | str | int | None) and (type(value), value) in self._trees
+        )
+
+    def schema(self, definitions: Schema) -> Schema:
+        titles = {
+            key: {"title": key[1].name} if isinstance(key[1], enum.Enum) else {}
+            for key in self._trees
+        }
+        return {"oneOf": [{"const": tree, **titles[key]} for key, tree in self._trees.items()]}
+
+    def _encode(self, value: Any, depth: int) -> Any:
+        return self._trees[type(value), value]
+
+    def decode(self, tree: Any) -> Any:
+        if isinstance(tree, list | dict) or (type(tree), tree) not in self._values:
+            raise self.mismatch(tree)
+        return self._values[type(tree), tree]
+
+
+class FlagsCodec(Codec):
+    """An `enum.Flag`, as the names of its members."""
+
+    def __init__(self, cls: type[enum.Flag]) -> None:
+        self.name, self._cls = cls.__name__, cls
+
+    def fits(self, value: Any) -> bool:
+        return type(value) is self._cls and self.decode([flag.name for flag in value]) == value
+
+    def schema(self, definitions: Schema) -> Schema:
+        return {
+            "type": "array",
+            "format": "set",
+            "items": {"enum": [flag.name for flag in self._cls]},
+        }
+
+    def _encode(self, value: Any, depth: int) -> Any:
+        return [flag.name for flag in value]
+
+    def decode(self, tree: Any) -> Any:
+        if not isinstance(tree, list) or not all(
+            isinstance(name, str) and name in self._cls.__members__ for name in tree
+        ):
+            raise self.mismatch(tree)
+        return functools.reduce(lambda flags, name: flags | self._cls[name], tree, self._cls(0))

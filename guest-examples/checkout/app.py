@@ -1,4 +1,4 @@
-"""An order that reserves its stock, charges a card and waits for its shipment, or undoes all that."""
+"""An order that reserves stock, charges a card and waits for its shipment, or undoes all that."""
 
 from dataclasses import dataclass
 from datetime import timedelta
@@ -62,9 +62,8 @@ def charge(amount: Decimal) -> Receipt:
 @task
 def refund() -> None:
     """Returns what was charged for the order, if anything."""
-    httpx.post(
-        f"{config('PAYMENTS')}/refund", json={"order": current_task().owner}
-    ).raise_for_status()
+    response = httpx.post(f"{config('PAYMENTS')}/refund", json={"order": current_task().owner})
+    response.raise_for_status()
 
 
 @dataclass

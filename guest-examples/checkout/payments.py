@@ -37,7 +37,8 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        key, status = self.headers["Idempotency-Key"], HTTPStatus.OK
+        key = self.headers["Idempotency-Key"]
+        status = HTTPStatus.OK
         if self.path == "/refund":
             self.server.refunded.add(body["order"])
         elif body["amount"] == "13.00":

@@ -34,22 +34,21 @@ class Sensor:
         self.celsius = celsius
         # replaces the timer of the last reading
         timer(self, "silence", delay=timedelta(seconds=self.silent_after_s)).miss()
-        self._change(
-            State.COLD
-            if celsius < self.lowest
-            else State.HOT
-            if celsius > self.highest
-            else State.NORMAL
-        )
+        if celsius < self.lowest:
+            self._change(State.COLD)
+        elif celsius > self.highest:
+            self._change(State.HOT)
+        else:
+            self._change(State.NORMAL)
         return self.current
 
     def configure(self, lowest: float, highest: float, silent_after_s: int) -> State:
-        """Sets the normal range, and the time without a reading after which the sensor counts as
-        silent.
-        """
+        """Sets the normal range, and the time without a reading after which it counts as silent."""
         if not lowest < highest:
             raise MethodError(f"{lowest} is not below {highest}")
-        self.lowest, self.highest, self.silent_after_s = lowest, highest, silent_after_s
+        self.lowest = lowest
+        self.highest = highest
+        self.silent_after_s = silent_after_s
         return self.current if self.celsius is None else self.report(self.celsius)
 
     def miss(self) -> None:

@@ -13,7 +13,8 @@ import boto3
 from moto import settings
 from moto.server import ThreadedMotoServer
 
-port, bucket = int(sys.argv[1]), sys.argv[2]
+port = int(sys.argv[1])
+bucket = sys.argv[2]
 ThreadedMotoServer("127.0.0.1", port, verbose=False).start()
 
 session = boto3.Session("setup", "setup", region_name="us-east-1")

@@ -10,9 +10,15 @@ import sys
 import grpc
 from google.rpc import error_details_pb2, status_pb2
 from grpc_health.v1 import health_pb2, health_pb2_grpc
-
-from oprc.v1 import call_pb2, event_pb2, event_pb2_grpc, invocation_pb2, invocation_pb2_grpc
-from oprc.v1 import object_pb2, object_pb2_grpc
+from oprc.v1 import (
+    call_pb2,
+    event_pb2,
+    event_pb2_grpc,
+    invocation_pb2,
+    invocation_pb2_grpc,
+    object_pb2,
+    object_pb2_grpc,
+)
 
 
 def call(method, arguments, object="alice", **more):

@@ -123,7 +123,8 @@ def _import_classes(names: list[str]) -> dict[str, type]:
     for name in names:
         if not isinstance(getattr(app, name, None), type):
             sys.exit(
-                f"error: app.py has no class {name}; define or import it there, or change the name in oprc.toml"
+                f"error: app.py has no class {name}; "
+                "define or import it there, or change the name in oprc.toml"
             )
     try:
         return {name: with_module_tasks(getattr(app, name)) for name in names}
@@ -175,7 +176,8 @@ def _write_wit(folder: Path, interfaces: list[Interface]) -> list[str | Path]:
         text = _package_text(name)
         return [] if not interfaces and _has_package(text) else written(name, text)
 
-    options, guest = package("odgm.wit"), "include local:guest/guest;"
+    options = package("odgm.wit")
+    guest = "include local:guest/guest;"
     if interfaces:
         options += written(
             "guest.wit",
@@ -216,10 +218,8 @@ def _library_cache() -> Path:
 
 
 def _componentize(folder: Path, world: list[str | Path]) -> bytes:
-    tool, output = (
-        Path(sysconfig.get_path("scripts")) / "componentize-py",
-        folder / "component.wasm",
-    )
+    tool = Path(sysconfig.get_path("scripts")) / "componentize-py"
+    output = folder / "component.wasm"
     paths = [
         "--python-path",
         folder,
@@ -238,11 +238,9 @@ def _componentize(folder: Path, world: list[str | Path]) -> bytes:
     )
     # Only the component's own interpreter can compile its library: see
     # `runtime.bundle.add_standard_library`.
-    cache, library, compiled = (
-        _library_cache(),
-        folder / "python-library",
-        folder / "python-library.new",
-    )
+    cache = _library_cache()
+    library = folder / "python-library"
+    compiled = folder / "python-library.new"
     with suppress(OSError):
         library.write_bytes(cache.read_bytes())
     done = run()
@@ -266,7 +264,8 @@ def _development_base(component: Path, folder: Path, world: list[str | Path], ke
     base = component.with_name(f".{component.stem}.{key}.base")
     if not base.exists():
         print(
-            "building the interpreter; this is needed again only when signatures, imports or packages change",
+            "building the interpreter; "
+            "this is needed again only when signatures, imports or packages change",
             file=sys.stderr,
         )
         built = _componentize(folder, world)

@@ -64,8 +64,11 @@ def message(
 def timer(
     instance: T, key: str, *, delay: timedelta | None = None, at: datetime | None = None
 ) -> T:
-    """Sets a timer, a message to this object: `timer(self, "expiry",
-    delay=timedelta(minutes=1)).expire()`.
+    """Sets a timer, a message to this object.
+
+    ```python
+    timer(self, "expiry", delay=timedelta(minutes=1)).expire()
+    ```
 
     It replaces the timer with the same key, if that is not due yet.
     """
@@ -78,7 +81,7 @@ def timer(
 
 def cancel_timer(key: str) -> bool:
     """Cancels a timer of this object. Returns whether there was one that was not due yet."""
-    return imports().messages.cancel(key)
+    return bool(imports().messages.cancel(key))
 
 
 def expire(field: str, after: timedelta | None) -> None:
@@ -146,7 +149,7 @@ class Call:
             raise ValueMismatch(f"expected {len(params)} arguments, found {len(parameters)}")
         declared = {
             letters(wit_name(one.name) if one.kind is one.KEYWORD_ONLY else name): one
-            for one, (name, _) in zip(parameters, params)
+            for one, (name, _) in zip(parameters, params, strict=False)
         }
         for unknown in declared.keys() - {letters(name) for name, _ in params}:
             raise ValueMismatch(f"the deployed method has no parameter {declared[unknown].name}")
@@ -199,15 +202,18 @@ class Callee:
     object_ref: Any
 
     def __post_init__(self) -> None:
-        cls, name = self.cls, self.name
+        cls = self.cls
+        name = self.name
         # A message to such a method would fail only when it is due.
         if not callable(getattr(cls, name)) or name.startswith("_"):
             raise AttributeError(
-                f"{cls.__name__}.{name} is not a public method, so no call, message or timer can reach it"
+                f"{cls.__name__}.{name} is not a public method, so no call, "
+                "message or timer can reach it"
             )
         if cls in exported and name not in exported[cls]:
             raise AttributeError(
-                f"the component does not export {cls.__name__}.{name}, so no call, message or timer can reach it"
+                f"the component does not export {cls.__name__}.{name}, so no call, "
+                "message or timer can reach it"
             )
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
@@ -229,7 +235,10 @@ class Methods:
         send: Callable[[Call], Any],
         object_ref: Any = None,
     ) -> None:
-        self._cls, self._signature, self._send, self._object_ref = cls, signature, send, object_ref
+        self._cls = cls
+        self._signature = signature
+        self._send = send
+        self._object_ref = object_ref
 
     def __getattr__(self, name: str) -> Callee:
         return Callee(self._cls, name, self._signature, self._send, self._object_ref)
@@ -244,10 +253,11 @@ def own_method(cls: type, name: str) -> Callee:
         raise RuntimeError(
             f"a function without an object cannot send a request to its own method {name}"
         )
-    return replace(getattr(_sending(cls, this.class_, this.id, None, None), name), object_ref=this)  # type: ignore[no-any-return]
+    callee: Callee = getattr(_sending(cls, this.class_, this.id, None, None), name)
+    return replace(callee, object_ref=this)
 
 
-def addressed(method: Any) -> Callee:
+def addressed(method: object) -> Callee:
     """Returns the receiver of a step or request."""
     if isinstance(method, Callee) and method.object_ref is not None:
         return method
@@ -267,7 +277,8 @@ def _waiting(
         try:
             body = invoke(call.method, call.payload)
         except imports().Err as error:
-            callee, reason = f"{target}.{call.method}", error.value.value
+            callee = f"{target}.{call.method}"
+            reason = error.value.value
             if isinstance(reason, str):
                 raise call.failure(callee, json.loads(reason)) from None
             raise CallError(callee, reason.code, reason.detail) from None

@@ -12,7 +12,8 @@ from .wit_values import Signature
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-#: The methods that this component exports for each of its classes, with the signatures that the build has derived.
+#: The methods that this component exports for each of its classes, with the signatures that the
+#: build has derived.
 exported: dict[type, dict[str, Signature | None]] = {}
 
 
@@ -55,9 +56,8 @@ def with_module_tasks(cls: type) -> type:
         for function in vars(sys.modules[base.__module__]).values():
             if inspect.isfunction(function) and "task" in marks_of(function):
                 name = function.__name__
-                if getattr(cls, name, function) is not function or name in getattr(
-                    cls, "__dataclass_fields__", ()
-                ):
+                is_field = name in getattr(cls, "__dataclass_fields__", ())
+                if is_field or getattr(cls, name, function) is not function:
                     raise TypeError(
                         f"the task {name} has the same name as {cls.__name__}.{name}; rename one"
                     )
@@ -117,7 +117,8 @@ def class_for_call(classes: Sequence[type], method: str, deployed: str | None) -
         # A function does not learn its class. A caller of one class could run the code of another
         # one.
         raise AttributeError(
-            f"{method} needs an object: a world with the methods of several classes has no functions"
+            f"{method} needs an object: "
+            "a world with the methods of several classes has no functions"
         )
     for cls in classes:
         if deployed == cls.__name__ and callable(getattr(cls, method, None)):

@@ -8,11 +8,12 @@ from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any
 
-import wit_world
-from componentize_py_types import Err
+# componentize-py generates these modules in each build.
+import wit_world  # type: ignore[import-not-found]
+from componentize_py_types import Err  # type: ignore[import-not-found]
 from wit_world import imports
-from wit_world.exports.stored_state import Shape
-from wit_world.imports import (  # noqa: F401 (members of `imports`)
+from wit_world.exports.stored_state import Shape  # type: ignore[import-not-found]
+from wit_world.imports import (  # type: ignore[import-not-found]  # noqa: F401
     config_store,
     context,
     events,
@@ -43,6 +44,7 @@ from .names import letters
 from .state import StateModel
 from .wit_values import Signature
 
+# Importing an interface above has made it a member of `imports`.
 host.use(SimpleNamespace(**vars(imports), Err=Err))
 
 # CPython has specialised the instructions of a function after this many calls.
@@ -105,10 +107,8 @@ class Component:
             self._bind_interface(index, model, self.signatures[name])
 
     def _bind_interface(self, index: int, model: StateModel, texts: dict[str, str]) -> None:
-        protocol, signatures = (
-            _protocol(index),
-            {name: Signature(text) for name, text in texts.items()},
-        )
+        protocol = _protocol(index)
+        signatures = {name: Signature(text) for name, text in texts.items()}
         exported[model.cls] = {**signatures}
         functions = {letters(function): function for function in protocol.__abstractmethods__}
         generated = vars(importlib.import_module(f"wit_world.exports.class{index}")).values()
@@ -120,7 +120,7 @@ class Component:
             method = Method(
                 model, name, signature, hints_of(getattr(protocol, function))["return"], error_hint
             )
-            self._methods[protocol.__name__, function] = lambda _, method=method: method
+            self._methods[protocol.__name__, function] = _interface_method(method)
 
     def _bind_world(self) -> None:
         models = {model.cls: model for model in self._models.values()}
@@ -132,7 +132,8 @@ class Component:
         ]
         if missing:
             raise TypeError(
-                f"{' or '.join(self.names)} needs a method for each export of wit/world.wit; missing: {', '.join(missing)}"
+                f"{' or '.join(self.names)} needs a method for each export of wit/world.wit; "
+                f"missing: {', '.join(missing)}"
             )
         for cls in models:
             exported[cls] = dict.fromkeys(functions)
@@ -140,12 +141,15 @@ class Component:
                 marks_of(method) & {"readonly", "atomic"} for method in public_methods(cls).values()
             ):
                 raise TypeError(
-                    "@readonly and @atomic need an app.py that your own Python can import; list these methods in oprc.toml"
+                    "@readonly and @atomic need an app.py that your own Python can import; "
+                    "list these methods in oprc.toml"
                 )
         for name in functions:
             self._methods["WitWorld", name] = _world_method(models, name)
 
-    def _export(self, *key: str) -> Callable[..., Any]:
+    def _export(self, protocol: str, function: str) -> Callable[..., Any]:
+        key = (protocol, function)
+
         def run(*args: Any) -> Any:
             this = context.self()
             return self._methods[key](this).run(fields if this else None, args)
@@ -194,6 +198,11 @@ def _protocol(index: int) -> Any:
     a generated name.
     """
     return getattr(wit_world.exports, f"Class{index}")
+
+
+def _interface_method(method: Method) -> Callable[[Any], Method]:
+    """A function of a derived interface belongs to one class, whatever object it is called on."""
+    return lambda _: method
 
 
 def _world_method(models: dict[type, StateModel], name: str) -> Callable[[Any], Method]:

@@ -22,13 +22,16 @@ class ItemsCodec(Codec):
 
     def __init__(self, cls: type, item: Codec, make: Callable[[Any], Any] | None = None) -> None:
         self.name = "array" if cls is list else cls.__name__
-        self._cls, self._item, self._make = cls, item, make or cls
-        self._is_set, self.is_plain = cls in (set, frozenset), cls is list
+        self._cls = cls
+        self._item = item
+        self._make = make or cls
+        self._is_set = cls in (set, frozenset)
+        self.is_plain = cls is list
 
     def fits(self, value: Any) -> bool:
-        return type(value) is self._cls and (
-            self._cls is not collections.deque or value.maxlen == self._make([]).maxlen
-        )
+        if type(value) is not self._cls:
+            return False
+        return not isinstance(value, collections.deque) or value.maxlen == self._make([]).maxlen
 
     def schema(self, definitions: Schema) -> Schema:
         return {
@@ -52,7 +55,9 @@ class TupleCodec(Codec):
     """A tuple with a type for each position, also a `NamedTuple`."""
 
     def __init__(self, cls: Any, items: list[Codec]) -> None:
-        self.name, self._cls, self._items = cls.__name__, cls, items
+        self.name = cls.__name__
+        self._cls = cls
+        self._items = items
 
     def fits(self, value: Any) -> bool:
         return type(value) is self._cls and len(value) == len(self._items)
@@ -80,7 +85,9 @@ class MapCodec(Codec):
     name = "map"
 
     def __init__(self, key: Codec, value: Codec, make: Callable[[], Any] = dict) -> None:
-        self._key, self._value, self._make = key, value, make
+        self._key = key
+        self._value = value
+        self._make = make
         self._has_integer_keys = key is SCALARS[int]
         self.is_plain = key is SCALARS[str]
 
@@ -93,7 +100,8 @@ class MapCodec(Codec):
         )
 
     def schema(self, definitions: Schema) -> Schema:
-        keys, values = self._key.schema(definitions), self._value.schema(definitions)
+        keys = self._key.schema(definitions)
+        values = self._value.schema(definitions)
         form = "integer-map" if self._has_integer_keys else "map"
         return {
             "type": "object",
@@ -138,7 +146,8 @@ class RecordCodec(Codec):
     """
 
     def __init__(self, cls: Any) -> None:
-        self.name, self._cls = cls.__name__, cls
+        self.name = cls.__name__
+        self._cls = cls
         self.members: dict[str, Codec] = {}
         self._fields = (
             {field.name: field for field in dataclasses.fields(cls)}
@@ -337,10 +346,8 @@ class UnionCodec(Codec):
     def _read(self, tree: Any) -> tuple[Codec, Any]:
         """Returns the first branch that reads `tree`, and its value."""
         if is_tag(tree):
-            branches, tree = (
-                [branch for branch in self._tags if branch.name == tree["$type"]],
-                tree["$value"],
-            )
+            branches = [branch for branch in self._tags if branch.name == tree["$type"]]
+            tree = tree["$value"]
         elif is_passing.get():
             return self._read_passed(tree)
         else:
@@ -371,7 +378,8 @@ class UnionCodec(Codec):
 
         Raises the most precise error if there are none.
         """
-        results, errors = [], [self.mismatch(found)]
+        results = []
+        errors = [self.mismatch(found)]
         for branch in branches:
             try:
                 results.append((branch, convert(branch)))
@@ -411,8 +419,9 @@ class AnyCodec(Codec):
         if codec is None:
             for general in more_general(value):
                 return self._encode(general, depth)
+            use = "passed" if is_passing.get() else "stored"
             raise ValueMismatch(
-                f"{shown(value)} cannot be {'passed' if is_passing.get() else 'stored'} without a declared type that allows it"
+                f"{shown(value)} cannot be {use} without a declared type that allows it"
             )
         tree = codec.encode(value, depth - 1)
         is_json = type(value) in (types.NoneType, bool, int, float, str, list) or (

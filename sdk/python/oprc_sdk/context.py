@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any
 
 from .host import imports
 from .values import to_json
@@ -50,7 +49,7 @@ def config(name: str) -> str | None:
     return value
 
 
-def emit(topic: str, value: Any) -> None:
+def emit(topic: str, value: object) -> None:
     """Publishes an event with this method's changes.
 
     `bytes` are sent as they are, any other value as JSON.
@@ -58,7 +57,7 @@ def emit(topic: str, value: Any) -> None:
     imports().events.emit(*encoded_event(topic, value))
 
 
-def encoded_event(topic: str, value: Any) -> tuple[str, bytes]:
+def encoded_event(topic: str, value: object) -> tuple[str, bytes]:
     """Returns the topic and the payload for the host."""
     if not isinstance(value, bytes | bytearray):
         return topic, to_json(value)

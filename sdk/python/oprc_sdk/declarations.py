@@ -45,8 +45,30 @@ _LISTS = (
 )
 # The modules that componentize-py generates import these names, so a type must not have one of
 # them.
-_RESERVED = """any callable dict enum err false flag generic list mapping none ok optional protocol result self some traceback-type
-    true tuple type-var union""".split()
+_RESERVED = [
+    "any",
+    "callable",
+    "dict",
+    "enum",
+    "err",
+    "false",
+    "flag",
+    "generic",
+    "list",
+    "mapping",
+    "none",
+    "ok",
+    "optional",
+    "protocol",
+    "result",
+    "self",
+    "some",
+    "traceback-type",
+    "true",
+    "tuple",
+    "type-var",
+    "union",
+]
 
 
 class DeclarationError(Exception):
@@ -61,7 +83,7 @@ class _Type(typing.NamedTuple):
 
 
 def _generic(kind: str, *parts: _Type) -> _Type:
-    return _Type(*(f"{kind}<{', '.join(texts)}>" for texts in zip(*parts)))
+    return _Type(*(f"{kind}<{', '.join(texts)}>" for texts in zip(*parts, strict=True)))
 
 
 def _primitive(name: str) -> _Type:
@@ -88,7 +110,10 @@ class Interface:
             try:
                 self._add(cls, method)
             except (ValueMismatch, NameError) as error:
-                hint = f"hint: use built-in types and dataclasses; if the method is not for callers, name it _{method}"
+                hint = (
+                    "hint: use built-in types and dataclasses; "
+                    f"if the method is not for callers, name it _{method}"
+                )
                 raise DeclarationError(f"{name}.{method}: {error}\n{hint}") from None
 
     def text(self) -> str:
@@ -147,7 +172,8 @@ class Interface:
             return _generic("option", self._json) if len(others) < len(branches) else self._json
         if len(branches) > 1:
             return _generic("option", self._type(others[0], is_argument, outer))
-        cls, arguments = typing.get_origin(others[0]) or others[0], typing.get_args(others[0])
+        cls = typing.get_origin(others[0]) or others[0]
+        arguments = typing.get_args(others[0])
 
         def inner(part: Any) -> _Type:
             return self._type(part, is_argument, (*outer, cls))
@@ -190,7 +216,8 @@ class Interface:
                 for field in fields
             )
         elif typing.is_typeddict(cls):
-            names, has_optional = list(type_hints(cls)), bool(cls.__optional_keys__)
+            names = list(type_hints(cls))
+            has_optional = bool(cls.__optional_keys__)
         else:
             return self._json
         if (
@@ -205,7 +232,8 @@ class Interface:
     def _named(self, source_name: str, kind: str, members: Mapping[str, _Type | None]) -> _Type:
         wit, expanded = _members(members)
         if (source_name, wit) not in self._types:
-            name, number = wit_name(source_name), 1
+            name = wit_name(source_name)
+            number = 1
             while letters(name) in self._taken:
                 number += 1
                 name = f"{wit_name(source_name)}{number}"
@@ -229,7 +257,8 @@ def _check_distinct(what: str, names: Iterable[str]) -> None:
         first = seen.setdefault(letters(wit_name(name)), name)
         if first != name:
             raise DeclarationError(
-                f"among {what}, callers cannot tell {first} from {name}: they ignore case and underscores; rename one"
+                f"among {what}, callers cannot tell {first} from {name}: "
+                "they ignore case and underscores; rename one"
             )
 
 
@@ -253,7 +282,8 @@ def section_entry(cls: type, exports: Collection[str]) -> dict[str, Any]:
             )
         elif marks_of(method):
             raise DeclarationError(
-                f"{cls.__name__}.{name} is marked as {min(marks_of(method))}, but wit/world.wit does not export it"
+                f"{cls.__name__}.{name} is marked as {min(marks_of(method))}, "
+                "but wit/world.wit does not export it"
             )
     # A dataclass without a docstring has its signature as one.
     is_generated = (cls.__doc__ or "").startswith(f"{cls.__name__}(")

@@ -28,8 +28,8 @@ class CallError(Exception):
     Otherwise it is a code such as `not-found` or `denied`.
     """
 
-    #: the name of the step, in a workflow
     step: str | None = None
+    """The name of the step, in a workflow."""
 
     def __init__(self, target: str, code: str, detail: str, payload: Any = None) -> None:
         # Not `super()`, which can be the class that the called method has raised.
@@ -63,7 +63,7 @@ class ValueMismatch(TypeError):
         return f"{self.path}: {self.reason}" if self.path else self.reason
 
 
-def shown(value: Any) -> str:
+def shown(value: object) -> str:
     """Describes a value in an error."""
     if value is None or type(value) in (bool, int, float, str):
         return f"{value!r:.60}"

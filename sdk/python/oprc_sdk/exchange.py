@@ -9,7 +9,7 @@ import re
 import weakref
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from .host import imports
 from .state import save_before_effect
@@ -75,9 +75,8 @@ def wait_for_any(pollables: list[Any], seconds: float | None) -> list[int]:
     """
     if seconds is None:
         return list(imports().poll.poll(pollables))
-    with imports().monotonic_clock.subscribe_duration(
-        round(min(seconds, _LONGEST_WAIT_SECONDS) * 1e9)
-    ) as timer:
+    nanoseconds = round(min(seconds, _LONGEST_WAIT_SECONDS) * 1e9)
+    with imports().monotonic_clock.subscribe_duration(nanoseconds) as timer:
         return [
             index for index in imports().poll.poll([*pollables, timer]) if index < len(pollables)
         ]
@@ -97,15 +96,15 @@ class Exchange:
         """What the current operation waits for; None after the end."""
         # A resource must be dropped before its parent. The garbage collector keeps no order, so the
         # finalizer owns them.
-        self._resources, self._upload = ExitStack(), ExitStack()
+        self._resources = ExitStack()
+        self._upload = ExitStack()
         self._release = weakref.finalize(self, self._resources.close)
         self._unread: int | None = None
         self._is_complete = False
 
         fields = [(name.lower(), value.strip()) for name, value in headers]
-        has_body = int(dict(fields).get("content-length", 0)) > 0 or "transfer-encoding" in dict(
-            fields
-        )
+        by_name = dict(fields)
+        has_body = int(by_name.get("content-length", 0)) > 0 or "transfer-encoding" in by_name
         request = self._request(method, target, fields)
         save_before_effect()
         self._body = request.body() if has_body else None
@@ -180,7 +179,7 @@ class Exchange:
                 if not wait_for_any([self.pollable], timeout):
                     raise self.error("connection-read-timeout")
         except StopIteration as end:
-            return end.value  # type: ignore[no-any-return]
+            return cast(T, end.value)
 
     def check_open(self) -> None:
         """Raises an error if the exchange has ended."""

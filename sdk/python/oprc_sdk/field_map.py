@@ -3,11 +3,12 @@
 import copy
 import json
 from collections.abc import Iterator, MutableMapping
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar, cast
 
 from . import json_text
 from .codec import Codec
 from .errors import ValueMismatch
+from .host import FieldStore
 from .values import ANY
 
 V = TypeVar("V")
@@ -19,7 +20,7 @@ _SHOWN_MAX = 200
 _IMMUTABLE = (type(None), bool, int, float, str, bytes)
 
 
-def text_of(field: str, codec: Codec, value: Any) -> bytes:
+def text_of(field: str, codec: Codec, value: object) -> bytes:
     """Returns the JSON text of a field's value."""
     try:
         return json_text.write(codec.encode(value))
@@ -60,31 +61,28 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
 
     def __init__(self) -> None:
         self._known: dict[str, _Entry] = {}
-        self._fields: Any = None
+        self._fields: FieldStore | None = None
         self._prefix = ""
         self._codec: Codec = ANY
 
     def __getitem__(self, key: str) -> V:
         entry = self._known.get(key)
         if entry and entry.value is not _UNREAD:
-            return entry.value  # type: ignore[no-any-return]
+            return cast(V, entry.value)
         text = self._text(key)
         if text is None:
             raise KeyError(key)
-        value = value_of(self._field(key), self._codec, text)
+        value: V = value_of(self._field(key), self._codec, text)
         # Compared with its own text, so that reading alone writes nothing, whatever the stored text
         # looks like.
-        self._keep(
-            key,
-            value,
-            text
-            if isinstance(value, _IMMUTABLE)
-            else text_of(self._field(key), self._codec, value),
-        )
-        return value  # type: ignore[no-any-return]
+        if not isinstance(value, _IMMUTABLE):
+            text = text_of(self._field(key), self._codec, value)
+        self._keep(key, value, text)
+        return value
 
     def __setitem__(self, key: str, value: V) -> None:
-        field, text = self._field(key), b""
+        field = self._field(key)
+        text = b""
         if self._fields:
             text = text_of(field, self._codec, value)
             self._fields.set(field, text)
@@ -134,12 +132,15 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
                 return
             after = page.items[-1].key
 
-    def _attach(self, fields: Any, prefix: str, codec: Codec) -> None:
+    def _attach(self, fields: FieldStore, prefix: str, codec: Codec) -> None:
         """Moves the entries to the fields whose keys begin with `prefix`, and uses these fields
         from now on.
         """
-        entries, self._known = self._known, {}
-        self._fields, self._prefix, self._codec = fields, prefix, codec
+        entries = self._known
+        self._known = {}
+        self._fields = fields
+        self._prefix = prefix
+        self._codec = codec
         for key, entry in entries.items():
             if entry.value is _UNREAD:
                 fields.set(prefix + key, entry.text)
@@ -152,7 +153,8 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
             key: self._known.get(key) or _Entry(_UNREAD, self._text(key) or b"") for key in self
         }
         self.clear()
-        self._known, self._fields = entries, None
+        self._known = entries
+        self._fields = None
 
     def _flush(self) -> None:
         """Stores the changes inside the values that were handed out."""
@@ -179,10 +181,10 @@ class FieldMap(MutableMapping[str, V], Generic[V]):
 
     def _text(self, key: str) -> bytes | None:
         if self._fields:
-            return self._fields.get(self._field(key))  # type: ignore[no-any-return]
+            return self._fields.get(self._field(key))
         return self._known[key].text if key in self._known else None
 
-    def _keep(self, key: str, value: Any, text: bytes) -> None:
+    def _keep(self, key: str, value: V, text: bytes) -> None:
         if self._fields and isinstance(value, _IMMUTABLE):
             self._known.pop(key, None)
         else:

@@ -7,12 +7,41 @@ process.
 
 import contextlib
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from types import SimpleNamespace
-from typing import Any, NoReturn
+from typing import Any, NoReturn, Protocol
 
 
-def use(interfaces: Any) -> None:
+class Field(Protocol):
+    """A field of the running object, with the JSON text of its value."""
+
+    key: str
+    value: bytes
+
+
+class FieldPage(Protocol):
+    """Fields in the order of their keys, and whether more follow."""
+
+    items: list[Field]
+    more: bool
+
+
+class FieldStore(Protocol):
+    """The functions of the interface `fields` that maps and lists need."""
+
+    def get(self, key: str, /) -> bytes | None: ...
+    def set(self, key: str, value: bytes, /) -> None: ...
+    def delete(self, key: str, /) -> bool: ...
+    def list(self, prefix: str, after: str, limit: int, /) -> FieldPage: ...
+
+
+class Fields(FieldStore, Protocol):
+    """The interface `fields`: the state of the running object."""
+
+    def get_many(self, keys: list[str], /) -> Sequence[bytes | None]: ...
+
+
+def use(interfaces: object) -> None:
     """Sets the namespace with the interfaces, and with `Err`, the exception that their functions
     raise.
     """
@@ -21,7 +50,10 @@ def use(interfaces: Any) -> None:
 
 
 def imports() -> Any:
-    """Returns the namespace with the interfaces."""
+    """Returns the namespace with the interfaces.
+
+    It has no static type, because componentize-py generates the bindings in each build.
+    """
     return _imports
 
 
@@ -42,17 +74,17 @@ class _NoCall:
         raise RuntimeError(f"call {what} in a method: the top of a module runs during the build")
 
 
-def _unavailable(*_: Any) -> NoReturn:
+def _unavailable(*_: object) -> NoReturn:
     raise RuntimeError(
         "a unit test cannot call other objects; replace the method that makes the call"
     )
 
 
-def _no_http(*_: Any) -> NoReturn:
+def _no_http(*_: object) -> NoReturn:
     raise RuntimeError("a unit test cannot send HTTP requests; replace oprc_sdk.http.request")
 
 
-def _none(*_: Any) -> None:
+def _none(*_: object) -> None:
     return None
 
 

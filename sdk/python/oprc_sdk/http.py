@@ -1,5 +1,8 @@
-"""HTTP requests, over `wasi:http`: `http.post(url, headers={"Authorization": token},
-json=order).json()`.
+"""HTTP requests, over `wasi:http`.
+
+```python
+http.post(url, headers={"Authorization": token}, json=order).json()
+```
 
 The manifest must list the origin in `http` of `[class.allow]`. Redirects are not followed. A unit
 test cannot send requests: replace `oprc_sdk.http.request`, which `get` and `post` call.
@@ -9,12 +12,15 @@ import re
 import string
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, TypeVar, overload
 from urllib.parse import quote
 
-from .exchange import Exchange
-from .exchange import RequestError as RequestError
+from .exchange import Exchange, RequestError
 from .values import from_json, to_json
+
+__all__ = ["RequestError", "Response", "get", "post", "request"]
+
+T = TypeVar("T")
 
 # Scheme, authority without credentials, and path with query.
 _URL = re.compile(r"(https?)://([^/?#@]+)([/?][^#]*)?(?:#.*)?", re.IGNORECASE)
@@ -41,6 +47,10 @@ class Response:
         """The body as UTF-8."""
         return self.content.decode(errors="replace")
 
+    @overload
+    def json(self, declared: type[T]) -> T: ...
+    @overload
+    def json(self, declared: object = ...) -> Any: ...
     def json(self, declared: Any = Any) -> Any:
         """Parses the body as a value of the declared type, such as a dataclass."""
         return from_json(self.content, declared)
@@ -56,7 +66,7 @@ def post(
     *,
     headers: Mapping[str, str] | None = None,
     data: bytes | str | None = None,
-    json: Any = None,
+    json: object = None,
 ) -> Response:
     """Sends a POST request, like `request`."""
     return request("POST", url, headers=headers, data=data, json=json)
@@ -68,7 +78,7 @@ def request(
     *,
     headers: Mapping[str, str] | None = None,
     data: bytes | str | None = None,
-    json: Any = None,
+    json: object = None,
 ) -> Response:
     """Sends a request and waits for the response. The body is `data`, or `json` as JSON.
 

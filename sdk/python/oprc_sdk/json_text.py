@@ -36,9 +36,6 @@ def _text(tree: Any) -> str:
     if isinstance(tree, list):
         return f"[{','.join(map(_text, tree))}]"
     if isinstance(tree, dict):
-        return (
-            "{"
-            + ",".join(f"{_scalar(name)}:{_text(member)}" for name, member in tree.items())
-            + "}"
-        )
+        members = (f"{_scalar(name)}:{_text(member)}" for name, member in tree.items())
+        return "{" + ",".join(members) + "}"
     return _scalar(tree)

@@ -27,19 +27,20 @@ from .wasm import (
 
 _LIBRARY = b"libpython3.14.so"
 
-_END, _CALL_INDIRECT, _LOCAL_GET, _GLOBAL_GET, _TABLE_GET, _TABLE_SET, _I32_CONST = (
-    b"\x0b",
-    b"\x11",
-    b"\x20",
-    b"\x23",
-    b"\x25",
-    b"\x26",
-    b"\x41",
-)
-_I32, _FUNCTION_TYPE, _NO_LOCALS = b"\x7f", b"\x60", b"\x00"
+_END = b"\x0b"
+_CALL_INDIRECT = b"\x11"
+_LOCAL_GET = b"\x20"
+_GLOBAL_GET = b"\x23"
+_TABLE_GET = b"\x25"
+_TABLE_SET = b"\x26"
+_I32_CONST = b"\x41"
+_I32 = b"\x7f"
+_FUNCTION_TYPE = b"\x60"
+_NO_LOCALS = b"\x00"
 # A table of functions without a maximum. Its size follows.
 _TABLE_TYPE = b"\x70\x00"
-_SHARED_TABLE, _OWN_TABLE = number(0), number(1)
+_SHARED_TABLE = number(0)
+_OWN_TABLE = number(1)
 _BIND_TYPE = _FUNCTION_TYPE + sized(_I32) + sized(b"")
 _SLOT = _LOCAL_GET + number(0)
 _BIND = sized(
@@ -71,8 +72,10 @@ def _is_library(module: Binary) -> bool:
 
 
 def _bind_lazily(main: Binary, library: Binary) -> None:
-    base, pointers = _exported_constant(main, _LIBRARY + b":table_base"), _pointers(library)
-    types, function_types = _types(library), _function_types(library)
+    base = _exported_constant(main, _LIBRARY + b":table_base")
+    pointers = _pointers(library)
+    types = _types(library)
+    function_types = _function_types(library)
 
     # `bind` gets a new slot at the end of the shared table.
     table = main.read(TABLE)
@@ -133,7 +136,7 @@ def _segment(table: bytes, offset: int, functions: list[int]) -> bytes:
 
 
 def _pointers(library: Binary) -> list[int]:
-    """Returns the functions of the only element segment, which begins at the imported `table_base`."""
+    """Returns the functions of the only element segment, which begins at `table_base`."""
     reader = library.read(ELEMENT)
     reader.expect(number(1) + b"\x00" + _GLOBAL_GET)
     reader.number()
@@ -143,7 +146,8 @@ def _pointers(library: Binary) -> list[int]:
 
 def _types(module: Binary) -> list[tuple[bytes, bytes]]:
     """Returns the parameters and results of each type, with a byte for each."""
-    reader, types = module.read(TYPE), []
+    reader = module.read(TYPE)
+    types = []
     for _ in range(reader.number()):
         reader.expect(_FUNCTION_TYPE)
         types.append((reader.sized(), reader.sized()))
@@ -152,9 +156,12 @@ def _types(module: Binary) -> list[tuple[bytes, bytes]]:
 
 def _function_types(module: Binary) -> list[int]:
     """Returns the index of each function's type. Imported functions come first."""
-    reader, imported = module.read(IMPORT), []
+    reader = module.read(IMPORT)
+    imported = []
     for _ in range(reader.number()):
-        _module, _name, kind = reader.sized(), reader.sized(), reader.number()
+        _module = reader.sized()
+        _name = reader.sized()
+        kind = reader.number()
         if kind == 0:  # a function
             imported.append(reader.number())
         elif kind == 3:  # a global
@@ -170,7 +177,8 @@ def _exported_constant(main: Binary, name: bytes) -> int:
     reader = main.read(EXPORT)
     exports = [(reader.sized(), reader.number(), reader.number()) for _ in range(reader.number())]
     [index] = [index for export, _kind, index in exports if export == name]
-    reader, values = main.read(GLOBAL), []
+    reader = main.read(GLOBAL)
+    values = []
     for _ in range(reader.number()):
         reader.take(2)  # its type, and whether it is mutable
         reader.expect(_I32_CONST)

@@ -8,6 +8,7 @@ created.
 
 import functools
 from collections.abc import Callable
+from contextlib import suppress
 from types import CoroutineType, GeneratorType
 from typing import Any
 
@@ -15,6 +16,7 @@ from . import runtime
 from .classes import marks_of, parameters_of
 from .errors import MethodError, ValueMismatch
 from .hints import hints_of
+from .host import Fields
 from .outcomes import Reply, tagged_payload
 from .state import ObjectState, StateModel, running_on
 from .values import alternatives, codec_of
@@ -36,7 +38,9 @@ class Method:
     def __init__(
         self, model: StateModel, name: str, signature: Signature, result_hint: Any, error_hint: Any
     ) -> None:
-        self._model, self._name, self._signature = model, name, signature
+        self._model = model
+        self._name = name
+        self._signature = signature
         parameters = parameters_of(model.cls, name)
         if len(parameters) < len(signature.params):
             raise ValueMismatch(
@@ -45,7 +49,7 @@ class Method:
         self._parameters = parameters[: len(signature.params)]
         self._arguments = [
             _argument(f"the argument {parameter.name} of {name}", wit, parameter.annotation)
-            for parameter, (_, wit) in zip(parameters, signature.params)
+            for parameter, (_, wit) in zip(self._parameters, signature.params, strict=True)
         ]
         self._is_positional = all(
             one.kind <= one.POSITIONAL_OR_KEYWORD and one.default is one.empty
@@ -56,7 +60,7 @@ class Method:
         self._result = _outcome(f"the result of {name}", signature.ok, returned, result_hint)
         self._error = _outcome(f"the error of {name}", signature.err, JsonTree, error_hint)
 
-    def run(self, fields: Any, args: tuple[Any, ...]) -> Any:
+    def run(self, fields: Fields | None, args: tuple[Any, ...]) -> Any:
         """`fields` is None in a function, which runs without an object.
 
         Raises `InvalidArgument` or `ReturnedError`.
@@ -76,7 +80,8 @@ class Method:
         except MethodError as error:
             if not self._signature.can_fail:
                 raise ValueMismatch(
-                    f"{self._name} raised the error {error.payload!r}, but it has no `result` type in WIT"
+                    f"{self._name} raised the error {error.payload!r}, "
+                    "but it has no `result` type in WIT"
                 ) from error
             has_any_json = self._signature.err and self._signature.err.kind == "json"
             raise ReturnedError(
@@ -89,9 +94,12 @@ class Method:
 
     def _call(self, method: Callable[..., Any], args: tuple[Any, ...]) -> Any:
         if self._is_positional:
-            return method(*[convert(given) for convert, given in zip(self._arguments, args)])
-        positional, named = [], {}
-        for parameter, convert, given in zip(self._parameters, self._arguments, args):
+            return method(
+                *[convert(given) for convert, given in zip(self._arguments, args, strict=True)]
+            )
+        positional: list[object] = []
+        named: dict[str, object] = {}
+        for parameter, convert, given in zip(self._parameters, self._arguments, args, strict=True):
             value = (
                 parameter.default
                 if given is None and parameter.default is not parameter.empty
@@ -164,10 +172,9 @@ def _has_json(wit: Any) -> bool:
 
 def _prepare(hint: Any) -> None:
     """Fills the caches for the classes in an annotation."""
-    try:
+    # With WIT that is written by hand, an annotation can be anything.
+    with suppress(ValueMismatch, NameError):
         codec_of(hint)
-    except (ValueMismatch, NameError):
-        pass  # with WIT that is written by hand, an annotation can be anything
 
 
 def _converted(what: str, wit: WitType, source: Any, target: Any, value: Any) -> Any:

@@ -23,10 +23,10 @@ class Outcome(Generic[T_co]):
     def __init__(
         self, key: str, value: T_co | None = None, *, error: CallError | None = None
     ) -> None:
-        #: the key of the task or request
         self.key = key
-        #: why there is no result, such as `Cancelled` or your own subclass of `MethodError`
+        """The key of the task or request."""
         self.error = error
+        """Why there is no result, such as `Cancelled` or your own subclass of `MethodError`."""
         self._value = value
 
     @property
@@ -45,8 +45,8 @@ class Outcome(Generic[T_co]):
 class Workflow(Protocol[T_co]):
     """A workflow that a test has started."""
 
-    #: the id of its asynchronous call
     id: str
+    """The id of its asynchronous call."""
 
     def result(self) -> T_co:
         """Waits for its end, without moving the clock. Raises `CallError` if it has failed."""
@@ -92,7 +92,8 @@ def passed_type(hint: Any) -> Any:
     if (typing.get_origin(hint) or hint) is not Outcome:
         return hint
     result: Any = [*typing.get_args(hint), Any][0]
-    members: Any = [("key", str), ("value", typing.Optional[result]), ("failure", Failure | None)]
+    optional = typing.Optional[result]  # noqa: UP045 (a forward reference may not support `|`)
+    members: Any = [("key", str), ("value", optional), ("failure", Failure | None)]
     return dataclasses.make_dataclass(
         "Outcome", members, bases=(Reply,), namespace={"result_hint": result}
     )
@@ -141,7 +142,8 @@ def returned_error(target: str, tagged: Any) -> CallError:
         if isinstance(payload, str)
         else f"the method returned the error {json.dumps(tagged, ensure_ascii=False)}"
     )
-    return _with_call_error(type(own))(target, "function-error", detail, payload)
+    raised: type = type(own)
+    return _with_call_error(raised)(target, "function-error", detail, payload)
 
 
 def exception_of(

@@ -5,7 +5,7 @@ import csv
 import json
 import re
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from importlib import metadata
 from pathlib import Path
 from typing import Any
@@ -15,6 +15,8 @@ from typing import Any
 # names in a string.
 _CATALOGUE_FOLDERS = 100
 _CATALOGUE_BYTES = 8 << 20
+
+_FALSE_IN_COMPONENT = re.compile(r"(\w+\.)?TYPE_CHECKING|__name__ == '__main__'")
 
 
 def prepare(folder: Path) -> None:
@@ -113,17 +115,14 @@ def _nodes(node: ast.AST, is_in_try: bool) -> Iterator[tuple[ast.AST, bool]]:
     module.
     """
     yield node, is_in_try
-    never_runs = isinstance(node, ast.If) and re.fullmatch(
-        r"(\w+\.)?TYPE_CHECKING|__name__ == '__main__'", ast.unparse(node.test)
-    )
-    is_guard = (
-        isinstance(node, ast.Try)
-        and bool(node.handlers)
-        or isinstance(node, ast.With)
-        and "suppress(" in ast.unparse(node.items[0])
-    )
-    for child in getattr(node, "orelse") if never_runs else ast.iter_child_nodes(node):
-        yield from _nodes(child, is_in_try or is_guard)
+    children: Iterable[ast.AST] = ast.iter_child_nodes(node)
+    if isinstance(node, ast.If) and _FALSE_IN_COMPONENT.fullmatch(ast.unparse(node.test)):
+        children = node.orelse
+
+    catches = isinstance(node, ast.Try) and bool(node.handlers)
+    suppresses = isinstance(node, ast.With) and "suppress(" in ast.unparse(node.items[0])
+    for child in children:
+        yield from _nodes(child, is_in_try or catches or suppresses)
 
 
 def _package(found: metadata.Distribution, strings: set[str]) -> dict[str, Any]:

@@ -6,7 +6,8 @@ import json
 
 from .runtime import bundle, files
 
-#: Each instance compiles the sources that it imports, so a larger project is better served by a complete build.
+#: Each instance compiles the sources that it imports, so a larger project is better served by a
+#: complete build.
 BUFFER_BYTES = 512 * 1024
 
 

@@ -16,8 +16,10 @@ class FoundObject:
 
     id: str
     version: int
-    #: the requested fields with the types that the class declares, without those that are missing or have more than 64 KiB
     fields: dict[str, Any]
+    """The requested fields with the types that the class declares, without those that are missing
+    or have more than 64 KiB.
+    """
 
 
 @dataclass
@@ -25,8 +27,8 @@ class Page:
     """A page of objects, in the order of the query."""
 
     items: list[FoundObject]
-    #: where the next page begins; None on the last page
     next: bytes | None
+    """Where the next page begins; None on the last page."""
 
 
 def find(
@@ -37,8 +39,11 @@ def find(
     limit: int = 100,
     after: bytes | None = None,
 ) -> Page:
-    """Finds objects by the values of their fields: `find(Order, "status=open", order="-due",
-    fields=["due"])`.
+    """Finds objects by the values of their fields.
+
+    ```python
+    find(Order, "status=open", order="-due", fields=["due"])
+    ```
 
     Conditions are written like `status=open`, `due<5` or `name^=Al` (begins with), and objects meet
     all of them. A class with many objects needs a fitting `[[class.index]]` in its manifest, or the
@@ -53,7 +58,8 @@ def find(
 
 
 def _found(cls: type, item: Any) -> FoundObject:
-    hints, declared = hints_of(cls), getattr(cls, "__dataclass_fields__", {})
+    hints = hints_of(cls)
+    declared = getattr(cls, "__dataclass_fields__", {})
 
     def value(key: str, text: bytes) -> Any:
         if key not in hints:

@@ -78,7 +78,8 @@ def _iso_text(value: datetime | time) -> str:
     # Only a zone with a fixed offset, such as `ZoneInfo("UTC")`, knows it without a date.
     if value.tzinfo is not None and value.tzinfo.utcoffset(None) is None:
         raise ValueError(
-            f"its time zone {value.tzinfo} would become a fixed offset; use `astimezone(UTC)`, and keep the zone beside it"
+            f"its time zone {value.tzinfo} would become a fixed offset; "
+            "use `astimezone(UTC)`, and keep the zone beside it"
         )
     return value.isoformat()
 
@@ -201,7 +202,8 @@ class FlagsCodec(Codec):
     """An `enum.Flag`, as the names of its members."""
 
     def __init__(self, cls: type[enum.Flag]) -> None:
-        self.name, self._cls = cls.__name__, cls
+        self.name = cls.__name__
+        self._cls = cls
 
     def fits(self, value: Any) -> bool:
         return type(value) is self._cls and self.decode([flag.name for flag in value]) == value

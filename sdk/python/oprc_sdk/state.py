@@ -5,7 +5,7 @@ import dataclasses
 import json
 import typing
 from collections.abc import Callable
-from typing import Any
+from typing import Any, TypeVar
 
 from .codec import Codec
 from .composite_codecs import is_cache
@@ -13,7 +13,10 @@ from .errors import ValueMismatch
 from .field_list import FieldList
 from .field_map import FieldMap, text_of, value_of
 from .hints import type_hints
+from .host import Fields
 from .values import ANY, codec_of, plain
+
+T = TypeVar("T")
 
 # The host keeps the state version of an object in this field.
 _VERSION_FIELD = "$state-version"
@@ -25,7 +28,7 @@ _CHECKED_ENTRIES = 100
 _running: "ObjectState | None" = None
 
 
-def running_on(state: "ObjectState | None", method: Callable[[], Any]) -> Any:
+def running_on(state: "ObjectState | None", method: Callable[[], T]) -> T:
     """Runs `method` on `state`, which is None in a function."""
     global _running
     _running = state
@@ -47,7 +50,8 @@ def save_before_effect() -> None:
     if _running:
         if _running.is_workflow:
             raise RuntimeError(
-                "each turn of the workflow would repeat this; make calls with flow.call, and HTTP requests in flow.task"
+                "each turn of the workflow would repeat this; "
+                "make calls with flow.call, and HTTP requests in flow.task"
             )
         _running.save()
 
@@ -64,7 +68,7 @@ class StateModel:
     Creating it raises `TypeError` if an attribute cannot be stored.
     """
 
-    def __init__(self, cls: Any) -> None:
+    def __init__(self, cls: type) -> None:
         if not dataclasses.is_dataclass(cls):
             raise TypeError(f"{cls.__name__} must be a dataclass: write @dataclass above it")
         self.cls: Any = cls
@@ -72,7 +76,7 @@ class StateModel:
         self.values: dict[str, Codec] = {}
         #: `FieldMap` or `FieldList`, and the codec of its values
         self.collections: dict[str, tuple[type, Codec]] = {}
-        hints = type_hints(cls)
+        hints = type_hints(self.cls)
         for field in dataclasses.fields(cls):
             try:
                 self._add(field, hints[field.name])
@@ -107,7 +111,8 @@ class StateModel:
             raise TypeError(f"{name}.STATE_VERSION must be a whole number from 1")
         if self.version > 1 and not callable(getattr(self.cls, "upgrade_state", None)):
             raise TypeError(
-                f"{name} has the state version {self.version}, so it needs the static method upgrade_state"
+                f"{name} has the state version {self.version}, "
+                "so it needs the static method upgrade_state"
             )
         for base in self.cls.__mro__:
             for attribute, value in vars(base).items():
@@ -122,7 +127,8 @@ class StateModel:
                 )
                 if (is_mutable or is_instance) and not is_constant:
                     raise TypeError(
-                        f"{name}.{attribute} has no annotation, so it would not be stored; if it is a constant, declare a ClassVar"
+                        f"{name}.{attribute} has no annotation, so it would not be stored; "
+                        "if it is a constant, declare a ClassVar"
                     )
 
     def _notice_assignments(self) -> None:
@@ -150,7 +156,8 @@ class StateModel:
         def refused(name: str) -> property:
             def fail(*_: Any) -> None:
                 raise RuntimeError(
-                    f"the method uses the stored attribute {name}, but the call names no object; call it on CLASS/ID"
+                    f"the method uses the stored attribute {name}, but the call names no object; "
+                    "call it on CLASS/ID"
                 )
 
             return property(fail, fail)
@@ -172,7 +179,7 @@ class StateModel:
             properties[f"{name}/*" if kind is FieldMap else f"{name}/#"] = codec.schema(definitions)
         return json.dumps({"type": "object", "properties": properties, "$defs": definitions})
 
-    def upgrade(self, from_version: int, fields: Any) -> None:
+    def upgrade(self, from_version: int, fields: Fields) -> None:
         """Runs the upgrade hook if it is due, checks that the class can read the result, and stores
         the defaults of new attributes.
         """
@@ -181,7 +188,8 @@ class StateModel:
             stored._attach(fields, "", _PlainJson())
             if self.cls.upgrade_state(from_version, stored) is not None:
                 raise TypeError(
-                    "upgrade_state changes the state that it gets; it cannot return a value, or be async"
+                    "upgrade_state changes the state that it gets; "
+                    "it cannot return a value, or be async"
                 )
             stored._flush()
             self._check_upgraded(fields)
@@ -189,7 +197,7 @@ class StateModel:
         state.is_written = True
         state.save()
 
-    def _check_upgraded(self, fields: Any) -> None:
+    def _check_upgraded(self, fields: Fields) -> None:
         """The hook runs only once, so what it has forgotten must fail now: a field that nothing
         reads, or entries of the old type.
         """
@@ -201,7 +209,8 @@ class StateModel:
             name, slash, _ = after.partition("/")
             if not slash or name not in self.collections:
                 raise ValueMismatch(
-                    f"the class does not declare the field {after}; convert or delete it in upgrade_state"
+                    f"the class does not declare the field {after}; "
+                    "convert or delete it in upgrade_state"
                 )
             kind, codec = self.collections[name]
             for item in fields.list(f"{name}/", "", _CHECKED_ENTRIES).items:
@@ -226,22 +235,24 @@ class _PlainJson(Codec):
 class _NotingFields:
     """The interface `fields`, which tells a state about writes."""
 
-    def __init__(self, fields: Any, state: "ObjectState") -> None:
-        self._fields, self._state = fields, state
-        self.get, self.list = fields.get, fields.list
+    def __init__(self, fields: Fields, state: "ObjectState") -> None:
+        self._fields = fields
+        self._state = state
+        self.get = fields.get
+        self.list = fields.list
 
     def set(self, key: str, value: bytes) -> None:
         self._fields.set(key, value)
         self._state.is_written = True
 
     def delete(self, key: str) -> bool:
-        existed: bool = self._fields.delete(key)
+        existed = self._fields.delete(key)
         self._state.is_written |= existed
         return existed
 
 
-def _entries_of(collection: Any) -> FieldMap[Any]:
-    return collection._entries if isinstance(collection, FieldList) else collection  # type: ignore[no-any-return]
+def _entries_of(collection: FieldMap[Any] | FieldList[Any]) -> FieldMap[Any]:
+    return collection._entries if isinstance(collection, FieldList) else collection
 
 
 class ObjectState:
@@ -250,7 +261,7 @@ class ObjectState:
     An attribute without a stored value keeps its default.
     """
 
-    def __init__(self, model: StateModel, fields: Any) -> None:
+    def __init__(self, model: StateModel, fields: Fields) -> None:
         self._model = model
         self._fields = _NotingFields(fields, self)
         self.instance = model.cls()
@@ -291,7 +302,8 @@ class ObjectState:
         for name, text in sorted(texts.items(), key=lambda item: item[1] == self._texts[item[0]]):
             if name not in self.stored or text != self._texts[name]:
                 self._fields.set(name, text)
-        self._texts, self.stored = texts, set(texts)
+        self._texts = texts
+        self.stored = set(texts)
 
     def _text(self, name: str) -> bytes:
         return text_of(name, self._model.values[name], getattr(self.instance, name))
@@ -304,7 +316,10 @@ class ObjectState:
                 and name not in model.collections
                 and not is_cache(model.cls, name)
             ):
-                reason = f"{model.cls.__name__} does not declare it with an annotation, such as `{name}: int = 0`"
+                reason = (
+                    f"{model.cls.__name__} does not declare it with an annotation, "
+                    f"such as `{name}: int = 0`"
+                )
                 raise ValueMismatch(reason).within(f"cannot store the attribute {name}")
 
     def _save_collections(self) -> None:

@@ -27,11 +27,10 @@ def task(function: F) -> F:
     `async`. A `MethodError` is its outcome. After any other exception or a crash it runs again, and
     its HTTP requests keep their `Idempotency-Key`.
     """
-    if isinstance(function, classmethod) or [*inspect.signature(function).parameters][:1] == [
-        "self"
-    ]:
+    if isinstance(function, classmethod) or _takes_self(function):
         raise TypeError(
-            f"the task {function.__name__} has no object: make it a static method, and pass what it needs"
+            f"the task {function.__name__} has no object: "
+            "make it a static method, and pass what it needs"
         )
     return marked(function, "task")
 
@@ -48,8 +47,11 @@ def start_task(
     function: Callable[P, T], *, key: str | None = None, reply: ReplyMethod[T] | None = None
 ) -> Callable[P, None]: ...
 def start_task(function: Any, *, key: str | None = None, reply: Any = None) -> Any:
-    """Starts a task if this method succeeds: `start_task(generate, key="answer",
-    reply=self.answered)(prompt)`.
+    """Starts a task if this method succeeds.
+
+    ```python
+    start_task(generate, key="answer", reply=self.answered)(prompt)
+    ```
 
     It cancels this object's unfinished task with the same key. `reply` gets exactly one `Outcome`,
     also after a cancellation.
@@ -82,12 +84,16 @@ def request(
 @overload
 def request(method: Callable[P, T], *, key: str, reply: ReplyMethod[T]) -> Callable[P, None]: ...
 def request(method: Any, *, key: str, reply: Any) -> Any:
-    """Sends a message with a reply: `request(remote(Stock, "tea").reserve, key="tea",
-    reply=self.reserved)(2)`.
+    """Sends a message with a reply.
+
+    ```python
+    request(remote(Stock, "tea").reserve, key="tea", reply=self.reserved)(2)
+    ```
 
     `reply` gets exactly one `Outcome`, with this key.
     """
-    callee, reply_name = addressed(method), _reply_name(reply)
+    callee = addressed(method)
+    reply_name = _reply_name(reply)
 
     def send(*args: Any, **kwargs: Any) -> None:
         call = callee.prepare(args, kwargs)
@@ -97,7 +103,7 @@ def request(method: Any, *, key: str, reply: Any) -> Any:
     return send
 
 
-def publish(topic: str, value: Any) -> None:
+def publish(topic: str, value: object) -> None:
     """In a task: adds to the events of its object at once.
 
     `bytes` are sent as they are, any other value as JSON.
@@ -130,30 +136,36 @@ def current_task() -> RunningTask:
 def task_call(function: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Call:
     """Returns the call of a task of the running class."""
     _check_marked(function)
-    cls, name = type(getattr(running(), "instance", None)), function.__name__
+    cls = type(getattr(running(), "instance", None))
+    name = function.__name__
     if getattr(cls, name, None) is not function:
         raise TypeError(
-            f"{function.__qualname__} is no task of {cls.__name__}: import the function itself into the module {cls.__module__}"
+            f"{function.__qualname__} is no task of {cls.__name__}: "
+            f"import the function itself into the module {cls.__module__}"
         )
     return own_method(cls, name).prepare(args, kwargs)
+
+
+def _takes_self(function: Callable[..., object]) -> bool:
+    return next(iter(inspect.signature(function).parameters), None) == "self"
 
 
 def _check_marked(function: Any) -> None:
     if "task" not in marks_of(function):
         raise TypeError(
-            f"{getattr(function, '__name__', function)} is no task: write @task above a function, and pass it without calling it"
+            f"{getattr(function, '__name__', function)} is no task: "
+            "write @task above a function, and pass it without calling it"
         )
 
 
 def _reply_name(reply: Any) -> str:
     """A method that cannot take the reply would fail only when the work is done."""
     if inspect.ismethod(reply) and not reply.__name__.startswith("_"):
-        hints = [
-            parameter.annotation
-            for parameter in parameters_of(type(reply.__self__), reply.__name__)
-        ]
+        cls: type = type(reply.__self__)
+        hints = [parameter.annotation for parameter in parameters_of(cls, reply.__name__)]
         if len(hints) == 1 and Reply in getattr(hints[0], "__bases__", ()):
             return wit_name(reply.__name__)
     raise TypeError(
-        "`reply` is a public method of this object, such as self.done for `def done(self, outcome: Outcome[str])`"
+        "`reply` is a public method of this object, "
+        "such as self.done for `def done(self, outcome: Outcome[str])`"
     )

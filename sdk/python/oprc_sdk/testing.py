@@ -25,6 +25,8 @@ from .calls import Call, Methods
 from .errors import CallError
 from .names import letters
 
+__all__ = ["Event", "TestServer"]
+
 T = TypeVar("T")
 
 # Time for which a call is repeated while the server starts again, in seconds.
@@ -46,6 +48,7 @@ class Event:
     task: str | None = None
     """The key of the task."""
     attempt: int | None = None
+    """The number of the task's run, from 1."""
 
 
 class TestServer:
@@ -78,6 +81,7 @@ class TestServer:
         ready = json.loads(line)
         self._classes: dict[str, dict[str, dict[str, Any]]] = {}
         self.url: str = ready["url"]
+        """The address of its gateway."""
         self._control_url: str = ready["control"]
 
     def __enter__(self) -> Self:
@@ -141,7 +145,7 @@ class TestServer:
         self._control("advance", {"ms": round(time.total_seconds() * 1000)})
 
     def wait_until_idle(self) -> None:
-        """Waits until no message, timer or schedule is due, no task runs, and all workflows wait."""
+        """Waits until no message, timer or schedule is due, no task runs and all workflows wait."""
         self._control("wait-until-idle", {})
 
     def restart(self) -> None:
@@ -195,9 +199,8 @@ class TestServer:
     def _method(self, class_name: str, name: str) -> dict[str, Any]:
         """Returns the document of a method; an empty one if the class has none with this name."""
         if class_name not in self._classes:
-            methods = json.loads(self._send(class_name, f"classes/{class_name}", None)[1]).get(
-                "methods", []
-            )
+            _, body = self._send(class_name, f"classes/{class_name}", None)
+            methods = json.loads(body).get("methods", [])
             self._classes[class_name] = {letters(method["name"]): method for method in methods}
         return self._classes[class_name].get(letters(name), {})
 
@@ -227,7 +230,10 @@ class _Workflow:
     """Implements `oprc_sdk.Workflow` by the routes of asynchronous calls."""
 
     def __init__(self, server: TestServer, call: Call, callee: str, id: str) -> None:
-        self._server, self._call, self._callee, self.id = server, call, callee, id
+        self._server = server
+        self._call = call
+        self._callee = callee
+        self.id = id
 
     def result(self) -> Any:
         body = self._document(f"?wait={_WAIT_TIME}s")

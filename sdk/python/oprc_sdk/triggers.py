@@ -12,18 +12,18 @@ class Change:
     """
 
     class_: str
-    #: the id of the object
     object: str
+    """The id of the object."""
     action: Literal["create", "update", "delete", "complete", "error"]
-    #: the key of the field
     key: str | None = None
-    #: the name of the method
+    """The key of the field."""
     method: str | None = None
-    #: the version of the object after the commit; 0 if it no longer exists
+    """The name of the method."""
     version: int = 0
-    #: the old value of the field, if the trigger asks for values
+    """The version of the object after the commit; 0 if it no longer exists."""
     old: bytes | None = None
-    #: the new value of the field or the result of the method, if the trigger asks for values
+    """The old value of the field, if the trigger asks for values."""
     new: bytes | None = None
-    #: why the method failed
+    """The new value of the field or the result of the method, if the trigger asks for values."""
     problem: str | None = None
+    """Why the method failed."""

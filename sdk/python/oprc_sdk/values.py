@@ -67,7 +67,8 @@ class _SelfDescribing(AnyCodec):
             cls = functools.reduce(getattr, path.split("."), sys.modules[module])
         except (KeyError, AttributeError):
             raise ValueMismatch(
-                f"the module {module} has no class {path}; define or import it at its top, under this name"
+                f"the module {module} has no class {path}; "
+                "define or import it at its top, under this name"
             ) from None
         return codec_of(cls)
 
@@ -75,15 +76,18 @@ class _SelfDescribing(AnyCodec):
 ANY = AnyCodec()
 SELF_DESCRIBING = _SelfDescribing()
 
-_ABSTRACT = {
+_ABSTRACT: dict[object, type] = {
     abc.Sequence: list,
     abc.MutableSequence: list,
     abc.Set: set,
     abc.MutableSet: set,
     abc.Mapping: dict,
     abc.MutableMapping: dict,
+    abc.Collection: list,
+    abc.Iterable: list,
+    abc.Iterator: list,
+    abc.Generator: list,
 }
-_ABSTRACT |= dict.fromkeys([abc.Collection, abc.Iterable, abc.Iterator, abc.Generator], list)
 _records: dict[type, RecordCodec] = {}
 
 
@@ -125,7 +129,8 @@ def _codec_of(hint: Any, field: Any = None) -> Codec:
     if len(branches) > 1:
         return UnionCodec([_codec_of(branch) for branch in branches])
     hint = branches[0]
-    cls, arguments = typing.get_origin(hint) or hint, typing.get_args(hint)
+    cls = typing.get_origin(hint) or hint
+    arguments = typing.get_args(hint)
     cls = _ABSTRACT.get(cls, cls)
     if cls is typing.Literal:
         return ChoiceCodec("|".join(map(repr, arguments)), arguments)
@@ -230,7 +235,7 @@ def plain(value: Any, depth: int = 0) -> Any:
     raise ValueMismatch(f"{shown(value)} has no JSON form")
 
 
-def to_json(value: Any) -> bytes:
+def to_json(value: object) -> bytes:
     """Returns the text of `plain`."""
     return json_text.write(plain(value))
 

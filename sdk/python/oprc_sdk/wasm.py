@@ -3,7 +3,15 @@
 Components and modules are lists of sections.
 """
 
-CUSTOM, TYPE, IMPORT, FUNCTION, TABLE, GLOBAL, EXPORT, ELEMENT, CODE = 0, 1, 2, 3, 4, 6, 7, 9, 10
+CUSTOM = 0
+TYPE = 1
+IMPORT = 2
+FUNCTION = 3
+TABLE = 4
+GLOBAL = 6
+EXPORT = 7
+ELEMENT = 9
+CODE = 10
 #: the section of a component that contains a module
 CORE_MODULE = 1
 
@@ -11,7 +19,7 @@ _HEADER_BYTES = 8
 
 
 def number(value: int) -> bytes:
-    """Encodes a number that is not negative, as LEB128 that reads the same with and without a sign."""
+    """Encodes a non-negative number, as LEB128 that reads the same with and without a sign."""
     digits = []
     while value >= 0x40:
         digits.append(value & 0x7F | 0x80)
@@ -32,7 +40,8 @@ class Reader:
     """Reads from the start of `data`."""
 
     def __init__(self, data: bytes) -> None:
-        self._data, self._position = data, 0
+        self._data = data
+        self._position = 0
 
     def is_at_end(self) -> bool:
         return self._position >= len(self._data)
@@ -47,7 +56,8 @@ class Reader:
     def number(self) -> int:
         value = shift = 0
         while (digit := self.take(1)[0]) & 0x80:
-            value, shift = value | (digit & 0x7F) << shift, shift + 7
+            value = value | (digit & 0x7F) << shift
+            shift = shift + 7
         return value | digit << shift
 
     def numbers(self) -> list[int]:

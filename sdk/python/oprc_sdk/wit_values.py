@@ -19,7 +19,7 @@ import math
 import re
 import struct
 import typing
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any, NamedTuple
@@ -41,7 +41,10 @@ _F32_MAX = 3.4028235e38
 
 
 class WitType(NamedTuple):
-    """`parts` has the types between `<` and `>`, or the pairs of name and type between `{` and `}`."""
+    """A type of WIT.
+
+    `parts` has the types between `<` and `>`, or the pairs of name and type between `{` and `}`.
+    """
 
     kind: str
     parts: list[Any]
@@ -66,9 +69,10 @@ class Signature:
         self.params: list[tuple[str, WitType]] = self._until(")", self._member)
         result = self._type() if self._take("->") else None
         self.can_fail = result is not None and result.kind == "result"
-        self.ok, self.err = (
-            [*result.parts, None, None][:2] if result and self.can_fail else (result, None)
-        )
+        self.ok: WitType | None = result
+        self.err: WitType | None = None
+        if result and self.can_fail:
+            self.ok, self.err = [*result.parts, None, None][:2]
 
     def _take(self, token: str) -> bool:
         return self._tokens[-1] == token and bool(self._tokens.pop())
@@ -82,19 +86,19 @@ class Signature:
 
     def _member(self) -> tuple[str, WitType | None]:
         name = self._tokens.pop()
-        return name, self._type() if self._take(":") else self._until(")", self._type)[
-            0
-        ] if self._take("(") else None
+        if self._take(":"):
+            return name, self._type()
+        if self._take("("):
+            return name, self._until(")", self._type)[0]
+        return name, None
 
     def _type(self) -> WitType | None:
         kind = self._tokens.pop()
-        parts = (
-            self._until(">", self._type)
-            if self._take("<")
-            else self._until("}", self._member)
-            if self._take("{")
-            else []
-        )
+        parts = []
+        if self._take("<"):
+            parts = self._until(">", self._type)
+        elif self._take("{"):
+            parts = self._until("}", self._member)
         if kind == "record" and parts == [("json-text", WitType("string", []))]:
             return WitType("json", [])
         return None if kind == "_" else WitType(kind, parts)
@@ -111,15 +115,17 @@ def _part_hints(hint: Any) -> tuple[Any, ...]:
     )
 
 
-def _member_hints(hint: Any, value: Any) -> dict[str, Any]:
-    cls = next(
-        (
-            cls
-            for cls in [*alternatives(hint), type(value)]
-            if dataclasses.is_dataclass(cls) or typing.is_typeddict(cls)
-        ),
-        None,
-    )
+def _record_class(candidates: Iterable[Any]) -> type | None:
+    """Returns the first dataclass or `TypedDict`."""
+    return next(filter(_is_record, candidates), None)
+
+
+def _is_record(cls: object) -> bool:
+    return dataclasses.is_dataclass(cls) or typing.is_typeddict(cls)
+
+
+def _member_hints(hint: Any, value: object) -> dict[str, Any]:
+    cls = _record_class([*alternatives(hint), type(value)])
     return hints_of(cls) if cls and not _is_generated(cls) else {}
 
 
@@ -128,17 +134,17 @@ def _cases(wit: WitType) -> dict[str, WitType | None] | None:
     if wit.kind == "variant":
         return dict(wit.parts)
     if wit.kind == "result":
-        return dict(zip(["ok", "err"], [*wit.parts, None, None]))
+        return dict(zip(["ok", "err"], [*wit.parts, None, None], strict=False))
     return (
         {"some": wit.parts[0]} if wit.kind == "option" and wit.parts[0].kind == "option" else None
     )
 
 
-def _is_case(cls: Any, name: str) -> bool:
+def _is_case(cls: type, name: str) -> bool:
     """The class of the case `card` is `Card`, or `Payment_Card`."""
-    return dataclasses.is_dataclass(cls) and letters(cls.__name__.rpartition("_")[2]) == letters(
-        name
-    )
+    if not dataclasses.is_dataclass(cls):
+        return False
+    return letters(cls.__name__.rpartition("_")[2]) == letters(name)
 
 
 def to_tree(wit: WitType, value: Any, hint: Any = Any) -> Any:
@@ -185,13 +191,8 @@ def to_tree(wit: WitType, value: Any, hint: Any = Any) -> Any:
             return str.__str__(value)
         case "f32" | "f64":
             is_number = isinstance(value, float | int) and not isinstance(value, bool)
-            return float(
-                check(
-                    is_number
-                    and abs(value) <= (_F32_MAX if kind == "f32" else math.nextafter(math.inf, 0)),
-                    f"a finite {kind}",
-                )
-            )
+            largest = _F32_MAX if kind == "f32" else math.nextafter(math.inf, 0)
+            return float(check(is_number and abs(value) <= largest, f"a finite {kind}"))
         case "enum":
             return name_of(value)
         case "flags":
@@ -220,18 +221,12 @@ def to_tree(wit: WitType, value: Any, hint: Any = Any) -> Any:
                 enumerate(value), lambda index, item: to_tree(parts[index], item, hints[index])
             )
         case "record":
-            return dict(
-                each(
-                    parts, functools.partial(_member_tree, value, _member_hints(hint, value)), ".{}"
-                )
-            )
+            member_tree = functools.partial(_member_tree, value, _member_hints(hint, value))
+            return dict(each(parts, member_tree, ".{}"))
     bits = int(kind[1:])
     low = -(2 ** (bits - 1)) if kind[0] == "s" else 0
-    return int(
-        check(
-            isinstance(value, int) and not isinstance(value, bool) and low <= value < low + 2**bits
-        )
-    )
+    is_integer = isinstance(value, int) and not isinstance(value, bool)
+    return int(check(is_integer and low <= value < low + 2**bits))
 
 
 def _member_tree(record: Any, hints: dict[str, Any], name: str, wit: WitType) -> tuple[str, Any]:
@@ -251,7 +246,8 @@ def _member_tree(record: Any, hints: dict[str, Any], name: str, wit: WitType) ->
 
 def _case_tree(cases: dict[str, WitType | None], value: Any) -> Any:
     """`value` is an instance of the class of a case, or has the JSON form already."""
-    name, payload = None, None
+    name = None
+    payload = None
     if isinstance(value, str):
         name = value
     elif isinstance(value, dict) and len(value) == 1:
@@ -276,9 +272,8 @@ def _is_own_record(cls: Any, wit: WitType | None) -> bool:
     """Whether the fields of a dataclass are the members of a record."""
     if wit is None or wit.kind != "record" or not dataclasses.is_dataclass(cls):
         return False
-    return {letters(field.name) for field in dataclasses.fields(cls)} >= {
-        letters(name) for name, _ in wit.parts
-    }
+    fields = {letters(field.name) for field in dataclasses.fields(cls)}
+    return fields >= {letters(name) for name, _ in wit.parts}
 
 
 def from_tree(wit: WitType, tree: Any, hint: Any = Any) -> Any:
@@ -330,10 +325,8 @@ def from_tree(wit: WitType, tree: Any, hint: Any = Any) -> Any:
                 else functools.reduce(lambda flags, flag: flags | flag, found, cls(0))
             )
         case "list":
-            cls, arguments = (
-                declared(list | tuple | set | frozenset | bytes | bytearray)[0],
-                _part_hints(hint),
-            )
+            cls = declared(list | tuple | set | frozenset | bytes | bytearray)[0]
+            arguments = _part_hints(hint)
             if parts[0].kind == "u8":
                 return (cls or bytes)(base64.b64decode(tree) if isinstance(tree, str) else tree)
             items = each(
@@ -351,18 +344,7 @@ def from_tree(wit: WitType, tree: Any, hint: Any = Any) -> Any:
                 ),
             )
         case "record":
-            return _record_value(
-                wit,
-                tree,
-                next(
-                    (
-                        cls
-                        for cls, _ in options
-                        if dataclasses.is_dataclass(cls) or typing.is_typeddict(cls)
-                    ),
-                    None,
-                ),
-            )
+            return _record_value(wit, tree, _record_class(cls for cls, _ in options))
     if all(cls is not type(tree) for cls, _ in options) and any(
         cls in (*TEXT_TYPES, Decimal, typing.Literal) for cls, _ in options
     ):

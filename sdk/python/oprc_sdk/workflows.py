@@ -46,8 +46,10 @@ class Flow:
     """
 
     def __init__(self, state: ObjectState) -> None:
-        self._state, self._host = state, imports().workflows
-        #: the number of steps that have ended, and for each task of asyncio the number of its last one
+        self._state = state
+        self._host = imports().workflows
+        #: the number of steps that have ended, and for each task of asyncio the number of its last
+        #: one
         self._ends = 0
         self._last_ends: dict[object, int] = {}
         #: the future of each step whose end the host has not returned yet
@@ -61,11 +63,9 @@ class Flow:
     def step(self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Runs a function once, and returns a copy of its result in this turn and all later ones.
 
-        It is not awaited.
-
-        The function can change the state, emit, send messages, and read the time and random
-        numbers. Its `MethodError` is recorded like a result, and its changes until then stay. Any
-        other exception ends the turn, which stores nothing.
+        It is not awaited. The function can change the state, emit, send messages, and read the time
+        and random numbers. Its `MethodError` is recorded like a result, and its changes until then
+        stay. Any other exception ends the turn, which stores nothing.
         """
         with _uncatchable(f"the step {name}: "):
             self._state.save()
@@ -107,8 +107,11 @@ class Flow:
         self, name: str, method: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs
     ) -> T: ...
     async def call(self, name: str, method: Any, /, *args: Any, **kwargs: Any) -> Any:
-        """Calls a method or workflow of any object, exactly once: `await flow.call("reserve",
-        remote(Stock, "tea").reserve, 2)`.
+        """Calls a method or workflow of any object, exactly once.
+
+        ```python
+        await flow.call("reserve", remote(Stock, "tea").reserve, 2)
+        ```
         """
         callee = addressed(method)
         call = callee.prepare(args, kwargs)
@@ -157,10 +160,8 @@ class Flow:
     ) -> Any:
         """Waits for a signal, and returns its value, which must have the type `expected`.
 
-        One that came earlier counts.
-
-        Raises `TimeoutError` after `timeout`. The step has the name of the signal; to wait for it
-        again, give another one in `step`.
+        One that came earlier counts. Raises `TimeoutError` after `timeout`. The step has the name
+        of the signal; to wait for it again, give another one in `step`.
         """
         step = step or name
         self._host.await_signal(step, name, None if timeout is None else milliseconds(timeout))
@@ -237,11 +238,12 @@ def workflow(
     def checked(self: Any, flow: Any = None, /, *args: Any, **kwargs: Any) -> Any:
         if not isinstance(flow, Flow):
             raise TypeError(
-                f"{method.__qualname__} is a workflow: start it with message or flow.call, or in a test with a server"
+                f"{method.__qualname__} is a workflow: "
+                "start it with message or flow.call, or in a test with a server"
             )
         return method(self, flow, *args, **kwargs)
 
-    return cast(Any, marked(checked, "workflow"))  # type: ignore[no-any-return]
+    return cast("Callable[Concatenate[S, P], Workflow[T]]", marked(checked, "workflow"))
 
 
 def signal(name: str, value: object = None, *, workflow: str | None = None) -> None:

@@ -4,7 +4,11 @@ import unittest
 
 from oprc_sdk.build import failure_message
 
-TOOL = 'Traceback (most recent call last):\n  File "componentize-py", line 8, in <module>\nAssertionError: '
+TOOL = (
+    "Traceback (most recent call last):\n"
+    '  File "componentize-py", line 8, in <module>\n'
+    "AssertionError: "
+)
 
 
 class FailureMessageTest(unittest.TestCase):

@@ -39,7 +39,9 @@ class HostError(Exception):
 
 
 SIGNATURES = {
-    "take-all": "take-all: func(line: record { unit-price: u64 }, count: u32) -> record { unit-price: u64 }"
+    "take-all": (
+        "take-all: func(line: record { unit-price: u64 }, count: u32) -> record { unit-price: u64 }"
+    )
 }
 
 

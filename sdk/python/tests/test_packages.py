@@ -30,7 +30,10 @@ class PackagesTest(unittest.TestCase):
 
     def test_project_has_only_what_app_can_import(self) -> None:
         files = {
-            "app.py": "def f():\n  from shop import cart\n  import_module(f'plugins.{x}')\nif TYPE_CHECKING:\n  import pandas",
+            "app.py": (
+                "def f():\n  from shop import cart\n  import_module(f'plugins.{x}')\n"
+                "if TYPE_CHECKING:\n  import pandas"
+            ),
             "shop/cart.py": "from .tax import rate",
             "shop/tax.py": "from decimal import Decimal",
             "plugins/mail.py": "",
@@ -41,7 +44,10 @@ class PackagesTest(unittest.TestCase):
         self.assertEqual(project.imports, {("decimal", "Decimal", False)})
 
     def test_native_extension_fails_the_build_although_a_function_imports_it(self) -> None:
-        package = "try:\n  from . import _core\nexcept ImportError:\n  raise ImportError('install again') from None"
+        package = (
+            "try:\n  from . import _core\nexcept ImportError:\n  raise "
+            "ImportError('install again') from None"
+        )
         with self.assertRaisesRegex(
             ImportError,
             "fast-lib needs the native extension fast._core.*; use a package in pure Python",

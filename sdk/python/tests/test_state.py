@@ -130,7 +130,8 @@ class StateTest(unittest.TestCase):
 
     def test_assigned_collection_replaces_the_stored_one(self) -> None:
         def check_out(cart: Cart) -> None:
-            cart.archive, cart.basket = cart.basket, FieldList()
+            cart.archive = cart.basket
+            cart.basket = FieldList()
 
         self.call(
             lambda cart: [
@@ -147,8 +148,8 @@ class StateTest(unittest.TestCase):
     def test_copy_of_a_collection_is_stored(self) -> None:
         self.call(lambda cart: [cart.basket.append("tea"), cart.stock.update(apple=Line(1))])
         for duplicate in (copy.copy, copy.deepcopy):
-            self.call(lambda cart: setattr(cart, "archive", duplicate(cart.basket)))
-            self.call(lambda cart: setattr(cart, "stock", duplicate(cart.stock)))
+            self.call(lambda cart, clone=duplicate: setattr(cart, "archive", clone(cart.basket)))
+            self.call(lambda cart, clone=duplicate: setattr(cart, "stock", clone(cart.stock)))
             self.assertEqual(
                 self.call(lambda cart: [*cart.basket, *cart.archive, *cart.stock]),
                 ["tea", "tea", "apple"],

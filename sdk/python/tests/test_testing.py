@@ -6,6 +6,7 @@ import unittest
 from datetime import timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
+from typing import ClassVar
 from unittest import mock
 
 from oprc_sdk import CallError
@@ -21,8 +22,8 @@ class Stock:
 class Handler(BaseHTTPRequestHandler):
     """Answers each request with the next response, or closes the connection."""
 
-    requests: list[tuple[str, str | None, str]] = []
-    responses: list[tuple[int, str] | None] = []
+    requests: ClassVar[list[tuple[str, str | None, str]]] = []
+    responses: ClassVar[list[tuple[int, str] | None]] = []
 
     def do_GET(self) -> None:
         method = {
@@ -106,9 +107,11 @@ class TestingTest(unittest.TestCase):
         )
 
     def test_missing_program_is_reported(self) -> None:
-        with mock.patch.dict(os.environ, OPRC_BINARY="/no/such/oprc"):
-            with self.assertRaisesRegex(RuntimeError, "add oprc to the PATH"):
-                TestServer(".")
+        with (
+            mock.patch.dict(os.environ, OPRC_BINARY="/no/such/oprc"),
+            self.assertRaisesRegex(RuntimeError, "add oprc to the PATH"),
+        ):
+            TestServer(".")
 
 
 if __name__ == "__main__":

@@ -17,7 +17,7 @@ from uuid import UUID
 from oprc_sdk.field_map import text_of, value_of
 from oprc_sdk.values import codec_of
 
-SEED = int(os.environ.get("OPRC_TEST_SEED", 1))
+SEED = int(os.environ.get("OPRC_TEST_SEED", "1"))
 ROUNDS = 5_000
 rng = random.Random(SEED)
 
@@ -78,10 +78,8 @@ def some(make: Callable[[], Any]) -> list[Any]:
 def generated(depth: int, is_declared: bool = True) -> Type:
     if depth == 0:
         return scalar(is_declared)
-    (first, one), (second, other) = (
-        generated(depth - 1, is_declared),
-        generated(rng.randrange(depth), is_declared),
-    )
+    (first, one) = generated(depth - 1, is_declared)
+    (second, other) = generated(rng.randrange(depth), is_declared)
     key, make_key = scalar(is_declared)
     types: list[Type] = [
         (list[first], lambda: some(one)),
@@ -99,7 +97,7 @@ def generated(depth: int, is_declared: bool = True) -> Type:
     union = (
         (first, one)
         if Any in (first, second)
-        else (Union[first, second], lambda: rng.choice([one, other])())
+        else (Union[first, second], lambda: rng.choice([one, other])())  # noqa: UP007 (None | None)
     )
     return rng.choice(
         [
@@ -133,7 +131,8 @@ class ValuesTest(unittest.TestCase):
         rejected = 0
         for _ in range(ROUNDS):
             hint, make = generated(rng.randrange(4))
-            codec, value = codec_of(hint), make()
+            codec = codec_of(hint)
+            value = make()
             with self.subTest(OPRC_TEST_SEED=SEED, hint=hint, value=value):
                 try:
                     text = text_of("field", codec, value)

@@ -52,7 +52,8 @@ class Handler(BaseHTTPRequestHandler):
             case "/bucket/note" if self.headers["Authorization"].startswith(
                 "AWS4-HMAC-SHA256 Credential=ann/"
             ):
-                previous, self.server.note = self.server.note, self.body()
+                previous = self.server.note
+                self.server.note = self.body()
                 self.respond(200, previous)
             case _:
                 self.respond(404, b"")

@@ -1,4 +1,4 @@
-"""Runs the probes in one deployed component, with the default limits for memory and processor time."""
+"""Runs the probes in one component, with the default limits for memory and processor time."""
 
 import inspect
 import json
@@ -10,9 +10,9 @@ from pathlib import Path
 
 import httpx
 import pytest
+
 from api import Api
 from app import PROBES
-
 from oprc_sdk.testing import TestServer
 
 HERE = Path(__file__).parent
@@ -41,7 +41,8 @@ allow.http = ["{api}"]
 
 @pytest.fixture(scope="module")
 def call(tmp_path_factory):
-    project, api = tmp_path_factory.mktemp("project"), Api()
+    project = tmp_path_factory.mktemp("project")
+    api = Api()
     shutil.copytree(HERE, project, dirs_exist_ok=True)
     shutil.copytree(ROOT / "sdk/python/oprc_sdk", project / "oprc_sdk")
     (project / "oprc.toml").write_text(MANIFEST.format(python=sys.executable, api=api.url))
@@ -76,7 +77,9 @@ def test_probe_passes(call, name):
 
 
 def test_random_values_differ_in_each_call_unless_seeded(call):
-    seeded, *others = zip(json.loads(call("random_values")), json.loads(call("random_values")))
+    seeded, *others = zip(
+        json.loads(call("random_values")), json.loads(call("random_values")), strict=True
+    )
     assert set(seeded) == {random.Random(1).random()}
     assert [pair for pair in others if pair[0] == pair[1]] == []
 
@@ -104,7 +107,8 @@ def test_guide_has_the_results_of_the_popular_packages(call):
     for package in PACKAGES:
         name = "use_" + package.replace("-", "_")
         result = call(name)
-        table += f"| {package} | {metadata.version(package)} | {PROBES[name].__doc__} | {'works' if result == 'None' else result} |\n"
+        shown = "works" if result == "None" else result
+        table += f"| {package} | {metadata.version(package)} | {PROBES[name].__doc__} | {shown} |\n"
     assert table + "\n" in (ROOT / "docs/build/python-packages.md").read_text(), (
         f"the guide must have this table:\n{table}"
     )

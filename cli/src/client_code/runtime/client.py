@@ -20,7 +20,7 @@ import urllib.error
 import urllib.parse
 import urllib.request
 import uuid
-from typing import Any, Generic, Literal, TypedDict, TypeVar
+from typing import Any, Generic, Literal, TypedDict, TypeVar  # noqa: F401 (for the class's types)
 
 _T = TypeVar("_T")
 
@@ -60,9 +60,8 @@ class MyClassClient:
     def __init__(self, url: str, *, api_key: str | None = None, timeout: float = 10.0) -> None:
         """`url` can be several URLs with commas between them.
 
-        The client stays with a server until that fails or says that
-        another host leads, and then takes the next one. `timeout` is the time for a call with all
-        its retries, in seconds.
+        The client stays with a server until that fails or says that another host leads, and then
+        takes the next one. `timeout` is the time for a call with all its retries, in seconds.
         """
         self._urls = [one.strip().rstrip("/") for one in url.split(",")]
         self._current = 0
@@ -177,7 +176,10 @@ class WorkflowCall(Generic[_T]):
     """A workflow that was started. `id` is that of its asynchronous call."""
 
     def __init__(self, target: MyClass, id: str, result: Any, error: Any) -> None:
-        self._target, self.id, self._result, self._error = target, id, result, error
+        self._target = target
+        self.id = id
+        self._result = result
+        self._error = error
 
     def result(self) -> _T:
         """Waits for its end, without a time limit.
@@ -195,7 +197,8 @@ class WorkflowCall(Generic[_T]):
                 True,
                 _with_bytes(problem.get("error"), self._error),
             )
-        return _with_bytes(call.get("result"), self._result)
+        result: _T = _with_bytes(call.get("result"), self._result)
+        return result
 
     def cancel(self) -> None:
         """Cancels it. It runs on while it compensates, and decides its result itself."""
@@ -213,7 +216,9 @@ def _send(request: urllib.request.Request, timeout: float) -> tuple[Any, bool]:
         except urllib.error.HTTPError as problem:
             response = problem
         with response:
-            status, headers, body = response.status, response.headers, response.read()
+            status = response.status
+            headers = response.headers
+            body = response.read()
     except (OSError, http.client.HTTPException) as cause:
         reason = getattr(cause, "reason", cause)
         was_sent = not isinstance(reason, (ConnectionRefusedError, socket.gaierror))
@@ -260,8 +265,8 @@ def _base64_text(value: Any) -> str:
 def _with_bytes(value: Any, rule: Any) -> Any:
     """Decodes the base64 texts in a value.
 
-    `rule` is `"bytes"` for such a text, otherwise it has a rule for each member
-    that contains one: by name, by position, or `each` for all items of a list.
+    `rule` is `"bytes"` for such a text, otherwise it has a rule for each member that contains one:
+    by name, by position, or `each` for all items of a list.
     """
     if rule is None or value is None:
         return value

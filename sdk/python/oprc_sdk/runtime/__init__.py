@@ -10,12 +10,14 @@ import os
 import random
 import sys
 from collections.abc import Coroutine
-from typing import Any
+from typing import Any, TypeVar
 
 from . import adapters, bundle, files, native
 from .failures import fail, naming_native_extensions
 
 __all__ = ["after_import", "before_import", "begin_call", "fail", "naming_native_extensions", "run"]
+
+T = TypeVar("T")
 
 _plan: dict[str, Any] = {}
 _seed = random.Random.seed
@@ -33,7 +35,7 @@ def before_import() -> None:
     files.intercept()
     sys.meta_path.insert(0, native.Finder(_plan["packages"]))
     adapters.install()
-    setattr(random.Random, "seed", _note_seed)
+    random.Random.seed = _note_seed  # type: ignore[method-assign]
 
 
 def after_import() -> None:
@@ -42,7 +44,7 @@ def after_import() -> None:
     The build calls it last. Raises an error if the project needs a native extension.
     """
     native.import_ahead(_plan["imports"])
-    setattr(random.Random, "seed", _seed)
+    random.Random.seed = _seed  # type: ignore[method-assign]
     bundle.drop_loaded_code()
     bundle.add_project(_plan["project"])
     bundle.add_packages(_plan["packages"], {module for module, _, _ in _plan["imports"]})
@@ -56,7 +58,7 @@ def begin_call() -> None:
         _generators.popitem()[1].seed()
 
 
-def run(coroutine: Coroutine[Any, Any, Any]) -> Any:
+def run(coroutine: Coroutine[Any, Any, T]) -> T:
     """Runs the coroutine of an `async` method to its end, and returns its result.
 
     Cancels the tasks that remain.

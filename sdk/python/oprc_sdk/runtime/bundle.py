@@ -66,10 +66,10 @@ def add_standard_library() -> None:
     build starts again.
     """
     with suppress(OSError, EOFError, ValueError), open(_COMPILED_LIBRARY, "rb") as file:
-        for table, cached in zip(
-            (files.folders, files.contents, files.bytecode), marshal.load(file)
-        ):
-            table.update(cached)
+        folders, contents, bytecode = marshal.load(file)
+        files.folders.update(folders)
+        files.contents.update(contents)
+        files.bytecode.update(bytecode)
         return
     for name in os.listdir(_STANDARD_LIBRARY):
         if name not in _UNUSED and not name.startswith("config-"):

@@ -7,14 +7,18 @@ import asyncio
 import functools
 import sys
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any, TypeVar, TypeVarTuple, cast
 
 from ..exchange import Exchange, Operation, wait_for_any
 from .refusals import NO_SOCKETS, refusal
 
 T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
 
-_NO_TIMERS = "a workflow cannot use timers or HTTP clients; wait with flow.sleep, and send requests in flow.task"
+_NO_TIMERS = (
+    "a workflow cannot use timers or HTTP clients; "
+    "wait with flow.sleep, and send requests in flow.task"
+)
 
 
 class EventLoop(asyncio.BaseEventLoop):
@@ -32,15 +36,11 @@ class EventLoop(asyncio.BaseEventLoop):
         if not self.waiters and timeout is None:
             raise RuntimeError("deadlock: all tasks wait, and no timer or request can wake them")
         closed = [waiter for waiter, exchange in self.waiters.items() if exchange.pollable is None]
-        if closed or not self.waiters and timeout == 0:
+        if closed or (not self.waiters and timeout == 0):
             return closed
         waiters = list(self.waiters)
-        return [
-            waiters[index]
-            for index in sorted(
-                wait_for_any([exchange.pollable for exchange in self.waiters.values()], timeout)
-            )
-        ]
+        pollables = [exchange.pollable for exchange in self.waiters.values()]
+        return [waiters[index] for index in sorted(wait_for_any(pollables, timeout))]
 
     def _process_events(self, ready: list[asyncio.Future[None]]) -> None:
         for waiter in ready:
@@ -51,8 +51,8 @@ class EventLoop(asyncio.BaseEventLoop):
         """There is no other thread that would have to wake the loop."""
 
     def run_in_executor(
-        self, executor: Any, func: Callable[..., T], *args: Any
-    ) -> asyncio.Future[T]:  # type: ignore[override]
+        self, executor: Any, func: Callable[[*Ts], T], *args: *Ts
+    ) -> asyncio.Future[T]:
         """In place of the default pool of threads, runs the function as a task.
 
         Other tasks wait meanwhile.
@@ -65,7 +65,9 @@ class EventLoop(asyncio.BaseEventLoop):
 
         return self.create_task(call())
 
-    add_reader = add_writer = create_unix_connection = refusal(OSError, NO_SOCKETS)
+    # mypy does not match `Callable[..., NoReturn]` with a method that has variadic type parameters.
+    add_reader = add_writer = refusal(OSError, NO_SOCKETS)  # type: ignore[assignment]
+    create_unix_connection = refusal(OSError, NO_SOCKETS)
     subprocess_exec = subprocess_shell = refusal(OSError, "a class cannot start processes")
 
 
@@ -81,7 +83,7 @@ class _WorkflowLoop(EventLoop):
             self._on_idle()
         return []
 
-    call_at = refusal(RuntimeError, _NO_TIMERS)
+    call_at = refusal(RuntimeError, _NO_TIMERS)  # type: ignore[assignment]
 
 
 def run_workflow(coroutine: Coroutine[Any, Any, T], on_idle: Callable[[], None]) -> T:
@@ -104,12 +106,12 @@ def _refuse_blocking_sleep() -> None:
 
 async def finish(exchange: Exchange, operation: Operation[T], timeout: float | None) -> T:
     """Like `Exchange.run`, but other tasks run while the operation waits."""
-    loop: Any = asyncio.get_running_loop()
+    loop = cast(EventLoop, asyncio.get_running_loop())
     while True:
         try:
             next(operation)
         except StopIteration as end:
-            return end.value  # type: ignore[no-any-return]
+            return cast(T, end.value)
         waiter = loop.create_future()
         loop.waiters[waiter] = exchange
         try:

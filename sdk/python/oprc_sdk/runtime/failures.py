@@ -32,9 +32,8 @@ def describe(error: BaseException) -> tuple[str, str]:
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
         frames = _frames(error) + frames
-    message = _headline(isinstance(error, ImportError) and native_cause(error) or error) + _place(
-        frames
-    )
+    missing_extension = native_cause(error) if isinstance(error, ImportError) else None
+    message = _headline(missing_extension or error) + _place(frames)
     lines = [text for text, _ in frames[:_MAX_FRAMES]]
     for _ in range(_MAX_CAUSES):
         cause = error.__cause__ if error.__suppress_context__ else error.__context__
@@ -75,7 +74,7 @@ def _headline(error: BaseException) -> str:
 
 
 def _frames(error: BaseException) -> list[tuple[str, bool]]:
-    """Returns the frames outside of the SDK, each as text and with whether it is the project's own."""
+    """Returns the frames outside of the SDK, each as text and with whether it is the project's."""
     frames = []
     for frame, line in traceback.walk_tb(error.__traceback__):
         path = frame.f_code.co_filename

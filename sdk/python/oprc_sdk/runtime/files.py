@@ -48,7 +48,7 @@ def serve_bytecode() -> None:
             else from_source(self, name)
         )
 
-    setattr(SourceFileLoader, "get_code", get_code)
+    SourceFileLoader.get_code = get_code  # type: ignore[assignment, method-assign]
 
 
 def intercept() -> None:
@@ -67,7 +67,7 @@ def intercept() -> None:
         os.scandir: _Entries,
         os.stat: _stat,
     }
-    writers = dict.fromkeys(
+    writers: dict[Any, Callable[..., Any]] = dict.fromkeys(
         (os.mkdir, os.remove, os.rename, os.replace, os.rmdir, os.unlink), _refuse_write
     )
     replacements = {
@@ -102,10 +102,8 @@ def _overlay(system: Callable[..., Any], own: Callable[..., Any]) -> Callable[..
         path = options.pop("file", path)
         if not _is_mounted or isinstance(path, int):
             return system(path, *args, **options)
-        if (
-            own is _refuse_write
-            or own is _open
-            and set(args[0] if args else options.get("mode", "r")) & set("wax+")
+        if own is _refuse_write or (
+            own is _open and set(args[0] if args else options.get("mode", "r")) & set("wax+")
         ):
             _refuse_write(path)
         if (key := _key(path)) in contents or key in folders:
@@ -145,11 +143,12 @@ def _open(
     if compressed is None:
         # no OSError, which a package could take for a file that it can do without
         raise RuntimeError(
-            f"the build has left out {key}: of this large package, a class has only the folders that its code names in a string"
+            f"the build has left out {key}: "
+            "of this large package, a class has only the folders that its code names in a string"
         )
     file = io.BytesIO(zlib.decompress(compressed))
     file.name = os.fspath(path)
-    reader = io.BufferedReader(file)  # type: ignore[type-var]
+    reader = io.BufferedReader(file)
     return reader if "b" in mode else io.TextIOWrapper(reader, encoding or "utf-8", errors, newline)
 
 
@@ -173,7 +172,8 @@ class _Entry:
     """Like `os.DirEntry`."""
 
     def __init__(self, folder: Any, name: str) -> None:
-        self.name, self.path = name, os.path.join(folder, name)
+        self.name = name
+        self.path = os.path.join(folder, name)
 
     def __fspath__(self) -> str:
         return self.path

@@ -48,19 +48,16 @@ def adapt_urllib3(module: Any) -> None:
             # body from an iterator.
             if not error.is_unsent or is_streamed:
                 raise
-            raise (
-                module.ConnectTimeoutError
-                if isinstance(error, TimeoutError)
-                else module.NewConnectionError
-            )(self, str(error)) from None
+            if isinstance(error, TimeoutError):
+                raise module.ConnectTimeoutError(self, str(error)) from None
+            raise module.NewConnectionError(self, str(error)) from None
 
     module.HTTPConnection.connect = lambda self: _connect(self, "http")
     module.HTTPSConnection.connect = connect_with_tls
     module.HTTPConnection.getresponse = getresponse
     # nothing arrives on an idle connection, or before the end of a request
-    setattr(
-        sys.modules["urllib3.util.wait"], "wait_for_socket", lambda *_, write=False, **__: write
-    )
+    wait: Any = sys.modules["urllib3.util.wait"]
+    wait.wait_for_socket = lambda *_, write=False, **__: write
 
 
 def adapt_urllib(module: Any) -> None:
@@ -113,7 +110,8 @@ class _Socket:
 
     def makefile(self, *_: Any) -> io.BufferedReader:
         assert self._exchange, "http.client sends a request before it reads"
-        exchange, self._exchange = self._exchange, None
+        exchange = self._exchange
+        self._exchange = None
         return io.BufferedReader(
             _Reader(exchange, _response_bytes(exchange, self._method, self._timeout))
         )
@@ -132,7 +130,8 @@ class _Socket:
         (RFC 9112, 7.1).
         """
         if not self.is_chunked:
-            part, self._unsent = self._unsent, b""
+            part = self._unsent
+            self._unsent = b""
             return part
         line, found, rest = self._unsent.partition(b"\r\n")
         if not found or len(rest) < (size := int(line, 16)) + 2:
@@ -191,7 +190,9 @@ def _response_bytes(exchange: Exchange, method: str, timeout: float | None) -> I
 
 class _Reader(io.RawIOBase):
     def __init__(self, exchange: Exchange, parts: Iterator[bytes]) -> None:
-        self._exchange, self._parts, self._part = exchange, parts, io.BytesIO()
+        self._exchange = exchange
+        self._parts = parts
+        self._part = io.BytesIO()
 
     def readable(self) -> bool:
         return True

@@ -1,7 +1,6 @@
 """Sends the requests of httpcore, and so of httpx, over `wasi:http`."""
 
 import asyncio
-import itertools
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, contextmanager
@@ -12,18 +11,21 @@ import httpcore
 from ..exchange import MAX_CONCURRENT_REQUESTS, Exchange, Headers, RequestError, origin_of
 from .event_loop import finish
 
+_Pool = httpcore.ConnectionPool | httpcore.AsyncConnectionPool
+
 _RETRY_SECONDS = 0.5
 
 
-def adapt(_: Any) -> None:
+def adapt(module: Any) -> None:
     """Replaces the connections of both pools."""
-    setattr(httpcore.ConnectionPool, "handle_request", _send)
-    setattr(httpcore.AsyncConnectionPool, "handle_async_request", _send_async)
-    setattr(httpcore.AsyncConnectionPool, "aclose", _close_pool)
+    module.ConnectionPool.handle_request = _send
+    module.AsyncConnectionPool.handle_async_request = _send_async
+    module.AsyncConnectionPool.aclose = _close_pool
 
 
-def _send(pool: Any, request: Any) -> Any:
-    for attempt in itertools.count():
+def _send(pool: httpcore.ConnectionPool, request: Any) -> httpcore.Response:
+    attempt = 0
+    while True:
         try:
             with _errors(), ExitStack() as cleanup:
                 exchange = _begin(pool, request, cleanup)
@@ -37,10 +39,12 @@ def _send(pool: Any, request: Any) -> Any:
             if not _can_retry(pool, request, attempt):
                 raise
         time.sleep(attempt * _RETRY_SECONDS)
+        attempt += 1
 
 
-async def _send_async(pool: Any, request: Any) -> Any:
-    for attempt in itertools.count():
+async def _send_async(pool: httpcore.AsyncConnectionPool, request: Any) -> httpcore.Response:
+    attempt = 0
+    while True:
         try:
             with _errors(), ExitStack() as cleanup:
                 await _take_slot(pool, request, cleanup)
@@ -55,13 +59,16 @@ async def _send_async(pool: Any, request: Any) -> Any:
             if not _can_retry(pool, request, attempt):
                 raise
         await asyncio.sleep(attempt * _RETRY_SECONDS)
+        attempt += 1
 
 
 async def _close_pool(_: Any) -> None:
     """The pool has no connections, and each response releases its own request."""
 
 
-async def _take_slot(pool: Any, request: Any, cleanup: ExitStack) -> None:
+async def _take_slot(
+    pool: httpcore.AsyncConnectionPool, request: httpcore.Request, cleanup: ExitStack
+) -> None:
     """Waits while the pool has as many requests as it or the host allows.
 
     A pool can outlive a loop, but a semaphore cannot.
@@ -77,7 +84,7 @@ async def _take_slot(pool: Any, request: Any, cleanup: ExitStack) -> None:
     cleanup.callback(slots.release)
 
 
-def _begin(pool: Any, request: Any, cleanup: ExitStack) -> Exchange:
+def _begin(pool: _Pool, request: httpcore.Request, cleanup: ExitStack) -> Exchange:
     url = request.url
     if url.scheme not in (b"http", b"https"):
         raise httpcore.UnsupportedProtocol("a URL must begin with http:// or https://")
@@ -94,17 +101,18 @@ def _begin(pool: Any, request: Any, cleanup: ExitStack) -> Exchange:
     return exchange
 
 
-def _can_retry(pool: Any, request: Any, attempt: int) -> bool:
+def _can_retry(pool: _Pool, request: httpcore.Request, attempt: int) -> bool:
     # The host reports a failure to connect after it has taken the body, which an iterator does not
     # give again.
-    return bool(attempt < pool._retries and type(request.stream).__name__ == "ByteStream")
+    return attempt < pool._retries and type(request.stream).__name__ == "ByteStream"
 
 
-def _timeout(request: Any, kind: str) -> Any:
-    return request.extensions.get("timeout", {}).get(kind)
+def _timeout(request: httpcore.Request, kind: str) -> float | None:
+    timeouts: dict[str, float | None] = request.extensions.get("timeout", {})
+    return timeouts.get(kind)
 
 
-def _response(status: int, headers: Headers, body: "_Body") -> Any:
+def _response(status: int, headers: Headers, body: "_Body") -> httpcore.Response:
     return httpcore.Response(
         status, headers=headers, content=body, extensions={"http_version": b"HTTP/1.1"}
     )
@@ -112,7 +120,9 @@ def _response(status: int, headers: Headers, body: "_Body") -> Any:
 
 class _Body:
     def __init__(self, exchange: Exchange, timeout: float | None, cleanup: ExitStack) -> None:
-        self._exchange, self._timeout, self._cleanup = exchange, timeout, cleanup
+        self._exchange = exchange
+        self._timeout = timeout
+        self._cleanup = cleanup
 
     def __iter__(self) -> Iterator[bytes]:
         with _errors(), self._cleanup:

@@ -51,8 +51,11 @@ class _Transport(asyncio.Transport):
 
     def __init__(self, origin: str, protocol: Any, fail: Any) -> None:
         super().__init__()
-        self._origin, self._protocol, self._fail = origin, protocol, fail
-        self._written, self._may_read = asyncio.StreamReader(), asyncio.Event()
+        self._origin = origin
+        self._protocol = protocol
+        self._fail = fail
+        self._written = asyncio.StreamReader()
+        self._may_read = asyncio.Event()
         self._may_read.set()
         self._task = asyncio.create_task(self._forward_requests())
         self._task.add_done_callback(self._end)

@@ -6,7 +6,9 @@ from importlib.machinery import FileFinder, ModuleSpec, SourceFileLoader
 from typing import Any
 
 _ALTERNATIVES = {
-    "asyncpg psycopg-binary psycopg2 psycopg2-binary mysqlclient": "the object's state, or the database's HTTP API",
+    "asyncpg psycopg-binary psycopg2 psycopg2-binary mysqlclient": (
+        "the object's state, or the database's HTTP API"
+    ),
     "bcrypt cffi cryptography pycryptodome pynacl": "hashlib, hmac and secrets, or a class in Rust",
     "grpcio": "the service's HTTP API",
     "jiter msgspec orjson ujson": "json",
@@ -54,7 +56,8 @@ class Finder:
         # Without `name`, because `from package import extension` would replace the error by one
         # that lacks the reason.
         raise NativeExtensionError(
-            f"{package} needs the native extension {module}, which is not built for WASI; use {alternative}"
+            f"{package} needs the native extension {module}, which is not built for WASI; "
+            f"use {alternative}"
         )
 
 
@@ -77,6 +80,6 @@ def native_cause(error: BaseException | None) -> NativeExtensionError | None:
 
     Many packages replace it by advice on installing them again.
     """
-    while error and not isinstance(error, NativeExtensionError):
+    while error is not None and not isinstance(error, NativeExtensionError):
         error = error.__context__
     return error

@@ -14,17 +14,16 @@ from oprc_sdk.runtime.bundle import PROJECT
 from oprc_sdk.runtime.refusals import NO_SOCKETS, refusal
 
 # urllib3 refuses older versions, and warns about other names
-OPENSSL_VERSION, OPENSSL_VERSION_INFO, OPENSSL_VERSION_NUMBER = (
-    "OpenSSL is replaced by the host",
-    (3, 0, 0, 0, 0),
-    0x30000000,
-)
+OPENSSL_VERSION = "OpenSSL is replaced by the host"
+OPENSSL_VERSION_INFO = (3, 0, 0, 0, 0)
+OPENSSL_VERSION_NUMBER = 0x30000000
 HAS_ALPN = HAS_NEVER_CHECK_COMMON_NAME = HAS_SNI = HAS_TLSv1_2 = HAS_TLSv1_3 = True
 PROTOCOL_TLS = PROTOCOL_SSLv23 = 2
-PROTOCOL_TLSv1_2, PROTOCOL_TLS_CLIENT, PROTOCOL_TLS_SERVER = 5, 16, 17
-OP_ALL = OP_NO_COMPRESSION = OP_NO_SSLv2 = OP_NO_SSLv3 = OP_NO_TICKET = OP_NO_TLSv1 = (
-    OP_NO_TLSv1_1
-) = 0
+PROTOCOL_TLSv1_2 = 5
+PROTOCOL_TLS_CLIENT = 16
+PROTOCOL_TLS_SERVER = 17
+OP_ALL = OP_NO_COMPRESSION = OP_NO_TICKET = 0
+OP_NO_SSLv2 = OP_NO_SSLv3 = OP_NO_TLSv1 = OP_NO_TLSv1_1 = 0
 VERIFY_DEFAULT = VERIFY_X509_PARTIAL_CHAIN = VERIFY_X509_STRICT = VERIFY_X509_TRUSTED_FIRST = 0
 
 Purpose = Enum("Purpose", "SERVER_AUTH CLIENT_AUTH")
@@ -55,8 +54,11 @@ MemoryBIO, SSLObject, SSLSession, SSLSocket = (
 class SSLContext:
     """Accepts the default settings of HTTP clients."""
 
-    check_hostname, verify_mode, post_handshake_auth = True, CERT_REQUIRED, None
-    minimum_version, maximum_version = TLSVersion.TLSv1_2, TLSVersion.MAXIMUM_SUPPORTED
+    check_hostname = True
+    verify_mode = CERT_REQUIRED
+    post_handshake_auth = None
+    minimum_version = TLSVersion.TLSv1_2
+    maximum_version = TLSVersion.MAXIMUM_SUPPORTED
     options = verify_flags = 0
 
     def __init__(self, protocol: int = PROTOCOL_TLS_CLIENT) -> None:
@@ -72,11 +74,11 @@ class SSLContext:
         if (
             capath
             or cadata
-            or path
-            and (not path.endswith("/cacert.pem") or path.startswith(f"{PROJECT}/"))
+            or (path and (not path.endswith("/cacert.pem") or path.startswith(f"{PROJECT}/")))
         ):
             raise SSLError(
-                "a class cannot choose the certificates that it trusts; the operator sets SSL_CERT_FILE for the host"
+                "a class cannot choose the certificates that it trusts; "
+                "the operator sets SSL_CERT_FILE for the host"
             )
 
     def _leave_to_host(self, *_: Any, **__: Any) -> None:

@@ -9,7 +9,8 @@ from .checks import equal, raises
 
 logging.basicConfig(level=logging.INFO)
 logging.info("the build may log too")
-UNSEEDED, SEEDED = random.Random(), random.Random(1)
+UNSEEDED = random.Random()
+SEEDED = random.Random(1)
 
 
 class Loader:
@@ -78,13 +79,13 @@ def check_missing_features_are_named(_):
     with raises(RuntimeError, "no threads"):
         threading.Thread(target=print).start()
     with raises(OSError, "processes"):
-        subprocess.run(["ls"])
+        subprocess.run(["ls"], check=False)
     with raises(OSError, "cannot write files"):
         Path("out.txt").write_text("lost")
     with raises(OSError, "no temporary files"):
-        tempfile.TemporaryFile()
+        tempfile.TemporaryFile().close()
     with raises(FileNotFoundError, "only the files inside of the packages"):
-        open("oprc.toml")
+        open("oprc.toml").close()
 
 
 def random_values(_):

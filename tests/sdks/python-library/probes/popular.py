@@ -55,6 +55,7 @@ def use_cryptography(_):
         return error
     cipher = Fernet(Fernet.generate_key())
     equal(cipher.decrypt(cipher.encrypt(b"note")), b"note")
+    return None
 
 
 def use_python_dateutil(_):
@@ -83,6 +84,7 @@ def use_pydantic(_):
         count: int
 
     equal(Item(count="3").count, 3)
+    return None
 
 
 def use_pygments(_):

@@ -21,7 +21,7 @@ async def check_tasks_run_by_their_timers(_):
     with raises(OSError, "no sockets"):
         await asyncio.open_connection("localhost", 5432)
     # the call must not wait for it
-    asyncio.create_task(asyncio.sleep(1000))
+    asyncio.create_task(asyncio.sleep(1000))  # noqa: RUF006 (the end of the call must cancel it)
 
 
 def check_own_loop_and_deadlock(_):

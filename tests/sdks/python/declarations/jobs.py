@@ -142,7 +142,7 @@ class Jobs:
             case "timer":
                 await asyncio.sleep(0.001)
             case "sleep":
-                sleep(0.001)
+                sleep(0.001)  # noqa: ASYNC251 (the workflow must refuse it)
             case "http":
                 http.get("http://127.0.0.1:1")
             case "direct":

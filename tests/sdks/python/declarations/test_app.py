@@ -94,7 +94,7 @@ def test_error_of_an_atomic_method_undoes_its_calls(oprc: TestServer) -> None:
 def test_exception_has_its_message_and_line(oprc: TestServer) -> None:
     with pytest.raises(CallError, match=r"ZeroDivisionError: .* \(app.py:\d+ in größe\)"):
         oprc.object(Shop).größe()
-    with pytest.raises(CallError, match="Shop._add is not a public method"):
+    with pytest.raises(CallError, match=r"Shop\._add is not a public method"):
         oprc.object(Shop).hidden_timer()
 
 
@@ -110,7 +110,8 @@ def test_trigger_passes_a_change(oprc: TestServer) -> None:
 
 
 def test_edit_is_built_on_the_same_base_and_is_not_for_production(oprc: TestServer) -> None:
-    source, component = Path("app.py"), Path("target/shop.wasm")
+    source = Path("app.py")
+    component = Path("target/shop.wasm")
     text = source.read_text(encoding="utf-8")
     try:
         source.write_text(text.replace('"hello"', '"howdy"'), encoding="utf-8")
@@ -119,6 +120,7 @@ def test_edit_is_built_on_the_same_base_and_is_not_for_production(oprc: TestServ
             env={**os.environ, "OPRC_DEV": "1"},
             capture_output=True,
             text=True,
+            check=False,
         )
     finally:
         source.write_text(text, encoding="utf-8")
@@ -128,5 +130,6 @@ def test_edit_is_built_on_the_same_base_and_is_not_for_production(oprc: TestServ
         [os.environ.get("OPRC_BINARY", "oprc"), "deploy", "--server", oprc.url],
         capture_output=True,
         text=True,
+        check=False,
     )
     assert deploy.returncode != 0 and "development build" in deploy.stderr

@@ -20,7 +20,7 @@ help:
 	@echo 'make bench-compare  compare it with etcd, workerd, Restate and PostgreSQL, if they are installed'
 	@echo 'make lint           check the format, lints and types of all languages'
 	@echo 'make fmt            format all languages'
-	@echo 'make docs           build the documentation site in target/site'
+	@echo 'make docs           build the documentation site, with the API references of the SDKs, in target/site'
 	@echo 'make cli-reference  generate docs/reference/cli.md'
 	@echo 'make deny           check licences, sources and known vulnerabilities of dependencies'
 	@echo 'make openapi-check  validate the OpenAPI documents, and send the requests that they describe'

@@ -16,7 +16,13 @@ fn no_link_is_dead() {
     let pages = read_pages(&site);
     assert!(pages.len() > 50, "the site has {} pages", pages.len());
     let mut dead = BTreeSet::new();
+    // Links into the API references count. Their own links are those of their generators, whose
+    // scripts resolve some anchors.
+    let references = site.join("api");
     for (page, html) in &pages {
+        if page.starts_with(&references) {
+            continue;
+        }
         for link in relative_links(html) {
             let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
             let target = match file {
@@ -62,7 +68,7 @@ fn search_leads_to_the_tutorial_with_named_and_highlighted_code() {
 fn build_site() -> TempDir {
     let site = tempfile::tempdir().unwrap();
     let built = Command::new(root().join("scripts/docs"))
-        .args(["build", "--dest-dir"])
+        .arg("build")
         .arg(site.path())
         .output()
         .unwrap();

@@ -1,9 +1,10 @@
-# Alert rules for Prometheus (`rule_files`). docs/reference/metrics.md explains the metrics. Adjust the thresholds to your
-# disks and load.
+# Alert rules for Prometheus (`rule_files`). docs/reference/metrics.md explains the metrics. Adjust
+# the thresholds to your disks and load.
 groups:
   - name: oprc
     rules:
-      # An isolated host sees no quorum and no leader although the others serve. OprcHostUnhealthy reports it.
+      # An isolated host sees no quorum and no leader although the others serve. OprcHostUnhealthy
+      # reports it.
       - alert: OprcNoQuorum
         expr: sum by (instance) (oprc_odgm_groups_without_quorum) > 0 unless on (instance) oprc_odgm_unhealthy{condition="isolated"} > 0
         for: 30s

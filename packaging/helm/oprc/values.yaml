@@ -15,14 +15,17 @@ mesh:
   # `quic` is mutual TLS over UDP, with certificates from the mesh secret. `tcp` is not encrypted.
   protocol: quic
 
-# Closes the mesh port for pods of other releases and applications. Peers have the format of `from` in a NetworkPolicy.
+# Closes the mesh port for pods of other releases and applications. Peers have the format of `from`
+# in a NetworkPolicy.
 networkPolicy:
   enabled: true
-  # More peers of the mesh, such as Zenoh clients: [{ podSelector: { matchLabels: { app: sensors } } }].
+  # More peers of the mesh, such as Zenoh clients:
+  # [{ podSelector: { matchLabels: { app: sensors } } }].
   meshPeers: []
   # Peers that may reach the HTTP ports of gateways and hosts. An empty list allows all.
   httpClients: []
-  # Lets hosts and gateways connect to port 7447 only of members, and to all other ports anywhere. Needs a network plugin with `endPort`.
+  # Lets hosts and gateways connect to port 7447 only of members, and to all other ports anywhere.
+  # Needs a network plugin with `endPort`.
   restrictMeshEgress: false
 
 hosts:
@@ -34,7 +37,8 @@ hosts:
     className: "" # the default class of the Kubernetes cluster
   # Threads for calls, which can keep as many processors busy.
   threads: 4
-  # A host needs at least 1Gi. A limit on processor time would delay calls while a component is compiled.
+  # A host needs at least 1Gi. A limit on processor time would delay calls while a component is
+  # compiled.
   resources:
     requests: { cpu: "1", memory: 8Gi }
     limits: { memory: 8Gi }
@@ -60,8 +64,8 @@ gateways:
     limits: { memory: 6Gi }
   # More flags of `oprc gateway`, such as --trusted-proxy=10.0.0.0/8.
   args: []
-  # Keys of the table [tuning]. Clients can fill these two limits, so change them together with the memory limit: see
-  # docs/operate/kubernetes.md.
+  # Keys of the table [tuning]. Clients can fill these two limits, so change them together with the
+  # memory limit: see docs/operate/kubernetes.md.
   tuning:
     max-connections: 1024
     max-streams: 768

@@ -7,16 +7,20 @@ CREATE TABLE account (
 
 INSERT INTO account SELECT id, 1000000, 0 FROM generate_series(1, :accounts) AS id;
 
-CREATE FUNCTION transfer(source integer, target integer, amount bigint) RETURNS bigint LANGUAGE plpgsql AS $$
+CREATE FUNCTION transfer(source integer, target integer, amount bigint)
+RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
   remaining bigint;
 BEGIN
-  -- Each transfer locks the smaller id first. Otherwise two opposite transfers could wait for each other.
+  -- Each transfer locks the smaller id first.
+  -- Otherwise two opposite transfers could wait for each other.
   IF target < source THEN
     UPDATE account SET balance = balance + amount, transfers = transfers + 1 WHERE id = target;
   END IF;
-  -- STRICT fails if the table has fewer accounts than the measurement uses. Otherwise such transfers would write nothing.
-  UPDATE account SET balance = balance - amount, transfers = transfers + 1 WHERE id = source RETURNING balance INTO STRICT remaining;
+  -- STRICT fails if the table has fewer accounts than the measurement uses.
+  -- Otherwise such transfers would write nothing.
+  UPDATE account SET balance = balance - amount, transfers = transfers + 1 WHERE id = source
+    RETURNING balance INTO STRICT remaining;
   IF target > source THEN
     UPDATE account SET balance = balance + amount, transfers = transfers + 1 WHERE id = target;
   END IF;

@@ -10,7 +10,8 @@ server:
   - caching:sep-2549-prompts-list-caching-hints
   - caching:sep-2549-resources-list-caching-hints
   - caching:sep-2549-resources-templates-list-caching-hints
-  # a task that ends with an error of the protocol; each failure of a workflow is a result that the model can read
+  # a task that ends with an error of the protocol; each failure of a workflow is a result that the
+  # model can read
   - tasks-lifecycle:sep-2663-tasks-get-status-failed
   # a result in plain text; ours is the JSON of the structured content
   - tasks-request-headers:tasks-headers-tolerate-mcp-method-on-tools-call

@@ -1,4 +1,6 @@
-# Functions that start servers for benchmarks. At exit, all are stopped and their data is removed. Source this file after lib.sh.
+# Functions that start servers for benchmarks. At exit, all are stopped and their data is removed.
+# Source this file after lib.sh.
+# shellcheck shell=bash
 
 oprc=$(realpath "${OPRC_BINARY:-$out/oprc}")
 [[ -x $oprc ]] || die "$oprc is missing" "build it: make build"
@@ -19,7 +21,8 @@ trap 'stop_servers; rm -rf "$place"' EXIT
 # Many shells allow a process 1,024 open files, which is too few for 1,024 connections.
 ulimit -Sn "$(ulimit -Hn)"
 
-# Starts a program in the background. $1 names its log, "$place/$1.log"; the other arguments are the command.
+# Starts a program in the background. $1 names its log, "$place/$1.log"; the other arguments are the
+# command.
 launch() {
   local log=$place/$1.log
   shift
@@ -27,7 +30,8 @@ launch() {
   pids+=($!)
 }
 
-# Prints the ids of the programs that were launched after the first $1, as `oprc-bench --pids` expects them.
+# Prints the ids of the programs that were launched after the first $1, as `oprc-bench --pids`
+# expects them.
 pids_after() {
   local launched=${pids[*]:$1}
   echo "${launched// /,}"
@@ -35,19 +39,20 @@ pids_after() {
 
 # Starts host number $1 of those whose addresses are in `mesh` and `gateways`.
 start_host() {
-  launch "host$1" "$oprc" up --data-dir "$place/host$1" --listen "${gateways[$1]}" --mesh-listen "${mesh[$1]}" "${mesh[@]/#/--join=}" \
-    --bootstrap-expect "${#mesh[@]}"
+  launch "host$1" "$oprc" up --data-dir "$place/host$1" --listen "${gateways[$1]}" \
+    --mesh-listen "${mesh[$1]}" "${mesh[@]/#/--join=}" --bootstrap-expect "${#mesh[@]}"
 }
 
-# Sets `address` to a free one. Servers open their ports only later, so it also differs from all earlier ones.
+# Sets `address` to a free one. Servers open their ports only later, so it also differs from all
+# earlier ones.
 used_addresses=
 new_address() {
   while address=127.0.0.1:$(free_port) && [[ $used_addresses == *"$address"* ]]; do :; done
   used_addresses+=" $address"
 }
 
-# Starts oprc with new data. Sets `server` to its URLs and `server_pids` to its processes. $1 is the number of hosts, each its own
-# gateway. With 0, one process runs without a mesh.
+# Starts oprc with new data. Sets `server` to its URLs and `server_pids` to its processes. $1 is the
+# number of hosts, each its own gateway. With 0, one process runs without a mesh.
 start_oprc() {
   local earlier=${#pids[@]} host
   if [[ $1 -eq 0 ]]; then
@@ -63,7 +68,9 @@ start_oprc() {
       server+=${server:+,}http://$address
     done
     for host in "${!mesh[@]}"; do start_host "$host"; done
-    for host in "${!mesh[@]}"; do await_ready "${gateways[host]}" "${pids[earlier + host]}" "$place/host$host.log"; done
+    for host in "${!mesh[@]}"; do
+      await_ready "${gateways[host]}" "${pids[earlier + host]}" "$place/host$host.log"
+    done
   fi
   server_pids=$(pids_after "$earlier")
 }

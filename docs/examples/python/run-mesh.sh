@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Starts `oprc up` with authentication and a mesh secret, and runs mesh_client.py in a virtual environment.
-# Argument: the component of guest-examples/counter. The binary is $OPRC, by default the one in the target folder.
+# Starts `oprc up` with authentication and a mesh secret, and runs mesh_client.py in a virtual
+# environment. Argument: the component of guest-examples/counter. The binary is $OPRC, by default
+# the one in the target folder.
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -29,7 +30,10 @@ python3 -m venv "$work/venv"
   --mesh-listen "$mesh" --mesh-secret-file "$work/mesh-secret" >"$work/log" 2>&1 &
 server=$!
 until curl --silent --fail "http://127.0.0.1:$port/readyz" >/dev/null; do
-  kill -0 "$server" 2>/dev/null || { cat "$work/log" >&2; exit 1; }
+  kill -0 "$server" 2>/dev/null || {
+    cat "$work/log" >&2
+    exit 1
+  }
   sleep 0.2
 done
 export OPRC_SERVER=http://127.0.0.1:$port OPRC_KEY_FILE=$work/data/root-key

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Starts `oprc up`, generates the messages from the .proto files, and runs client.py in a virtual environment.
-# Argument: the component of guest-examples/counter. The binary is $OPRC, by default target/oprc.
+# Starts `oprc up`, generates the messages from the .proto files, and runs client.py in a virtual
+# environment. Argument: the component of guest-examples/counter. The binary is $OPRC, by default
+# target/oprc.
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -28,9 +29,12 @@ python3 -m venv "$work/venv"
 "$oprc" up --listen "127.0.0.1:$port" --data-dir "$work/data" >"$work/log" 2>&1 &
 server=$!
 until curl --silent --fail "http://127.0.0.1:$port/readyz" >/dev/null; do
-  kill -0 "$server" 2>/dev/null || { cat "$work/log" >&2; exit 1; }
+  kill -0 "$server" 2>/dev/null || {
+    cat "$work/log" >&2
+    exit 1
+  }
   sleep 0.2
 done
-curl --silent --show-error --fail --header 'content-type: application/wasm' --upload-file "$component" \
-  "http://127.0.0.1:$port/api/v1/classes/Counter" >/dev/null
+curl --silent --show-error --fail --header 'content-type: application/wasm' \
+  --upload-file "$component" "http://127.0.0.1:$port/api/v1/classes/Counter" >/dev/null
 PYTHONPATH="$work" "$work/venv/bin/python" "$here/client.py" "127.0.0.1:$port"

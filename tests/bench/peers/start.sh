@@ -1,9 +1,10 @@
-# Functions that start other systems for tests/bench/compare. Each sets the variable with the name of its system to its
-# URL. The systems have their default settings, with which a commit is durable before it is acknowledged. Source this
-# file after servers.sh.
+# Functions that start other systems for tests/bench/compare. Each sets the variable with the name
+# of its system to its URL. The systems have their default settings, with which a commit is durable
+# before it is acknowledged. Source this file after servers.sh.
 
 # Debian installs PostgreSQL's programs in a directory of their own, which is not in PATH.
-command -v initdb >/dev/null || PATH+=:$(printf '%s\n' /usr/lib/postgresql/*/bin | sort --version-sort | tail -n 1)
+command -v initdb >/dev/null ||
+  PATH+=:$(printf '%s\n' /usr/lib/postgresql/*/bin | sort --version-sort | tail -n 1)
 
 # Whether a program is installed. Says so if not.
 installed() { command -v "$1" >/dev/null || { say "$1 is not installed: left out" && return 1; }; }
@@ -23,7 +24,10 @@ await() {
 }
 
 # Sends a JSON document to a URL.
-post() { curl --noproxy '*' --silent --fail --max-time 5 --header 'content-type: application/json' --data "$2" "$1"; }
+post() {
+  curl --noproxy '*' --silent --fail --max-time 5 --header 'content-type: application/json' \
+    --data "$2" "$1"
+}
 
 # Fails if it is not built.
 start_bare() {
@@ -35,18 +39,18 @@ start_bare() {
 }
 
 start_etcd() {
-  local nodes=() clients=() n
+  local nodes=() urls=() n
   for n in 0 1 2; do
     new_address && nodes+=("http://$address")
-    new_address && clients+=("http://$address")
+    new_address && urls+=("http://$address")
   done
   for n in 0 1 2; do
     launch "etcd$n" etcd --name "n$n" --data-dir "$place/etcd$n" --log-level error \
       --initial-cluster "n0=${nodes[0]},n1=${nodes[1]},n2=${nodes[2]}" \
       --listen-peer-urls "${nodes[n]}" --initial-advertise-peer-urls "${nodes[n]}" \
-      --listen-client-urls "${clients[n]}" --advertise-client-urls "${clients[n]}"
+      --listen-client-urls "${urls[n]}" --advertise-client-urls "${urls[n]}"
   done
-  await etcd0 find_etcd_leader "${clients[@]}"
+  await etcd0 find_etcd_leader "${urls[@]}"
 }
 
 # Sets `etcd` to the URL of the leader, which is the fastest node: the others forward writes to it.
@@ -54,7 +58,10 @@ find_etcd_leader() {
   local status
   for etcd in "$@"; do
     status=$(post "$etcd/v3/maintenance/status" '{}') || continue
-    if [[ $status =~ \"member_id\":\"([0-9]+)\" && $status == *"\"leader\":\"${BASH_REMATCH[1]}\""* ]]; then return 0; fi
+    if [[ $status =~ \"member_id\":\"([0-9]+)\" &&
+      $status == *"\"leader\":\"${BASH_REMATCH[1]}\""* ]]; then
+      return 0
+    fi
   done
   return 1
 }
@@ -64,7 +71,8 @@ start_workerd() {
   listen=127.0.0.1:$(free_port)
   workerd=http://$listen
   mkdir "$place/workerd"
-  launch workerd workerd serve "$root/tests/bench/peers/wrangler.json" --socket-addr "http=$listen" --data-dir "$place/workerd"
+  launch workerd workerd serve "$root/tests/bench/peers/wrangler.json" \
+    --socket-addr "http=$listen" --data-dir "$place/workerd"
   await workerd post "$workerd/0" '{"by": 1}'
 }
 
@@ -74,14 +82,16 @@ start_restate() {
   admin=$(free_port)
   service=$(free_port)
   restate=http://127.0.0.1:$ingress
-  launch restate env RESTATE_INGRESS__BIND_PORT="$ingress" RESTATE_ADMIN__BIND_PORT="$admin" RESTATE_DISABLE_TELEMETRY=true \
-    restate-server --bind-ip 127.0.0.1 --bind-port "$(free_port)" --listen-mode tcp --base-dir "$place/restate"
+  launch restate env RESTATE_INGRESS__BIND_PORT="$ingress" RESTATE_ADMIN__BIND_PORT="$admin" \
+    RESTATE_DISABLE_TELEMETRY=true restate-server --bind-ip 127.0.0.1 --bind-port "$(free_port)" \
+    --listen-mode tcp --base-dir "$place/restate"
   # Node looks for packages beside the file.
   modules=$(realpath "$(command -v restate-server)")
   ln -s "${modules%/@restatedev/*}" "$place/node_modules"
   cp "$root/tests/bench/peers/virtual-object.mjs" "$place"
   launch virtual-object env PORT="$service" RESTATE_LOGGING=WARN node "$place/virtual-object.mjs"
-  await restate post "http://127.0.0.1:$admin/deployments" "{\"uri\": \"http://127.0.0.1:$service\"}"
+  await restate post "http://127.0.0.1:$admin/deployments" \
+    "{\"uri\": \"http://127.0.0.1:$service\"}"
   # Restate retries a failing handler without end, so a measurement would hang.
   await virtual-object post "$restate/Counter/0/increment" '{"by": 1}'
 }
@@ -99,9 +109,11 @@ start_postgres() {
   fi
   PGPORT=$(free_port)
   export PGHOST=127.0.0.1 PGPORT PGUSER=postgres PGDATABASE=postgres
-  "${as_postgres[@]}" initdb --pgdata="$data" --username=postgres --auth=trust --encoding=UTF8 --locale=C >"$place/initdb.log" 2>&1 ||
+  "${as_postgres[@]}" initdb --pgdata="$data" --username=postgres --auth=trust --encoding=UTF8 \
+    --locale=C >"$place/initdb.log" 2>&1 ||
     die_with_log "$place/initdb.log" "initdb failed"
-  launch postgres "${as_postgres[@]}" postgres -D "$data" -c listen_addresses=127.0.0.1 -c port="$PGPORT" -c unix_socket_directories=
+  launch postgres "${as_postgres[@]}" postgres -D "$data" -c listen_addresses=127.0.0.1 \
+    -c port="$PGPORT" -c unix_socket_directories=
   await postgres pg_isready
   psql --no-psqlrc --quiet --set=ON_ERROR_STOP=1 "${@:2}" --file="$root/tests/bench/peers/$1"
 }
@@ -110,7 +122,8 @@ start_postgres() {
 postgres_load() {
   local output
   cat >"$place/load.pgbench"
-  output=$(pgbench --no-vacuum --protocol=prepared --client="$clients" --jobs=2 --time="$seconds" --file="$place/load.pgbench" 2>&1) ||
+  output=$(pgbench --no-vacuum --protocol=prepared --client="$clients" --jobs=2 --time="$seconds" \
+    --file="$place/load.pgbench" 2>&1) ||
     die "pgbench failed" "$output"
   printf '%s\t0\t-\n' "$(sed -n 's/^tps = \([0-9.]*\).*/\1/p' <<<"$output")"
 }

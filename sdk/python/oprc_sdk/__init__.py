@@ -15,7 +15,7 @@ For work that takes minutes, see `task`. For a method that waits for days, see `
 
 A unit test creates the class and calls its methods. Messages, timers, events and signals then have
 no effect, and tasks do not start. Calls of other objects and HTTP requests raise an exception. The
-module `testing` runs tests with a server.
+module `oprc_sdk.testing` runs tests with a server.
 """
 
 from . import http, socket

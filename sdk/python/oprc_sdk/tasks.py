@@ -46,7 +46,12 @@ def start_task(
 def start_task(
     function: Callable[P, T], *, key: str | None = None, reply: ReplyMethod[T] | None = None
 ) -> Callable[P, None]: ...
-def start_task(function: Any, *, key: str | None = None, reply: Any = None) -> Any:
+def start_task(
+    function: Callable[..., object],
+    *,
+    key: str | None = None,
+    reply: ReplyMethod[Any] | None = None,
+) -> Callable[..., None]:
     """Starts a task if this method succeeds.
 
     ```python
@@ -83,7 +88,9 @@ def request(
 ) -> Callable[P, None]: ...
 @overload
 def request(method: Callable[P, T], *, key: str, reply: ReplyMethod[T]) -> Callable[P, None]: ...
-def request(method: Any, *, key: str, reply: Any) -> Any:
+def request(
+    method: Callable[..., object], *, key: str, reply: ReplyMethod[Any]
+) -> Callable[..., None]:
     """Sends a message with a reply.
 
     ```python
@@ -133,7 +140,9 @@ def current_task() -> RunningTask:
     return RunningTask(current.owner.id, current.key, current.attempt)
 
 
-def task_call(function: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Call:
+def task_call(
+    function: Callable[..., object], args: tuple[Any, ...], kwargs: dict[str, Any]
+) -> Call:
     """Returns the call of a task of the running class."""
     _check_marked(function)
     cls = type(getattr(running(), "instance", None))
@@ -150,7 +159,7 @@ def _takes_self(function: Callable[..., object]) -> bool:
     return next(iter(inspect.signature(function).parameters), None) == "self"
 
 
-def _check_marked(function: Any) -> None:
+def _check_marked(function: Callable[..., object]) -> None:
     if "task" not in marks_of(function):
         raise TypeError(
             f"{getattr(function, '__name__', function)} is no task: "
@@ -158,7 +167,7 @@ def _check_marked(function: Any) -> None:
         )
 
 
-def _reply_name(reply: Any) -> str:
+def _reply_name(reply: object) -> str:
     """A method that cannot take the reply would fail only when the work is done."""
     if inspect.ismethod(reply) and not reply.__name__.startswith("_"):
         cls: type = type(reply.__self__)

@@ -106,7 +106,9 @@ class Flow:
     async def call(
         self, name: str, method: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs
     ) -> T: ...
-    async def call(self, name: str, method: Any, /, *args: Any, **kwargs: Any) -> Any:
+    async def call(
+        self, name: str, method: Callable[..., object], /, *args: Any, **kwargs: Any
+    ) -> Any:
         """Calls a method or workflow of any object, exactly once.
 
         ```python
@@ -126,7 +128,9 @@ class Flow:
     async def task(
         self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs
     ) -> T: ...
-    async def task(self, name: str, function: Any, /, *args: Any, **kwargs: Any) -> Any:
+    async def task(
+        self, name: str, function: Callable[..., object], /, *args: Any, **kwargs: Any
+    ) -> Any:
         """Runs a function with `@task`, at least once, and returns its result."""
         call = task_call(function, args, kwargs)
         self._host.run_task(name, call.method, call.payload)

@@ -1,15 +1,18 @@
 # Functions and paths that the scripts share. Source this file, do not run it.
+# shellcheck shell=bash
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
-# The scripts publish target/oprc and target/guests/*.wasm. .cargo/local.toml may move everything else.
+# The scripts publish target/oprc and target/guests/*.wasm. .cargo/local.toml may move everything
+# else.
 unset CARGO_TARGET_DIR
 out=$root/target
 # Tools, and the build folder of guests. All clones share them.
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/oprc
 
-# rustup installs its programs here; a shell that was opened before the installation does not have it in PATH.
+# rustup installs its programs here; a shell that was opened before the installation does not have
+# it in PATH.
 [[ ! -d $HOME/.cargo/bin ]] || PATH=$PATH:$HOME/.cargo/bin
 # A clang++ that compiles RocksDB in half the time.
 PATH=$root/scripts/toolchain:$PATH
@@ -37,33 +40,39 @@ show() {
 npm_tool() {
   [[ $(cat "$1/.tool" 2>/dev/null) != "$2" ]] || return 0
   say "setting up $2"
-  npm install --silent --no-fund --no-audit --no-save --prefix "$1" "$2" && printf '%s\n' "$2" >"$1/.tool"
+  npm install --silent --no-fund --no-audit --no-save --prefix "$1" "$2" &&
+    printf '%s\n' "$2" >"$1/.tool"
 }
 
-# Installs the Python packages $2..., which name their versions, into a virtual environment in folder $1 unless they are there.
+# Installs the Python packages $2..., which name their versions, into a virtual environment in
+# folder $1 unless they are there.
 python_tools() {
   local venv=$1
   shift
   [[ $(cat "$venv/.tools" 2>/dev/null) != "$*" ]] || return 0
   say "setting up $*"
-  python3 -m venv --clear "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check "$@" &&
+  python3 -m venv --clear "$venv" &&
+    "$venv/bin/pip" install --quiet --disable-pip-version-check "$@" &&
     printf '%s\n' "$*" >"$venv/.tools"
 }
 
-# Puts program $1 on PATH. If it is missing, micromamba installs the conda-forge packages $2..., which name their versions, into the cache.
-# Without micromamba, the function says what to install, and fails.
+# Puts program $1 on PATH. If it is missing, micromamba installs the conda-forge packages $2...,
+# which name their versions, into the cache. Without micromamba, the function says what to install,
+# and fails.
 conda_tool() {
   local program=$1 prefix=$cache/$1
   shift
   ! command -v "$program" >/dev/null || return 0
   if [[ $(cat "$prefix/.tools" 2>/dev/null) != "$*" ]]; then
     if ! command -v micromamba >/dev/null; then
-      say "$program is missing: install it ($*), or install micromamba, with which this script gets it from conda-forge"
+      say "$program is missing: install it ($*)," \
+        "or install micromamba, with which this script gets it from conda-forge"
       return 1
     fi
     say "setting up $*"
     rm -rf "$prefix"
-    micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$@" >&2 || return 1
+    micromamba create --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge \
+      "$@" >&2 || return 1
     printf '%s\n' "$*" >"$prefix/.tools"
   fi
   PATH=$PATH:$prefix/bin
@@ -75,8 +84,10 @@ busy() { (exec 3<>"/dev/tcp/${1%:*}/${1##*:}") 2>/dev/null; }
 # Prints the process id in file $1, if an oprc process with this id is running.
 running_pid() {
   local pid
-  pid=$(cat "$1" 2>/dev/null) && [[ -n $pid && $(cat "/proc/$pid/comm" 2>/dev/null) == oprc ]] || return 1
-  # A killed process takes a moment to release its ports and files. SIGKILL is bit 8 of its pending signals.
+  pid=$(cat "$1" 2>/dev/null) && [[ -n $pid && $(cat "/proc/$pid/comm" 2>/dev/null) == oprc ]] ||
+    return 1
+  # A killed process takes a moment to release its ports and files. SIGKILL is bit 8 of its pending
+  # signals.
   grep -qsE '^ShdPnd:.*[13579bdf]..$' "/proc/$pid/status" || { echo "$pid" && return 0; }
   for _ in {1..100}; do
     [[ $(grep -csE '^(State:.Z|Threads:.1$)' "/proc/$pid/status") == [01] ]] || break
@@ -95,13 +106,17 @@ stop_pid() {
   die "process $1 did not exit within 30 s"
 }
 
-# Waits until the server on address $1 is ready. The other arguments are pairs: the id and the log of each process that it needs.
+# Waits until the server on address $1 is ready. The other arguments are pairs: the id and the log
+# of each process that it needs.
 await_ready() {
   local address=$1 i
   shift
   local processes=("$@")
   for _ in {1..600}; do
-    if curl --noproxy '*' --silent --fail --output /dev/null --max-time 2 "http://$address/readyz"; then return 0; fi
+    if curl --noproxy '*' --silent --fail --output /dev/null --max-time 2 \
+      "http://$address/readyz"; then
+      return 0
+    fi
     for ((i = 0; i < ${#processes[@]}; i += 2)); do
       kill -0 "${processes[i]}" 2>/dev/null ||
         die_with_log "${processes[i + 1]}" "a process exited before the server was ready"
@@ -117,8 +132,8 @@ die_with_log() {
   die "$2; its log is $1"
 }
 
-# Exits if another process uses address $1. A server that was stopped just before has 5 s to release it. The other arguments are the
-# advice.
+# Exits if another process uses address $1. A server that was stopped just before has 5 s to release
+# it. The other arguments are the advice.
 require_free() {
   local address=$1
   shift
@@ -129,7 +144,8 @@ require_free() {
   die "another process listens on $address" "$@"
 }
 
-# Prints a free loopback port, below the ephemeral ports of the kernel and above the ports of the tests.
+# Prints a free loopback port, below the ephemeral ports of the kernel and above the ports of the
+# tests.
 free_port() {
   local port
   for _ in {1..100}; do
@@ -146,7 +162,8 @@ build_demo() {
     ln -sfn "$OPRC_BINARY" "$out/oprc"
   else
     "$root/scripts/setup"
-    say "building oprc (the first build compiles RocksDB and Cranelift: 20 to 25 minutes on two cores)"
+    say "building oprc" \
+      "(the first build compiles RocksDB and Cranelift: 20 to 25 minutes on two cores)"
     "$root/scripts/build"
   fi
   say "building guest-examples/counter"

@@ -1,5 +1,5 @@
-# Builds and tests the packages for both processors. For a tag, it attaches them to a draft release. It uploads nothing to a registry:
-# see docs/internals/releasing.md.
+# Builds and tests the packages for both processors. For a tag, it attaches them to a draft release.
+# It uploads nothing to a registry: see docs/internals/releasing.md.
 name: release
 
 on:
@@ -57,7 +57,8 @@ jobs:
       contents: write
     steps:
       - uses: actions/download-artifact@v7
-      # Both builds have the SDKs, the npm launcher and install.sh, which do not depend on the processor.
+      # Both builds have the SDKs, the npm launcher and install.sh, which do not depend on the
+      # processor.
       - name: Merge the files of both processors
         run: |
           mkdir release

@@ -1,9 +1,11 @@
 # What the hidden commands of the guide use; see guide_commands.rs.
+# shellcheck shell=bash
 export PATH=$PWD/target:$PATH
 
 # Also fails if the server responds with an error. The guide shows 412 on purpose.
 curl() {
-  command curl --silent --show-error --write-out '%{stderr}%{http_code}' "$@" 2>status.txt && [[ $(<status.txt) == @(2??|412) ]]
+  command curl --silent --show-error --write-out '%{stderr}%{http_code}' "$@" 2>status.txt &&
+    [[ $(<status.txt) == @(2??|412) ]]
 }
 
 # Repeats a command until it succeeds, for at most a minute.
@@ -50,8 +52,9 @@ empty_class() {
   oprc deploy empty.wasm --class "$@"
 }
 
-# Lets a new Rust project use the compiled dependencies of the other guests. cargo-component asks the first rustc in PATH for its targets,
-# so that of scripts/wasm-targets comes first, if it exists.
+# Lets a new Rust project use the compiled dependencies of the other guests. cargo-component asks
+# the first rustc in PATH for its targets, so that of scripts/wasm-targets comes first, if it
+# exists.
 prepare_cargo() {
   export CARGO_BUILD_BUILD_DIR=${XDG_CACHE_HOME:-$HOME/.cache}/oprc/guests
   PATH=${BASH_SOURCE[0]%/tests/*}/.cargo/wasm-sysroot/bin:$PATH

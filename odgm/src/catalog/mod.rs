@@ -48,7 +48,6 @@ pub(crate) mod test_catalog;
 pub(crate) use self::change_set::CatalogReply;
 pub(crate) use self::classes::version_summary;
 pub(crate) use self::old_copies::{check_start, is_rolled_back, old_copy};
-pub(crate) use self::record_keys::{CatalogKey, CatalogWrite};
 #[cfg(test)]
 pub(crate) use self::records::DeployRecord;
 pub(crate) use self::records::{

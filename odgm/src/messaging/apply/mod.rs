@@ -31,18 +31,12 @@ mod transaction;
 mod workflows;
 
 pub(crate) use self::apply_command::apply_command;
-#[cfg(test)]
-pub(crate) use self::apply_command::apply_command;
 pub(crate) use self::dead_letters::add_released;
 pub(crate) use self::delivery_queues::is_ready;
 pub(crate) use self::invocation_index::mark_cancelled;
 pub(crate) use self::schedules::purge as purge_schedules;
-#[cfg(test)]
-pub(crate) use self::send::send;
 pub(crate) use self::send::{cancel_all, send};
 pub(crate) use self::settlement::{settle, settle_purged};
-#[cfg(test)]
-pub(crate) use self::timers::cancel;
 pub(crate) use self::timers::{
     cancel as cancel_timer, has_timer, purge as purge_timers, send_parked as send_parked_timers,
 };

@@ -13,7 +13,7 @@ use crate::raft::types::{LogId, RaftEntry, RaftVote, TypeConfig};
 use crate::storage::log_writer::LogOp;
 
 /// One group's log, as openraft uses it.
-pub(crate) struct LogStore(pub(super) Arc<GroupLog>);
+pub(crate) struct LogStore(pub(crate) Arc<GroupLog>);
 
 impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = LogReader;

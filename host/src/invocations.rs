@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use oprc_odgm::{AsyncInvocation, Message, Partition, PendingInvocation, StoredOutcome};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassId, ClassName};
 use oprc_wasm::limits::{ClassPool, LimitReached, Reservation};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -27,7 +27,7 @@ const WAITING_MAX: usize = 6_144;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct InvocationKey {
     /// The class's number.
-    pub(crate) class: u64,
+    pub(crate) class: ClassId,
     /// Empty for a function.
     pub(crate) object: String,
     /// The invocation id.
@@ -176,7 +176,7 @@ mod tests {
 
     fn key(id: &str) -> InvocationKey {
         InvocationKey {
-            class: 1,
+            class: ClassId(1),
             object: "o".to_owned(),
             invocation: id.to_owned(),
         }

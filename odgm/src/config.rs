@@ -42,12 +42,12 @@ pub struct OdgmConfig {
     /// Number of partitions of the default grid. It is fixed when the cluster is founded, and a host with another number logs a
     /// warning. `None` accepts that of the cluster, and founds one with the default.
     pub partitions: Option<u32>,
-    /// Number of logs that the partitions of the default grid share at first. Only the founder's value counts.
-    pub logs: u32,
-    /// Whether this host splits a shared log that it leads: if the log is large, or if its calls need much processor time.
-    pub split_logs: bool,
-    /// A log is large if its partitions together use more disk space than this.
-    pub split_log_bytes: u64,
+    /// Number of groups that the partitions of the default grid share at first. Only the founder's value counts.
+    pub groups: u32,
+    /// Whether this host splits a group that it leads: if the group is large, or if its calls need much processor time.
+    pub split_groups: bool,
+    /// A group is large if its partitions together use more disk space than this.
+    pub split_group_bytes: u64,
     /// A host without contact for this time is replaced.
     pub replace_after: Duration,
     /// Partitions that move between hosts at the same time.
@@ -77,9 +77,9 @@ impl OdgmConfig {
             joining: JoinConfig::Alone,
             replicas: 3,
             partitions: None,
-            logs: 1,
-            split_logs: true,
-            split_log_bytes: SPLIT_LOG_MIB_DEFAULT * MIB_U64,
+            groups: 1,
+            split_groups: true,
+            split_group_bytes: SPLIT_LOG_MIB_DEFAULT * MIB_U64,
             replace_after: Duration::from_mins(5),
             moves_max: 2,
             verify_interval: Duration::from_hours(24),

@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::GroupId;
 
 /// What to do with a data directory that has lost something. In a cluster, a copy would lack writes that the host
 /// has acknowledged since.
@@ -110,7 +111,7 @@ pub enum OdgmError {
     #[error("the partition's raft group {group} has halted on this host: {reason}")]
     Halted {
         /// The group.
-        group: u64,
+        group: GroupId,
         /// The entry, and why it cannot be applied.
         reason: String,
     },
@@ -121,7 +122,7 @@ pub enum OdgmError {
     )]
     Quarantined {
         /// The group.
-        group: u64,
+        group: GroupId,
         /// The entry.
         index: u64,
     },
@@ -131,7 +132,7 @@ pub enum OdgmError {
         /// The operation, such as "start the log".
         operation: &'static str,
         /// The group.
-        group: u64,
+        group: GroupId,
         /// The reason.
         detail: String,
     },
@@ -214,7 +215,7 @@ impl OdgmError {
         }
     }
 
-    pub(crate) fn raft(operation: &'static str, group: u64, detail: impl Display) -> Self {
+    pub(crate) fn raft(operation: &'static str, group: GroupId, detail: impl Display) -> Self {
         Self::Raft {
             operation,
             group,
@@ -286,7 +287,7 @@ mod tests {
             ),
             ("While fdatasync: 4.log: Input/output error", false),
         ] {
-            let fault = OdgmError::raft("read", 1, text).fault();
+            let fault = OdgmError::raft("read", GroupId(1), text).fault();
             assert_eq!(fault, is_damage.then_some(StorageFault::Damage), "{text}");
         }
     }

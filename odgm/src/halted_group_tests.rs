@@ -2,6 +2,7 @@
 //! serve.
 
 use oprc_types::catalog::Node;
+use oprc_types::id::{GroupId, PartitionId};
 use tokio::sync::oneshot;
 
 use super::*;
@@ -16,7 +17,7 @@ const BLANK: u8 = 0;
 const UNKNOWN: u8 = 200;
 
 /// Writes an entry to the log of a group while the host does not run: after the last entry, or in its place.
-async fn write_entry(dir: &std::path::Path, group: u64, kind: u8, replaces_last: bool) {
+async fn write_entry(dir: &std::path::Path, group: GroupId, kind: u8, replaces_last: bool) {
     let poison = Poison::new();
     let store = Store::open(&OdgmConfig::new(dir), &poison).unwrap();
     let never = CheckpointLimits {
@@ -41,7 +42,7 @@ async fn write_entry(dir: &std::path::Path, group: u64, kind: u8, replaces_last:
     writer.stop();
 }
 
-async fn wait_until_halted(odgm: &Odgm, group: u64) {
+async fn wait_until_halted(odgm: &Odgm, group: GroupId) {
     let mut halted = odgm.context.poison.watch_halted();
     halted
         .wait_for(|halted| halted.contains_key(&group))
@@ -53,17 +54,17 @@ async fn wait_until_halted(odgm: &Odgm, group: u64) {
 async fn entry_of_an_unknown_kind_halts_its_group_until_a_build_knows_it() {
     let temp = tempfile::tempdir().unwrap();
     let odgm = open(temp.path(), u64::MAX).await;
-    let groups: Vec<u64> = odgm
+    let partitions: Vec<PartitionId> = odgm
         .partitions()
         .iter()
-        .map(|partition| partition.group())
+        .map(|partition| partition.id())
         .collect();
-    let halted = groups[0];
-    let log = odgm.partition(halted).unwrap().raft().id();
+    let halted = partitions[0];
+    let group = odgm.partition(halted).unwrap().raft().id();
     commit_up_to(&odgm.partition(halted).unwrap(), "a", 3).await;
     odgm.shutdown().await;
     drop(odgm);
-    write_entry(temp.path(), log, UNKNOWN, false).await;
+    write_entry(temp.path(), group, UNKNOWN, false).await;
 
     for start in 1..=2 {
         let odgm = open(temp.path(), u64::MAX).await;
@@ -79,13 +80,13 @@ async fn entry_of_an_unknown_kind_halts_its_group_until_a_build_knows_it() {
         );
         assert_eq!(odgm.halted_groups().len(), 1);
         assert!(odgm.partition(halted).is_none() && odgm.poisoned().borrow().is_none());
-        for group in &groups[1..] {
-            commit_up_to(&odgm.partition(*group).unwrap(), "a", start).await;
+        for partition_id in &partitions[1..] {
+            commit_up_to(&odgm.partition(*partition_id).unwrap(), "a", start).await;
         }
         odgm.shutdown().await;
     }
 
-    write_entry(temp.path(), log, BLANK, true).await;
+    write_entry(temp.path(), group, BLANK, true).await;
     let odgm = open(temp.path(), u64::MAX).await;
     assert!(odgm.halted_groups().is_empty());
     let partition = odgm.partition(halted).unwrap();
@@ -98,10 +99,10 @@ async fn entry_of_an_unknown_kind_halts_its_group_until_a_build_knows_it() {
 async fn host_with_a_halted_group_can_continue_alone() {
     let temp = tempfile::tempdir().unwrap();
     let odgm = open(temp.path(), u64::MAX).await;
-    let log = odgm.partitions()[0].raft().id();
+    let group = odgm.partitions()[0].raft().id();
     odgm.shutdown().await;
     let copy = copy_dir(temp.path());
-    write_entry(copy.path(), log, UNKNOWN, false).await;
+    write_entry(copy.path(), group, UNKNOWN, false).await;
 
     let host = SurvivingHost::open(OdgmConfig::new(copy.path()))
         .await
@@ -109,7 +110,7 @@ async fn host_with_a_halted_group_can_continue_alone() {
     assert_eq!(host.lost_partitions(), 0);
     host.discard_other_hosts().await.unwrap();
     let odgm = open(copy.path(), u64::MAX).await;
-    assert!(odgm.halted_groups().into_keys().eq([log]));
+    assert!(odgm.halted_groups().into_keys().eq([group]));
     let partitions = odgm.partitions();
     assert_eq!(
         partitions

@@ -69,7 +69,7 @@ pub use objects::reader::Reader;
 pub use partition::handle::Partition;
 pub use partition::submission::{CommitEnd, OtherCommit, PendingCommit};
 pub use partition::{Cancellation, READY_HORIZON};
-pub use raft::{AwakeGuard, ReplayedLogs, RestoredLog};
+pub use raft::{AwakeGuard, ReplayedLogs, RestoredGroup};
 pub use records::{
     AsyncInvocation, BeginLock, Change, ChangeDeadLetters, Commit, CommitOutcome, CommitReply,
     DeadLetterAction, DeadLetterKey, DeadLetterRecord, EXPIRY_TIMER, EnqueueResult, Head,

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use oprc_mesh::DatagramReceiver;
-use oprc_types::catalog::{CatalogView, Founding, NodeState, PartitionInfo};
+use oprc_types::catalog::{
+    CATALOG_GROUP, CATALOG_PARTITION, CatalogView, Founding, NodeState, PartitionInfo,
+};
 use oprc_types::error::{Execution, Problem};
-use oprc_types::id::NodeId;
+use oprc_types::id::{GroupId, NodeId, PartitionId};
 use oprc_types::wire::{
     BackupRequest, BackupResult, BegunVerifications, Health, Leadership, PeerRequest, PeerResponse,
     QuarantinedReplica, ReplicaStatus, Severity, StalledReplica, TrustedReplica, Verification,
@@ -17,7 +19,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::catalog::CATALOG_GROUP;
 use crate::catalog_client::Catalog;
 use crate::cluster::PeerRequests;
 use crate::cluster::bootstrap::{Bootstrap, join_cluster, wait_for_rejection};
@@ -33,6 +34,7 @@ use crate::raft::{Group, GroupContext, RpcReceiver, last_verification};
 use crate::recovery::backup::HostBackup;
 use crate::recovery::replica_verification::begin_verification;
 use crate::recovery::storage_faults::Outcome;
+use crate::storage::key_layout::StateId;
 use crate::storage::log_writer::LogStats;
 
 /// The Object Data Grid Manager of a host: its partitions and its copy of the catalog.
@@ -106,7 +108,7 @@ impl Odgm {
         Ok(())
     }
 
-    /// Waits until this host leads these partitions, except for those whose logs halt.
+    /// Waits until this host leads these partitions, except for those whose groups halt.
     async fn wait_to_lead(&self, partitions: Vec<&PartitionInfo>) -> Result<(), OdgmError> {
         let mut leadership = self.leadership();
         let mut halted = self.context.poison.watch_halted();
@@ -116,8 +118,8 @@ impl Odgm {
                 leadership
                     .borrow()
                     .iter()
-                    .any(|lead| lead.group == info.group)
-                    || halted.borrow().contains_key(&info.log)
+                    .any(|lead| lead.partition == info.id)
+                    || halted.borrow().contains_key(&info.group)
             };
             if partitions.iter().all(is_done) {
                 return Ok(());
@@ -183,7 +185,13 @@ impl Odgm {
         task: impl Fn(Arc<Partition>, u64) -> F,
         stop: CancellationToken,
     ) {
-        while_leading(self.leadership(), |group| self.partition(group), task, stop).await;
+        while_leading(
+            self.leadership(),
+            |partition| self.partition(partition),
+            task,
+            stop,
+        )
+        .await;
     }
 
     /// This host's id. It is created at the first start and stored in the data directory.
@@ -224,17 +232,17 @@ impl Odgm {
         self.processor.percent()
     }
 
-    /// The partition of a Raft group, if it is on this host.
-    pub fn partition(&self, group: u64) -> Option<Arc<Partition>> {
-        self.partitions.get(group)
+    /// The partition with this id, if it is on this host.
+    pub fn partition(&self, partition: PartitionId) -> Option<Arc<Partition>> {
+        self.partitions.get(partition)
     }
 
-    /// All partitions on this host, ordered by group. The catalog's group is not included.
+    /// All partitions on this host, ordered by id. The catalog is not included.
     pub fn partitions(&self) -> Vec<Arc<Partition>> {
         self.partitions.all()
     }
 
-    /// Follows the groups that this host leads, ordered by number and including the catalog's. A group
+    /// Follows the partitions that this host leads, ordered by number and including [`CATALOG_PARTITION`]. A partition
     /// appears when this host has applied an entry of its own term, and so can serve requests.
     pub fn leadership(&self) -> watch::Receiver<Vec<Leadership>> {
         self.leadership.watch()
@@ -247,15 +255,17 @@ impl Odgm {
 
     /// The partitions' groups that have halted on this host, because it cannot apply an entry, with the
     /// reasons. They continue after a restart with a build that can apply it.
-    pub fn halted_groups(&self) -> BTreeMap<u64, String> {
+    pub fn halted_groups(&self) -> BTreeMap<GroupId, String> {
         self.context.poison.watch_halted().borrow().clone()
     }
 
     /// The error of a partition whose group has halted on this host.
-    pub fn halted(&self, group: u64) -> Option<Problem> {
+    pub fn halted(&self, partition: PartitionId) -> Option<Problem> {
         let view = self.catalog.view();
-        let log = view.partition(group).map_or(group, |info| info.log);
-        let reason = self.halted_groups().remove(&log)?;
+        let info = view.partition(partition)?;
+        let reason = self.halted_groups().remove(&info.group)?;
+        // This error calls the group by the number of the requested partition.
+        let group = StateId::from(partition).as_group();
         Some(Problem::from(OdgmError::Halted { group, reason }).with_execution(Execution::NotRun))
     }
 
@@ -323,7 +333,7 @@ impl Odgm {
     /// entries that it does not have.
     pub async fn back_up(&self, request: BackupRequest) -> Result<BackupResult, Problem> {
         let mut groups = self.partitions.running_groups();
-        // A new log has nothing to back up before it gets its partitions.
+        // A new group has nothing to back up before it gets its partitions.
         groups.retain(|group| group.id() == CATALOG_GROUP || !group.partitions().is_empty());
         let result = Some(self.backup.step(request, groups).await?);
         Ok(BackupResult { result })
@@ -346,7 +356,7 @@ impl Odgm {
 
     /// The term, leader and log position of this host's replica of the catalog.
     pub fn catalog_status(&self) -> ReplicaStatus {
-        self.catalog_group.status()
+        self.catalog_group.status().of_partition(CATALOG_PARTITION)
     }
 
     /// Reports from now on that this host stops, so that it gets no further leaderships.

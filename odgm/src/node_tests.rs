@@ -8,26 +8,27 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use oprc_types::error::{Code, Execution};
+use oprc_types::id::{ClassId, GroupId, PartitionId};
 use oprc_types::wire::{FieldWrite, PeerOperation, SendState, Tag};
 
 use super::*;
-use crate::catalog::records::{CatalogCommand, MembersReport, SplitLogCommand};
+use crate::catalog::records::{CatalogCommand, MembersReport, SplitGroupCommand};
 use crate::config::OdgmConfig;
 use crate::partition::group_command::run_command;
 use crate::raft::Command;
 use crate::records::{
     AcceptMessages, BeginLock, Change, Commit, CommitReply, LockChange, Message, SharedOperation,
-    SplitLog,
+    SplitGroup,
 };
 use crate::storage::failure_latch::Poison;
-use crate::storage::{GroupState, Store};
+use crate::storage::{ReplicaState, Store};
 use crate::testing::{copy_dir, fields, id, pairs};
 
-/// Opens a host with a log for each partition.
+/// Opens a host with a group for each partition.
 async fn open(dir: &std::path::Path, checkpoint_entries: u64) -> Arc<Odgm> {
     let config = OdgmConfig {
         checkpoint_entries,
-        logs: 16,
+        groups: 16,
         ..OdgmConfig::new(dir)
     };
     // The aborted tasks of an earlier host keep the directory locked until the runtime has dropped them.
@@ -44,7 +45,7 @@ fn set(partition: &Partition, object: &str, base: Tag, value: u64) -> Commit {
     let value = Some(value.to_string().into());
     Commit {
         term: partition.leader_term().unwrap(),
-        class: 1,
+        class: ClassId(1),
         revision: 1,
         object: object.into(),
         base,
@@ -61,7 +62,7 @@ fn set(partition: &Partition, object: &str, base: Tag, value: u64) -> Commit {
 async fn commit_up_to(partition: &Partition, object: &str, to: u64) {
     let mut base = partition
         .reader()
-        .head(1, &id(object))
+        .head(ClassId(1), &id(object))
         .unwrap()
         .map(|head| head.tag)
         .unwrap_or_default();
@@ -81,17 +82,21 @@ async fn commit_up_to(partition: &Partition, object: &str, to: u64) {
 async fn crash_after_a_purge_loses_nothing() {
     let temp = tempfile::tempdir().unwrap();
     let odgm = open(temp.path(), 300).await;
-    let groups = odgm.partitions();
+    let partitions = odgm.partitions();
     // Enough entries for a purge, and then some more, which the next start must replay.
     for (round, to) in [(0, 1_400), (1, 1_410)] {
         futures::future::join_all(
-            groups
+            partitions
                 .iter()
                 .map(|partition| commit_up_to(partition, "a", to)),
         )
         .await;
         let purged = |partition: &Arc<Partition>| partition.raft().purged();
-        while round == 0 && groups.iter().any(|partition| purged(partition).is_none()) {
+        while round == 0
+            && partitions
+                .iter()
+                .any(|partition| purged(partition).is_none())
+        {
             tokio::task::yield_now().await;
         }
     }
@@ -103,7 +108,12 @@ async fn crash_after_a_purge_loses_nothing() {
         let reader = partition.reader();
         assert_eq!(fields(&reader, "a"), pairs(&[("value", "1410")]));
         assert_eq!(
-            reader.head(1, &id("a")).unwrap().unwrap().tag.version,
+            reader
+                .head(ClassId(1), &id("a"))
+                .unwrap()
+                .unwrap()
+                .tag
+                .version,
             1_410
         );
         commit_up_to(&partition, "a", 1_411).await;
@@ -116,7 +126,7 @@ async fn full_disk_rejects_a_large_end_of_a_lock_unless_it_was_prepared() {
     let temp = tempfile::tempdir().unwrap();
     let odgm = open(temp.path(), u64::MAX).await;
     let partition = odgm.partitions().remove(0);
-    let group = partition.group();
+    let partition_id = partition.id();
     let begin = Commit {
         change: Change::Keep as i32,
         writes: Vec::new(),
@@ -137,13 +147,18 @@ async fn full_disk_rejects_a_large_end_of_a_lock_unless_it_was_prepared() {
     };
     let odgm = Odgm::open(config).await.unwrap();
     let mut partitions = odgm.partitions().into_iter();
-    let partition = partitions.find(|found| found.group() == group).unwrap();
+    let partition = partitions.find(|found| found.id() == partition_id).unwrap();
     let mut end = set(&partition, "a", Tag::default(), 0);
     end.hold = Some(LockChange::End(7));
     end.writes[0].value = Some(vec![0; 8 * 1024].into());
     let problem = partition.commit(end.clone()).await.unwrap_err();
     assert_eq!(problem.kind(), Code::DiskFull);
-    assert!(partition.object_lock(1, &id("a")).unwrap().is_some());
+    assert!(
+        partition
+            .object_lock(ClassId(1), &id("a"))
+            .unwrap()
+            .is_some()
+    );
     let pending = partition.submit_prepared(end, Vec::new()).await.unwrap();
     let reply = pending.reply().await.unwrap();
     assert!(
@@ -219,8 +234,8 @@ async fn after_a_shutdown_commits_are_rejected_and_no_entry_needs_replay() {
     let image = copy_dir(temp.path());
     let config = OdgmConfig::new(image.path());
     let state = Store::open(&config, &Poison::new()).unwrap().state;
-    let group = GroupState::open(&state, partition.raft().id()).unwrap();
-    assert!(group.applied().unwrap().last_applied.unwrap().index >= 5);
+    let replica = ReplicaState::open(&state, partition.raft().id()).unwrap();
+    assert!(replica.applied().unwrap().last_applied.unwrap().index >= 5);
 }
 
 /// A change of the catalog that arrives when the partitions have stopped must not start them again.
@@ -233,7 +248,7 @@ async fn catalog_change_during_the_shutdown_starts_no_partition() {
     assert!(odgm.partitions().is_empty());
 }
 
-/// As if the leader before this one had proposed the split. The old log must not serve what the new one changes.
+/// As if the leader before this one had proposed the split. The old group must not serve what the new one changes.
 #[tokio::test(flavor = "multi_thread")]
 async fn partition_that_has_left_its_log_is_not_served_there() {
     let temp = tempfile::tempdir().unwrap();
@@ -242,9 +257,9 @@ async fn partition_that_has_left_its_log_is_not_served_there() {
     let stays = &partitions[0];
     let leaves = &partitions[1];
     assert!(stays.leader_term().is_ok() && leaves.leader_term().is_ok());
-    let split = SplitLog {
-        new_log: 1 << 20,
-        partitions: vec![leaves.group()],
+    let split = SplitGroup {
+        new_group: GroupId(1 << 20),
+        partitions: vec![leaves.id()],
     };
     run_command(leaves.raft(), SharedOperation::Split(split).into())
         .await
@@ -254,7 +269,7 @@ async fn partition_that_has_left_its_log_is_not_served_there() {
     odgm.shutdown().await;
 }
 
-/// The state from after the split would replace the entries that the new log may need for its majority.
+/// The state from after the split would replace the entries that the new group may need for its majority.
 #[tokio::test(flavor = "multi_thread")]
 async fn quarantined_replica_gets_no_state_until_a_split_has_ended() {
     let temp = tempfile::tempdir().unwrap();
@@ -281,8 +296,8 @@ async fn quarantined_replica_gets_no_state_until_a_split_has_ended() {
     };
     run_command(&group, Command::Noop).await.unwrap();
 
-    change_catalog(CatalogCommand::SplitLog(SplitLogCommand {
-        log: group.id(),
+    change_catalog(CatalogCommand::SplitGroup(SplitGroupCommand {
+        group: group.id(),
         partitions: 16,
         moved: Vec::new(),
     }))
@@ -290,7 +305,7 @@ async fn quarantined_replica_gets_no_state_until_a_split_has_ended() {
     assert!(!request_begins_transfer().await);
     let view = odgm.catalog().view();
     change_catalog(CatalogCommand::ReportMembers(MembersReport {
-        group: view.partitions().last().unwrap().next_log,
+        group: view.partitions().last().unwrap().next_group.unwrap(),
         members: vec![odgm.node_id().0],
         placed: 0,
     }))
@@ -315,7 +330,7 @@ async fn delivered_batch_outlasts_its_caller_and_is_proposed_once() {
     };
     let accept = |count, trimmed| {
         partition.accept_messages(AcceptMessages {
-            from_group: 999,
+            from_partition: PartitionId(999),
             first: 1,
             messages: vec![message.clone(); count],
             trimmed,

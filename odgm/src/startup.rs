@@ -5,19 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use oprc_mesh::PeerNetwork;
+use oprc_types::catalog::{CATALOG_GROUP, CATALOG_PARTITION};
 use oprc_types::id::NodeId;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::catalog::{CATALOG_GROUP, SharedCatalog};
+use crate::catalog::SharedCatalog;
 use crate::catalog_client::Catalog;
 use crate::cluster::PeerRequests;
 use crate::cluster::bootstrap::Bootstrap;
 use crate::cluster::controller::{PlanConfig, Reconciler};
 use crate::cluster::health::HealthMonitor;
 use crate::cluster::load_monitor::LoadMonitor;
-use crate::cluster::shared_logs::manage_logs;
+use crate::cluster::shared_logs::manage_groups;
 use crate::cluster::stall_monitor::monitor_stalls;
 use crate::config::OdgmConfig;
 use crate::error::{OdgmError, StorageFault, blocking};
@@ -250,14 +251,18 @@ fn spawn_catalog_leadership(
 ) {
     let is_serving = watch::channel(true).1;
     let follow = leadership.clone().follow(
-        CATALOG_GROUP,
+        CATALOG_PARTITION,
         catalog_group.watch_leader(),
         Arc::default(),
         is_serving,
         CancellationToken::new(), // It ends with the group.
     );
     tasks.spawn(follow);
-    tasks.spawn(leadership.clone().follow_log(catalog_group.watch_leader()));
+    tasks.spawn(
+        leadership
+            .clone()
+            .follow_group(catalog_group.watch_leader()),
+    );
 }
 
 /// Starts checkpoints, compactions, garbage collection, measurements of the disk, and the exchange of Raft messages.
@@ -280,7 +285,7 @@ fn spawn_storage_tasks(odgm: &Odgm) {
     ));
 }
 
-/// Starts the tasks that keep partitions, logs, members and leaders in line with the catalog, and those that look for
+/// Starts the tasks that keep partitions, groups, members and leaders in line with the catalog, and those that look for
 /// replicas which differ or do not catch up.
 fn spawn_cluster_tasks(odgm: &Odgm) {
     let Odgm { tasks, context, .. } = odgm;
@@ -303,7 +308,7 @@ fn spawn_cluster_tasks(odgm: &Odgm) {
     );
     tasks.spawn(stop().run_until_cancelled_owned(reconcile));
     tasks.spawn(local().follow_catalog(peers.clone(), stop()));
-    let manage = manage_logs(local(), odgm.catalog.shared.clone(), tasks.clone(), stop());
+    let manage = manage_groups(local(), odgm.catalog.shared.clone(), tasks.clone(), stop());
     tasks.spawn(stop().run_until_cancelled_owned(manage));
     let monitor = LoadMonitor {
         me: odgm.node_id(),
@@ -311,7 +316,7 @@ fn spawn_cluster_tasks(odgm: &Odgm) {
         catalog: odgm.catalog.clone(),
         processor: odgm.processor.clone(),
         live_hosts,
-        split_log_bytes: config.split_logs.then_some(config.split_log_bytes),
+        split_group_bytes: config.split_groups.then_some(config.split_group_bytes),
     };
     tasks.spawn(monitor.run(stop()));
 
@@ -338,7 +343,7 @@ fn spawn_relays(odgm: &Odgm) {
         partitions: partitions.clone(),
         catalog: odgm.catalog.shared.clone(),
     });
-    let find_partition = move |group| partitions.get(group);
+    let find_partition = move |partition_id| partitions.get(partition_id);
     let task = move |partition: Arc<_>, _| {
         let context = context.clone();
         async move {

@@ -11,7 +11,7 @@ use std::{fs, io};
 
 use bytes::Bytes;
 use oprc_types::catalog::CLUSTER_VERSION;
-use oprc_types::id::ObjectId;
+use oprc_types::id::{ClassId, GroupId, ObjectId, PartitionId};
 use oprc_types::wire::{FieldWrite, Tag};
 use prost::Message as _;
 use rocksdb::WriteBatch;
@@ -23,13 +23,14 @@ use crate::messaging::{MessageStore, MessageTransaction, Messages, Record, Recor
 use crate::objects::field_range::FieldRange;
 use crate::objects::reader::Reader;
 use crate::records::{
-    AppliedRecord, Change, Commit, CommitBatch, CommitReply, LogIdRecord, LogPartitions,
+    AppliedRecord, Change, Commit, CommitBatch, CommitReply, GroupPartitions, LogIdRecord,
     PartitionCommits, SharedCommits, SharedOperation,
 };
 use crate::state_machine::{apply_batch, put_writes};
 use crate::storage::failure_latch::Poison;
+use crate::storage::key_layout::StateId;
 use crate::storage::log_writer::{CheckpointLimits, LogWriter};
-use crate::storage::{GroupState, Store, put_generation};
+use crate::storage::{ReplicaState, Store, put_generation};
 
 /// An open data directory, deleted when it is dropped.
 pub(crate) struct TestDataDir {
@@ -80,29 +81,29 @@ impl TestDataDir {
         Self::open(copy_dir(self.dir.path()), None)
     }
 
-    /// Opens the state of the only partition of a log. A new log gets it without an entry, so call this before the log is opened.
-    pub(crate) fn partition(&self, log: u64, partition: u64) -> Arc<GroupState> {
+    /// Opens the state of the only partition of a group. A new group gets it without an entry, so call this before the group is opened.
+    pub(crate) fn partition(&self, group: GroupId, partition: PartitionId) -> Arc<ReplicaState> {
         let partitions = &self.store.partitions;
         if !partitions.contains(partition) {
-            assert!(partitions.claim(log, &[partition]));
-            let users = LogPartitions {
+            assert!(partitions.claim(group, &[partition]));
+            let users = GroupPartitions {
                 numbers: vec![partition],
                 last_split: None,
             };
             let mut batch = WriteBatch::default();
             batch.put(
-                self.group(log).space().log_partitions(),
+                self.state(group).space().group_partitions(),
                 users.encode_to_vec(),
             );
-            put_generation(&mut batch, self.group(partition).space(), log);
+            put_generation(&mut batch, self.state(partition).space(), group);
             self.store.state.write(batch).unwrap();
         }
         partitions.state(partition).unwrap()
     }
 
-    /// Opens the state of a group.
-    pub(crate) fn group(&self, id: u64) -> Arc<GroupState> {
-        Arc::new(GroupState::open(&self.store.state, id).unwrap())
+    /// Opens the state of a partition or Raft group.
+    pub(crate) fn state(&self, id: impl Into<StateId>) -> Arc<ReplicaState> {
+        Arc::new(ReplicaState::open(&self.store.state, id).unwrap())
     }
 }
 
@@ -149,7 +150,7 @@ fn copy(from: &Path, to: Option<&Path>) -> io::Result<BTreeMap<PathBuf, (u64, Sy
     Ok(files)
 }
 
-/// A group without messages.
+/// A partition without messages.
 pub(crate) struct NoMessages;
 
 impl MessageStore for NoMessages {
@@ -165,7 +166,7 @@ impl MessageStore for NoMessages {
         Ok(None)
     }
 
-    fn is_object_locked(&self, _: u64, _: &str) -> Result<bool, OdgmError> {
+    fn is_object_locked(&self, _: ClassId, _: &str) -> Result<bool, OdgmError> {
         Ok(false)
     }
 }
@@ -183,7 +184,7 @@ pub(crate) fn commit(
     };
     Commit {
         term: 1,
-        class: 1,
+        class: ClassId(1),
         revision: 1,
         object: object.to_owned(),
         base,
@@ -195,7 +196,7 @@ pub(crate) fn commit(
 }
 
 /// The content of an entry with commits to one partition.
-pub(crate) fn commits_to(partition: u64, batch: CommitBatch) -> SharedOperation {
+pub(crate) fn commits_to(partition: PartitionId, batch: CommitBatch) -> SharedOperation {
     SharedOperation::Commits(SharedCommits {
         partitions: vec![PartitionCommits { partition, batch }],
         ..SharedCommits::default()
@@ -203,32 +204,32 @@ pub(crate) fn commits_to(partition: u64, batch: CommitBatch) -> SharedOperation 
 }
 
 /// Applies commits as the entry at `index` of term 1.
-pub(crate) fn apply_at(group: &GroupState, index: u64, commits: &[Commit]) -> Vec<CommitReply> {
-    apply_after(group, 0, index, commits)
+pub(crate) fn apply_at(state: &ReplicaState, index: u64, commits: &[Commit]) -> Vec<CommitReply> {
+    apply_after(state, 0, index, commits)
 }
 
 /// The same, with numbers of events above `events_after`.
 pub(crate) fn apply_after(
-    group: &GroupState,
+    state: &ReplicaState,
     events_after: u64,
     index: u64,
     commits: &[Commit],
 ) -> Vec<CommitReply> {
-    apply_entry(group, events_after, index, 0, commits)
+    apply_entry(state, events_after, index, 0, commits)
 }
 
 /// The same as [`apply_at`], at a time of the leader.
 pub(crate) fn apply_timed(
-    group: &GroupState,
+    state: &ReplicaState,
     index: u64,
     now_ms: u64,
     commits: &[Commit],
 ) -> Vec<CommitReply> {
-    apply_entry(group, 0, index, now_ms, commits)
+    apply_entry(state, 0, index, now_ms, commits)
 }
 
 fn apply_entry(
-    group: &GroupState,
+    state: &ReplicaState,
     events_after: u64,
     index: u64,
     now_ms: u64,
@@ -238,18 +239,18 @@ fn apply_entry(
         commits: commits.to_vec(),
         now_ms,
     };
-    let mut messages = MessageTransaction::new(group, group.space().group, index, 0);
-    let (writes, replies) = apply_batch(group, &mut messages, &entry, 1, index).unwrap();
+    let mut messages = MessageTransaction::new(state, state.space().partition(), index, 0);
+    let (writes, replies) = apply_batch(state, &mut messages, &entry, 1, index).unwrap();
     let mut batch = WriteBatch::default();
-    put_writes(group, &mut batch, &writes).unwrap();
-    let mut events = crate::events::EventWriter::open(group).unwrap();
+    put_writes(state, &mut batch, &writes).unwrap();
+    let mut events = crate::events::EventWriter::open(state).unwrap();
     let appended = writes
         .iter()
         .filter_map(crate::state_machine::StateWrite::event);
-    events.append(group, &mut batch, events_after, appended);
-    Messages(group).put(&mut batch, messages);
+    events.append(state, &mut batch, events_after, appended);
+    Messages(state).put(&mut batch, messages);
     let last_applied = Some(LogIdRecord { term: 1, index });
-    group
+    state
         .write(
             batch,
             &AppliedRecord {
@@ -259,14 +260,14 @@ fn apply_entry(
             },
         )
         .unwrap();
-    events.publish(group);
+    events.publish(state);
     replies
 }
 
 /// Applies one commit, which must be accepted. Returns the object's new version; the default if it does not
 /// exist.
-pub(crate) fn applied(group: &GroupState, index: u64, commit: Commit) -> Tag {
-    match apply_at(group, index, &[commit])[..] {
+pub(crate) fn applied(state: &ReplicaState, index: u64, commit: Commit) -> Tag {
+    match apply_at(state, index, &[commit])[..] {
         [CommitReply::Committed(tag)] => tag.unwrap_or_default(),
         ref other => panic!("{other:?}"),
     }
@@ -278,11 +279,16 @@ pub(crate) fn id(text: &str) -> ObjectId {
 
 /// All fields of an object of class 1 as text; empty if it does not exist.
 pub(crate) fn fields(reader: &Reader, object: &str) -> Vec<(String, String)> {
-    let Some(head) = reader.head(1, &id(object)).unwrap() else {
+    let Some(head) = reader.head(ClassId(1), &id(object)).unwrap() else {
         return Vec::new();
     };
     let (fields, more) = reader
-        .fields(1, &id(object), &head, FieldRange::first(1000, 1 << 20))
+        .fields(
+            ClassId(1),
+            &id(object),
+            &head,
+            FieldRange::first(1000, 1 << 20),
+        )
         .unwrap();
     assert!(!more);
     fields
@@ -298,18 +304,18 @@ pub(crate) fn pairs(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Applies one entry that changes a group's messages.
+/// Applies one entry that changes a partition's messages.
 pub(crate) fn message_entry(
-    group: &GroupState,
+    state: &ReplicaState,
     index: u64,
     now_ms: u64,
     change: impl FnOnce(&mut MessageTransaction<'_>),
 ) {
-    let mut messages = MessageTransaction::new(group, group.space().group, index, now_ms);
+    let mut messages = MessageTransaction::new(state, state.space().partition(), index, now_ms);
     change(&mut messages);
     let mut batch = WriteBatch::default();
-    Messages(group).put(&mut batch, messages);
-    group
+    Messages(state).put(&mut batch, messages);
+    state
         .write(
             batch,
             &AppliedRecord {

@@ -1,6 +1,7 @@
 //! The manifest of a backup: the pieces and components that belong to it.
 
 use oprc_types::catalog::CLUSTER_VERSION;
+use oprc_types::id::GroupId;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::{Failure, Result};
@@ -31,7 +32,7 @@ pub(crate) struct Origin {
 /// The state of one log, after the entry with this term and index.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct LogState {
-    pub(crate) log: u64,
+    pub(crate) log: GroupId,
     pub(crate) term: u64,
     pub(crate) index: u64,
     #[serde(default)]

@@ -270,6 +270,7 @@ mod tests {
     }
 
     mod fuzz_tests {
+        use oprc_types::id::GroupId;
         use proptest::prelude::*;
         use proptest::sample::Index;
 
@@ -291,7 +292,7 @@ mod tests {
             (prop::collection::vec(piece, 0..4), change).prop_map(|(pieces, change)| {
                 let components = pieces.iter().map(|piece| piece.digest.clone()).collect();
                 let logs = vec![LogState {
-                    log: 1,
+                    log: GroupId(1),
                     term: 2,
                     index: 3,
                     pieces,

@@ -86,9 +86,9 @@ impl Reader {
         let bytes = |min| move |text: &str| at_least(min)(text).map(|mib: u64| mib * MIB_U64);
         self.set("block-cache-mib", &mut store.block_cache_mib, at_least(1));
         store.disk_reserve_bytes = self.get("disk-reserve-mib", bytes(0));
-        self.set("logs", &mut store.logs, within(1, 16));
-        self.set("split-logs", &mut store.split_logs, boolean);
-        self.set("split-log-mib", &mut store.split_log_bytes, bytes(1));
+        self.set("logs", &mut store.groups, within(1, 16));
+        self.set("split-logs", &mut store.split_groups, boolean);
+        self.set("split-log-mib", &mut store.split_group_bytes, bytes(1));
         self.set("replace-after", &mut store.replace_after, duration::parse);
         self.set(
             "verify-interval",
@@ -200,8 +200,8 @@ mod tests {
         assert_eq!(tuning.compiler.cpu_time, Duration::from_mins(2));
         assert_eq!(tuning.compiler.memory_mib, 64);
         assert_eq!(tuning.gateway.header_ms, 2_000);
-        assert!(!tuning.store.split_logs);
-        assert_eq!(tuning.store.split_log_bytes, 3 << 20);
+        assert!(!tuning.store.split_groups);
+        assert_eq!(tuning.store.split_group_bytes, 3 << 20);
         assert_eq!(tuning.jwt.values(), [1, 2, 3, 0]);
     }
 

@@ -1,9 +1,9 @@
-//! What this process knows of the cluster: the catalog, the leaders of groups, and the live hosts.
+//! What this process knows of the cluster: the catalog, the leaders of partitions, and the live hosts.
 //!
 //! The local host updates it directly, other hosts through announcements. All of it may be out of date; the
 //! host that receives an operation decides whether it can serve it.
 //!
-//! Hosts of another cluster may be on the same mesh. Their groups have the same numbers, so the directory ignores them.
+//! Hosts of another cluster may be on the same mesh. Their partitions have the same numbers, so the directory ignores them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use oprc_types::catalog::{CatalogView, Redundancy};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::NodeId;
+use oprc_types::id::{NodeId, PartitionId};
 use oprc_types::wire::{LeaderAnnouncement, Leadership};
 
 /// Interval at which a leader repeats which replicas are stalled, for processes that have started since.
@@ -23,7 +23,7 @@ pub(crate) const STALLED_REPEAT: Duration = Duration::from_secs(10);
 /// Without a repetition in this time, they no longer count as stalled: the announcement of the end may be lost.
 const STALLED_AGE_MAX: Duration = STALLED_REPEAT.saturating_mul(3);
 
-/// The hosts whose replicas of a group do not catch up.
+/// The hosts whose replicas of a partition do not catch up.
 struct StalledHosts {
     nodes: Vec<u64>,
     /// The term of the leader that has announced them.
@@ -36,8 +36,8 @@ pub struct Directory {
     catalog: watch::Sender<Arc<CatalogView>>,
     /// See [`Self::last_known_catalog`].
     unconfirmed_catalog: RwLock<Arc<CatalogView>>,
-    leaders: RwLock<HashMap<u64, Leadership>>,
-    stalled: RwLock<HashMap<u64, StalledHosts>>,
+    leaders: RwLock<HashMap<PartitionId, Leadership>>,
+    stalled: RwLock<HashMap<PartitionId, StalledHosts>>,
     nodes: watch::Sender<BTreeSet<NodeId>>,
     /// The live hosts that can commit nothing.
     unavailable: RwLock<BTreeSet<NodeId>>,
@@ -133,15 +133,15 @@ impl Directory {
         }
     }
 
-    /// The known leader of `group`.
-    pub fn leader(&self, group: u64) -> Option<NodeId> {
+    /// The known leader of `partition`.
+    pub fn leader(&self, partition: PartitionId) -> Option<NodeId> {
         self.leaders
             .read()
-            .get(&group)
+            .get(&partition)
             .map(|leads| NodeId(leads.node))
     }
 
-    /// Whether a live host is known to lead any group.
+    /// Whether a live host is known to lead any partition.
     pub(crate) fn has_live_leader(&self) -> bool {
         let alive = self.live_nodes();
         self.leaders
@@ -153,7 +153,7 @@ impl Directory {
     /// Stores a leader, unless one of a later term is known.
     pub fn update_leader(&self, leads: Leadership) {
         let mut leaders = self.leaders.write();
-        let known = leaders.entry(leads.group).or_insert(leads);
+        let known = leaders.entry(leads.partition).or_insert(leads);
         if leads.term >= known.term {
             *known = leads;
         }
@@ -170,20 +170,24 @@ impl Directory {
     /// Stores an announcement of the own cluster, unless a later term is known.
     pub(crate) fn store_announcement(&self, announced: LeaderAnnouncement) {
         let LeaderAnnouncement {
-            group,
+            partition,
             term,
             node,
             stalled,
             ..
         } = announced;
-        let of_leader = self.leaders.read().get(&group).map(|known| known.term);
-        let of_stalled = self.stalled.read().get(&group).map(|known| known.term);
+        let of_leader = self.leaders.read().get(&partition).map(|known| known.term);
+        let of_stalled = self.stalled.read().get(&partition).map(|known| known.term);
         if Some(term) < of_leader.max(of_stalled) {
             return;
         }
         if stalled.is_empty() {
-            self.update_leader(Leadership { group, term, node });
-            self.stalled.write().remove(&group);
+            self.update_leader(Leadership {
+                partition,
+                term,
+                node,
+            });
+            self.stalled.write().remove(&partition);
             return;
         }
         // A leader without a majority repeats this too. It must not count as the leader again after it was forgotten.
@@ -192,7 +196,7 @@ impl Directory {
             term,
             announced_at: Instant::now(),
         };
-        self.stalled.write().insert(group, hosts);
+        self.stalled.write().insert(partition, hosts);
     }
 
     /// What the partitions can lose, by the reachable hosts and the replicas that their leaders have announced as stalled.
@@ -209,45 +213,45 @@ impl Directory {
             &catalog,
             |host| alive.contains(&host),
             |partition, host| {
-                let hosts = stalled.get(&partition.group);
+                let hosts = stalled.get(&partition.id);
                 hosts.is_some_and(|hosts| hosts.nodes.contains(&host.0))
             },
         )
     }
 
-    /// Forgets that `node` leads `group`.
-    pub fn forget_leader(&self, group: u64, node: NodeId) {
+    /// Forgets that `node` leads `partition`.
+    pub fn forget_leader(&self, partition: PartitionId, node: NodeId) {
         let mut leaders = self.leaders.write();
         if leaders
-            .get(&group)
+            .get(&partition)
             .is_some_and(|leads| leads.node == node.0)
         {
-            leaders.remove(&group);
+            leaders.remove(&partition);
         }
     }
 
-    /// Records that `node` served `group` as its leader. If no leader is known, this one counts until a
+    /// Records that `node` served `partition` as its leader. If no leader is known, this one counts until a
     /// leader announces its term.
-    pub fn record_success(&self, group: u64, node: NodeId) {
-        if self.leader(group).is_none() {
+    pub fn record_success(&self, partition: PartitionId, node: NodeId) {
+        if self.leader(partition).is_none() {
             self.update_leader(Leadership {
-                group,
+                partition,
                 term: 0,
                 node: node.0,
             });
         }
     }
 
-    /// Records the error of `node` as the assumed leader of `group`. If it does not lead, cannot commit or is
+    /// Records the error of `node` as the assumed leader of `partition`. If it does not lead, cannot commit or is
     /// unreachable, it no longer counts as the leader.
-    pub fn record_failure(&self, group: u64, node: NodeId, problem: &Problem) {
+    pub fn record_failure(&self, partition: PartitionId, node: NodeId, problem: &Problem) {
         let leads_no_more = match problem.kind() {
             Code::NotLeader => true,
             Code::Unavailable | Code::NoQuorum => problem.execution() == Execution::NotRun,
             _ => false,
         };
         if leads_no_more {
-            self.forget_leader(group, node);
+            self.forget_leader(partition, node);
         }
     }
 
@@ -327,7 +331,7 @@ impl Directory {
         self.nodes.send_if_modified(|nodes| nodes.insert(node));
     }
 
-    /// Records that a host is no longer reachable. It then leads no group.
+    /// Records that a host is no longer reachable. It then leads no partition.
     pub fn remove_live_node(&self, node: NodeId) {
         self.leaders.write().retain(|_, leads| leads.node != node.0);
         self.unavailable.write().remove(&node);
@@ -361,7 +365,7 @@ mod tests {
     fn stalled_replica_does_not_count_until_a_leader_says_so_or_stops_to_repeat_it() {
         let directory = Directory::default();
         let partition = PartitionInfo {
-            group: 7,
+            id: PartitionId(7),
             current_nodes: vec![1, 2, 3],
             founded: true,
             ..PartitionInfo::default()
@@ -377,7 +381,7 @@ mod tests {
         (1..=3).for_each(|node| directory.add_live_node(NodeId(node)));
         let spare_after = |term, stalled: &[u64]| {
             directory.update_announced_leader(LeaderAnnouncement {
-                group: 7,
+                partition: PartitionId(7),
                 term,
                 node: 1,
                 cluster: 0,
@@ -400,14 +404,14 @@ mod tests {
         let directory = Directory::default();
         let announce = |cluster, node| {
             let announced = LeaderAnnouncement {
-                group: 7,
+                partition: PartitionId(7),
                 term: 9,
                 node,
                 cluster,
                 stalled: Vec::new(),
             };
             directory.update_announced_leader(announced);
-            directory.leader(7)
+            directory.leader(PartitionId(7))
         };
         assert_eq!(announce(1, 1), None, "the own cluster is not known yet");
         assert!(directory.update_catalog(catalog(1, 5)));
@@ -424,7 +428,7 @@ mod tests {
         let directory = Directory::default();
         directory.update_catalog(catalog(2, 6));
         directory.update_leader(Leadership {
-            group: 7,
+            partition: PartitionId(7),
             term: 9,
             node: 2,
         });
@@ -439,7 +443,7 @@ mod tests {
             (
                 directory.cluster(),
                 directory.catalog().revision,
-                directory.leader(7)
+                directory.leader(PartitionId(7))
             ),
             (1, 3, None)
         );
@@ -451,16 +455,16 @@ mod tests {
     fn an_older_term_or_revision_never_replaces_a_newer_one() {
         let directory = Directory::default();
         directory.update_leader(Leadership {
-            group: 7,
+            partition: PartitionId(7),
             term: 3,
             node: 1,
         });
         directory.update_leader(Leadership {
-            group: 7,
+            partition: PartitionId(7),
             term: 2,
             node: 2,
         });
-        assert_eq!(directory.leader(7), Some(NodeId(1)));
+        assert_eq!(directory.leader(PartitionId(7)), Some(NodeId(1)));
         directory.update_catalog(Arc::new(CatalogView {
             revision: 5,
             ..Default::default()
@@ -476,13 +480,13 @@ mod tests {
     fn refusing_host_is_forgotten_and_responding_host_is_kept_until_an_announcement() {
         let directory = Directory::default();
         directory.update_leader(Leadership {
-            group: 7,
+            partition: PartitionId(7),
             term: 3,
             node: 1,
         });
-        directory.record_success(7, NodeId(2));
+        directory.record_success(PartitionId(7), NodeId(2));
         assert_eq!(
-            directory.leader(7),
+            directory.leader(PartitionId(7)),
             Some(NodeId(1)),
             "the announced leader stays"
         );
@@ -493,29 +497,29 @@ mod tests {
             (Code::NotLeader, Execution::Unspecified, true),
         ] {
             directory.update_leader(Leadership {
-                group: 7,
+                partition: PartitionId(7),
                 term: 3,
                 node: 1,
             });
             directory.record_failure(
-                7,
+                PartitionId(7),
                 NodeId(1),
                 &Problem::new(code, "x").with_execution(effect),
             );
             assert_eq!(
-                directory.leader(7).is_none(),
+                directory.leader(PartitionId(7)).is_none(),
                 forgotten,
                 "{code:?} {effect:?}"
             );
         }
-        directory.record_success(7, NodeId(2));
-        assert_eq!(directory.leader(7), Some(NodeId(2)));
+        directory.record_success(PartitionId(7), NodeId(2));
+        assert_eq!(directory.leader(PartitionId(7)), Some(NodeId(2)));
         directory.update_leader(Leadership {
-            group: 7,
+            partition: PartitionId(7),
             term: 1,
             node: 4,
         });
-        assert_eq!(directory.leader(7), Some(NodeId(4)));
+        assert_eq!(directory.leader(PartitionId(7)), Some(NodeId(4)));
     }
 
     #[test]
@@ -524,24 +528,27 @@ mod tests {
         for node in [1, 2] {
             directory.add_live_node(NodeId(node));
             directory.update_leader(Leadership {
-                group: node,
+                partition: node,
                 term: 3,
                 node,
             });
         }
         directory.remove_live_node(NodeId(1));
         assert_eq!(
-            (directory.leader(1), directory.leader(2)),
+            (
+                directory.leader(PartitionId(1)),
+                directory.leader(PartitionId(2))
+            ),
             (None, Some(NodeId(2)))
         );
         assert_eq!(directory.live_nodes(), BTreeSet::from([NodeId(2)]));
         // back again, it is believed also with the term that it had
         directory.add_live_node(NodeId(1));
         directory.update_leader(Leadership {
-            group: 1,
+            partition: PartitionId(1),
             term: 3,
             node: 1,
         });
-        assert_eq!(directory.leader(1), Some(NodeId(1)));
+        assert_eq!(directory.leader(PartitionId(1)), Some(NodeId(1)));
     }
 }

@@ -224,7 +224,7 @@ impl Mesh {
         let is_other = |me| {
             let catalog = self.directory().catalog();
             let partition = catalog.locate(catalog.class(class.as_str())?, class, object)?;
-            Some(self.directory().leader(partition.group)? != me)
+            Some(self.directory().leader(partition.id)? != me)
         };
         self.node.id.and_then(is_other) == Some(true)
     }
@@ -234,7 +234,7 @@ impl Mesh {
         &self.node.directory
     }
 
-    /// Announces to all processes that a node leads a group.
+    /// Announces to all processes that a node leads a partition.
     pub fn announce_leader(&self, leadership: Leadership) {
         self.announce_stalled(leadership, Vec::new());
     }
@@ -242,11 +242,15 @@ impl Mesh {
     /// Interval at which [`Self::announce_stalled`] must be repeated. Otherwise the processes forget these replicas.
     pub const STALLED_REPEAT: Duration = crate::cluster_directory::STALLED_REPEAT;
 
-    /// Announces to all processes on which hosts the replicas of a group do not catch up with this leader.
+    /// Announces to all processes on which hosts the replicas of a partition do not catch up with this leader.
     pub fn announce_stalled(&self, leadership: Leadership, stalled: Vec<u64>) {
-        let Leadership { group, term, node } = leadership;
+        let Leadership {
+            partition,
+            term,
+            node,
+        } = leadership;
         let announced = LeaderAnnouncement {
-            group,
+            partition,
             term,
             node,
             cluster: self.node.directory.cluster(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use criterion::{Criterion, criterion_group, criterion_main};
 use oprc_telemetry::metrics::{CallMetrics, SERIES_LIMITS};
 use oprc_types::catalog::{CatalogView, Class, Method};
+use oprc_types::id::ClassId;
 
 fn record(criterion: &mut Criterion) {
     let method = |at: usize| Method {
@@ -13,7 +14,7 @@ fn record(criterion: &mut Criterion) {
         ..Method::default()
     };
     let class = |at: usize| Class {
-        id: at as u64,
+        id: ClassId(at as u64),
         name: format!("Class{at}"),
         methods: (0..10).map(method).collect(),
         ..Class::default()

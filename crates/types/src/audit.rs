@@ -49,9 +49,9 @@ pub fn describe(op: &Op, initiator: Initiator) -> Option<AuditedOperation> {
             },
         ),
         Op::SetHost(set) => of_host(*set),
-        Op::SplitLog(split) => new(
+        Op::SplitGroup(split) => new(
             "split-partitions",
-            json!({ "log": split.log, "partitions": split.partitions }),
+            json!({ "log": split.group, "partitions": split.partitions }),
         ),
         Op::ChangeKey(change) => of_key(change)?,
         Op::ChangeConfig(change) => of_config(change),

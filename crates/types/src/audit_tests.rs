@@ -5,6 +5,7 @@
 use super::*;
 use crate::access::{ApiKey, RotateKey, Token};
 use crate::catalog::{ConfigEntry, ConfigValue};
+use crate::id::GroupId;
 use crate::limits::{CONFIG_NAME_BYTES_MAX, CONFIG_VALUES_MAX};
 use crate::wire::{BeginVerification, DeployCanary, PauseCommits, Promotion, ReadStatus, Rollback};
 
@@ -114,7 +115,7 @@ fn repairs_and_host_changes() -> Vec<Case> {
         repeats_calls: false,
     };
     let trusted = Some(TrustedReplica {
-        group: 3,
+        group: GroupId(3),
         node: 0xab,
     });
     let step = Some(BackupStep::Pause(PauseCommits {}));

@@ -231,6 +231,59 @@ impl fmt::Display for NodeId {
     }
 }
 
+/// Declares an identifier type for numbers that the catalog assigns.
+///
+/// Texts (`Debug` included) and JSON show the bare number. In a protobuf record, the identifier is
+/// a `message` field that is encoded like `google.protobuf.UInt64Value`, because prost's scalar
+/// fields cannot have a type of their own.
+macro_rules! number_id {
+    ($(#[$doc:meta])* $name:ident) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(prost::Message, serde::Serialize, serde::Deserialize)]
+        #[prost(skip_debug)]
+        #[serde(transparent)]
+        pub struct $name(#[prost(uint64, tag = "1")] pub u64);
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                fmt::Display::fmt(&self.0, f)
+            }
+        }
+
+        impl fmt::Debug for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                fmt::Debug::fmt(&self.0, f)
+            }
+        }
+    };
+}
+
+number_id! {
+    /// The id of a partition: unique in the cluster, and never used again. A partition keeps it
+    /// when it moves to another Raft group.
+    PartitionId
+}
+
+number_id! {
+    /// The id of a Raft group, which replicates either the catalog or one or more partitions.
+    ///
+    /// The catalog numbers groups and the partitions of grids from one sequence, so no group has
+    /// the number of such a partition.
+    GroupId
+}
+
+number_id! {
+    /// The id of a class. A class that is purged and deployed again gets a new one, so it never
+    /// sees the data of its predecessor.
+    ClassId
+}
+
+impl ClassId {
+    /// The id that no class has. Classes count from 1.
+    pub const NONE: Self = Self(0);
+}
+
 /// The SHA-256 digest that identifies a component.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest([u8; 32]);
@@ -331,6 +384,25 @@ pub fn function_call_slot(class: &ClassName, invocation: &str) -> u16 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn numeric_id_is_a_bare_number_in_texts_and_json() {
+        let group = GroupId(17);
+        assert_eq!(format!("{group} {:?}", [group]), "17 [17]");
+        assert_eq!(serde_json::json!(group), 17);
+        assert_eq!(serde_json::from_str::<GroupId>("17").ok(), Some(group));
+    }
+
+    #[test]
+    fn numeric_id_is_encoded_like_a_wrapped_number() {
+        use prost::Message as _;
+
+        for number in [0, 17, u64::MAX] {
+            let encoded = ClassId(number).encode_to_vec();
+            assert_eq!(encoded, number.encode_to_vec());
+            assert_eq!(ClassId::decode(&encoded[..]), Ok(ClassId(number)));
+        }
+    }
 
     #[test]
     fn class_names_have_up_to_64_characters() {

@@ -16,7 +16,7 @@ pub const SLOTS: u16 = 4096;
 pub const DEFAULT_GRID_PARTITIONS: u32 = 16;
 /// Partitions of a grid that belongs to one class; more is `invalid`.
 pub const GRID_PARTITIONS_MAX: u32 = 256;
-/// Disk space of the partitions that share a log, by default. Beyond it, the log is split.
+/// Disk space of the partitions that share a group, by default. Beyond it, the group is split.
 pub const SPLIT_LOG_MIB_DEFAULT: u64 = 8 * 1024;
 
 /// Length of class, method and function names; longer is `invalid`.

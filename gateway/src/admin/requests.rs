@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::error::{Execution, Problem};
-use oprc_types::id::NodeId;
+use oprc_types::id::{NodeId, PartitionId};
 use oprc_types::wire::Operation;
 use tokio::time::Instant;
 
@@ -71,8 +71,8 @@ pub(super) async fn await_revision(context: &Context, revision: u64, host: Optio
     }
 }
 
-/// The Raft groups of the partitions of all grids.
-pub(super) async fn partition_groups(context: &Context) -> Result<Vec<u64>> {
+/// The partitions of all grids.
+pub(super) async fn partition_ids(context: &Context) -> Result<Vec<PartitionId>> {
     let view = context.load_catalog().await?;
-    Ok(view.partitions().map(|partition| partition.group).collect())
+    Ok(view.partitions().map(|partition| partition.id).collect())
 }

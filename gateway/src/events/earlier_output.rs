@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use oprc_types::events::EventCursor;
-use oprc_types::id::ObjectId;
+use oprc_types::id::{ObjectId, PartitionId};
 use oprc_types::wire::{OutputStart, ReadEvents};
 
 use super::filter::position_in;
@@ -18,14 +18,14 @@ use crate::error::Result;
 
 /// The running tasks of an object at the start of a subscription.
 pub(super) struct EarlierOutput {
-    group: u64,
+    partition: PartitionId,
     /// The number of the last event before the start.
     end: u64,
     running: Vec<OutputStart>,
 }
 
 impl EarlierOutput {
-    /// Asks the leader of the partition `group`, for a subscriber that has joined its hub at `joined`.
+    /// Asks the leader of `partition`, for a subscriber that has joined its hub at `joined`.
     ///
     /// # Errors
     /// The leader does not respond before the deadline.
@@ -33,18 +33,18 @@ impl EarlierOutput {
         context: &Context,
         hub: &Hub,
         object: &ObjectId,
-        group: u64,
+        partition: PartitionId,
         joined: &EventCursor,
     ) -> Result<Self> {
         let read = ReadEvents {
             prefix: object.to_string(),
             exact: true,
-            ..hub.read_request(group)
+            ..hub.read_request(partition)
         };
         let page = read_events(&context.state, &hub.key.class, &read, context.deadline.at).await?;
         Ok(Self {
-            group,
-            end: page.read_up_to.max(position_in(joined, group)),
+            partition,
+            end: page.read_up_to.max(position_in(joined, partition)),
             running: page.running,
         })
     }
@@ -52,8 +52,8 @@ impl EarlierOutput {
     /// The position before all the output, and not after `joined`.
     pub(super) fn start(&self, joined: &EventCursor) -> EventCursor {
         let starts = self.running.iter().map(|start| start.after);
-        let first = starts.fold(position_in(joined, self.group), u64::min);
-        EventCursor::single(joined.class, self.group, first)
+        let first = starts.fold(position_in(joined, self.partition), u64::min);
+        EventCursor::single(joined.class, self.partition, first)
     }
 
     /// Whether the subscriber gets an item. Items from its queue can be old too, because the hub is behind the leader.
@@ -75,8 +75,8 @@ impl EarlierOutput {
             let Gap {
                 position, tasks, ..
             } = Arc::make_mut(gap);
-            let end =
-                EventCursor::parse(position).map_or(u64::MAX, |end| position_in(&end, self.group));
+            let end = EventCursor::parse(position)
+                .map_or(u64::MAX, |end| position_in(&end, self.partition));
             let incomplete = self.running.iter().filter(|start| start.after < end);
             tasks.extend(incomplete.map(|start| start.task.clone()));
         }
@@ -86,6 +86,7 @@ impl EarlierOutput {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use oprc_types::id::ClassId;
     use oprc_types::wire::{Event, TaskRun};
 
     use super::super::item::Commit;
@@ -99,13 +100,13 @@ mod tests {
         };
         let running = [(run("a", 2), 5), (run("b", 1), 2)];
         let earlier = EarlierOutput {
-            group: 1,
+            partition: PartitionId(1),
             end: 9,
             running: running
                 .map(|(task, after)| OutputStart { task, after })
                 .into(),
         };
-        let at = |seq| EventCursor::single(7, 1, seq);
+        let at = |seq| EventCursor::single(ClassId(7), PartitionId(1), seq);
         assert_eq!(earlier.start(&at(8)), at(2));
         assert_eq!(earlier.start(&at(1)), at(1));
         for (seq, task, is_kept) in [

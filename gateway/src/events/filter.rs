@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oprc_types::events::EventCursor;
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassName, ObjectId, PartitionId};
 use oprc_types::wire::{Event, ObjectAction};
 
 use super::item::{Gap, GapReason, Item};
@@ -19,8 +19,8 @@ pub(super) struct Filter {
 /// The objects that a subscriber wants.
 #[derive(Debug, Clone)]
 pub(super) enum ObjectScope {
-    /// One object, and the Raft group of its partition.
-    Object(ObjectId, u64),
+    /// One object, and its partition.
+    Object(ObjectId, PartitionId),
     /// Objects whose ids begin with this prefix.
     Prefix(String),
 }
@@ -45,8 +45,8 @@ impl Filter {
     /// The subscriber's part of the hub's position `cursor`.
     pub(super) fn position(&self, cursor: &EventCursor) -> EventCursor {
         match self.scope {
-            ObjectScope::Object(_, group) => {
-                EventCursor::single(cursor.class, group, position_in(cursor, group))
+            ObjectScope::Object(_, partition) => {
+                EventCursor::single(cursor.class, partition, position_in(cursor, partition))
             }
             ObjectScope::Prefix(_) => cursor.clone(),
         }
@@ -65,9 +65,9 @@ impl Filter {
     }
 }
 
-/// The number of the last event of the partition `group` before `cursor`.
-pub(super) fn position_in(cursor: &EventCursor, group: u64) -> u64 {
-    cursor.positions.get(&group).copied().unwrap_or(0)
+/// The number of the last event of `partition` before `cursor`.
+pub(super) fn position_in(cursor: &EventCursor, partition: PartitionId) -> u64 {
+    cursor.positions.get(&partition).copied().unwrap_or(0)
 }
 
 /// Deletions, replacements and events with an incomplete list of changes may concern every key.

@@ -199,6 +199,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use oprc_types::events::EventCursor;
+    use oprc_types::id::{ClassId, PartitionId};
 
     use super::*;
     use crate::events::item::{Gap, GapReason, ResultChange};
@@ -215,8 +216,8 @@ mod tests {
         };
         let begin_at =
             |since: &str| SubscriptionRequest::new(String::new(), String::new(), since).unwrap();
-        let id = EventCursor::single(1, 2, 3).id();
-        let later = EventCursor::single(1, 2, 4).id();
+        let id = EventCursor::single(ClassId(1), PartitionId(2), 3).id();
+        let later = EventCursor::single(ClassId(1), PartitionId(2), 4).id();
         assert_eq!(parse("", "").unwrap(), begin_at(""));
         assert_eq!(parse("oldest", "").unwrap(), begin_at("oldest"));
         assert_eq!(parse(&id, "").unwrap(), begin_at(&id));

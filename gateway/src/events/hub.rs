@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use oprc_types::events::EventCursor;
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassId, ClassName, PartitionId};
 use oprc_types::wire::{Condition, Event, EventPage, ReadEvents};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -23,9 +23,9 @@ use super::queue::Queue;
 pub(super) struct HubKey {
     pub(super) class: ClassName,
     /// Distinguishes the class from an earlier one with its name.
-    pub(super) class_id: u64,
-    /// The Raft groups of the partitions with the class's objects.
-    pub(super) groups: Vec<u64>,
+    pub(super) class_id: ClassId,
+    /// The partitions with the class's objects.
+    pub(super) partitions: Vec<PartitionId>,
     pub(super) content: EventContent,
 }
 
@@ -80,14 +80,14 @@ impl Hub {
     }
 
     /// The request for events of a partition. The caller adds the position.
-    pub(super) fn read_request(&self, group: u64) -> ReadEvents {
+    pub(super) fn read_request(&self, partition: PartitionId) -> ReadEvents {
         let conditions = match &self.key.content {
             EventContent::Matches(conditions) => conditions.clone(),
             EventContent::Changes | EventContent::Values => Vec::new(),
         };
         let values = self.key.content == EventContent::Values;
         ReadEvents {
-            group,
+            partition,
             class: self.key.class.to_string(),
             values,
             conditions,
@@ -106,8 +106,12 @@ impl Hub {
     }
 
     /// Adds a partition whose reader begins after the event number `position`.
-    pub(super) fn add_partition(&self, group: u64, position: u64) {
-        self.state.lock().position.positions.insert(group, position);
+    pub(super) fn add_partition(&self, partition: PartitionId, position: u64) {
+        self.state
+            .lock()
+            .position
+            .positions
+            .insert(partition, position);
     }
 
     /// Adds a subscriber, and returns the position after which its events begin.
@@ -143,12 +147,13 @@ impl Hub {
     }
 
     /// Delivers the next events of a partition to the subscribers that want them.
-    pub(super) fn deliver(&self, group: u64, page: &EventPage) {
+    pub(super) fn deliver(&self, partition: PartitionId, page: &EventPage) {
         let state = &mut *self.state.lock();
         if let Some(end) = page.gap {
-            state.position.positions.insert(group, end);
+            state.position.positions.insert(partition, end);
             for queue in state.queues() {
-                if !matches!(queue.filter.scope, ObjectScope::Object(_, home) if home != group) {
+                if !matches!(queue.filter.scope, ObjectScope::Object(_, home) if home != partition)
+                {
                     queue.push([queue.filter.gap(
                         &self.key.class,
                         &state.position,
@@ -158,7 +163,7 @@ impl Hub {
             }
         }
         self.distribute(&state.by_prefix, &page.items, |event| {
-            state.position.positions.insert(group, event.seq);
+            state.position.positions.insert(partition, event.seq);
             state.position.id()
         });
         let mut watched: HashMap<&str, Vec<&Event>> = HashMap::new();
@@ -171,10 +176,10 @@ impl Hub {
         }
         for (object, events) in watched {
             let position =
-                |event: &Event| EventCursor::single(self.key.class_id, group, event.seq).id();
+                |event: &Event| EventCursor::single(self.key.class_id, partition, event.seq).id();
             self.distribute(&state.by_object[object], events, position);
         }
-        state.position.positions.insert(group, page.read_up_to);
+        state.position.positions.insert(partition, page.read_up_to);
     }
 
     /// Adds events to the queues that want them. `position` returns the id that an event has for all of these.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use oprc_types::events::EventCursor;
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::indexes::parse_condition;
 use oprc_types::wire::{Emitted, Event, EventPage, FieldAction, FieldChange, ObjectAction, Tag};
 use proptest::prelude::*;
@@ -15,13 +16,13 @@ use super::item::{Item, StreamEnd};
 use super::queue::{QUEUE_BYTES_MAX, QUEUE_EVENTS_MAX, Queue};
 use super::registry::Hubs;
 
-const CLASS_ID: u64 = 7;
+const CLASS_ID: ClassId = ClassId(7);
 
 fn key(content: EventContent) -> HubKey {
     HubKey {
         class: "C".parse().unwrap(),
         class_id: CLASS_ID,
-        groups: vec![1, 2],
+        partitions: vec![PartitionId(1), PartitionId(2)],
         content,
     }
 }
@@ -29,8 +30,8 @@ fn key(content: EventContent) -> HubKey {
 /// A hub with the partitions 1 and 2.
 fn hub() -> Hub {
     let hub = Hub::new(key(EventContent::Changes));
-    hub.add_partition(1, 0);
-    hub.add_partition(2, 0);
+    hub.add_partition(PartitionId(1), 0);
+    hub.add_partition(PartitionId(2), 0);
     hub
 }
 
@@ -68,9 +69,9 @@ fn by_prefix(prefix: &str) -> Filter {
     }
 }
 
-fn by_object(object: &str, group: u64) -> Filter {
+fn by_object(object: &str, partition: PartitionId) -> Filter {
     Filter {
-        scope: ObjectScope::Object(object.parse().unwrap(), group),
+        scope: ObjectScope::Object(object.parse().unwrap(), partition),
         keys: String::new(),
     }
 }
@@ -111,7 +112,7 @@ fn subscribers_receive_matching_events_in_order() {
     let hub = hub();
     let all = subscribe(&hub, &by_prefix(""));
     let some = subscribe(&hub, &by_prefix("a"));
-    let one = subscribe(&hub, &by_object("a", 1));
+    let one = subscribe(&hub, &by_object("a", PartitionId(1)));
     let by_key = subscribe(
         &hub,
         &Filter {
@@ -120,20 +121,20 @@ fn subscribers_receive_matching_events_in_order() {
         },
     );
     hub.deliver(
-        1,
+        PartitionId(1),
         &page(vec![
             event(1, "a", "k"),
             event(2, "ab", "x/1"),
             event(4, "b", "k"),
         ]),
     );
-    hub.deliver(2, &page(vec![event(1, "c", "k")]));
+    hub.deliver(PartitionId(2), &page(vec![event(1, "c", "k")]));
     let deleted = Event {
         action: ObjectAction::Delete as i32,
         changes: Vec::new(),
         ..event(5, "a", "k")
     };
-    hub.deliver(1, &page(vec![deleted]));
+    hub.deliver(PartitionId(1), &page(vec![deleted]));
     assert_eq!(received(&all), ["a1", "ab2", "b4", "c1", "a5"]);
     assert_eq!(received(&some), ["a1", "ab2", "a5"]);
     assert_eq!(received(&one), ["a1", "a5"]);
@@ -163,7 +164,7 @@ fn filter_finds_its_prefix_among_many_keys() {
         .flat_map(|key| event(1, "a", key).changes)
         .collect();
     hub.deliver(
-        1,
+        PartitionId(1),
         &page(vec![Event {
             changes,
             ..event(1, "a", "")
@@ -179,8 +180,8 @@ fn filter_finds_its_prefix_among_many_keys() {
 fn heartbeats_contain_the_position_and_do_not_accumulate() {
     let hub = hub();
     let all = subscribe(&hub, &by_prefix(""));
-    let one = subscribe(&hub, &by_object("a", 1));
-    hub.deliver(1, &page(vec![event(9, "b", "k")]));
+    let one = subscribe(&hub, &by_object("a", PartitionId(1)));
+    hub.deliver(PartitionId(1), &page(vec![event(9, "b", "k")]));
     received(&all);
     for _ in 0..3 {
         hub.send_heartbeat();
@@ -189,7 +190,7 @@ fn heartbeats_contain_the_position_and_do_not_accumulate() {
         blocks(&one),
         [(
             "heartbeat".to_owned(),
-            EventCursor::single(CLASS_ID, 1, 9).id()
+            EventCursor::single(CLASS_ID, PartitionId(1), 9).id()
         )]
     );
     let position = EventCursor {
@@ -203,10 +204,10 @@ fn heartbeats_contain_the_position_and_do_not_accumulate() {
 fn gap_is_sent_to_subscribers_of_its_partition() {
     let hub = hub();
     let all = subscribe(&hub, &by_prefix(""));
-    let one = subscribe(&hub, &by_object("a", 1));
-    let other = subscribe(&hub, &by_object("b", 2));
+    let one = subscribe(&hub, &by_object("a", PartitionId(1)));
+    let other = subscribe(&hub, &by_object("b", PartitionId(2)));
     hub.deliver(
-        1,
+        PartitionId(1),
         &EventPage {
             gap: Some(50),
             ..page(vec![event(51, "a", "k")])
@@ -216,7 +217,7 @@ fn gap_is_sent_to_subscribers_of_its_partition() {
         blocks(&one)[0],
         (
             "gap trimmed".to_owned(),
-            EventCursor::single(CLASS_ID, 1, 50).id()
+            EventCursor::single(CLASS_ID, PartitionId(1), 50).id()
         )
     );
     assert_eq!(received(&all), ["gap trimmed", "a51"]);
@@ -227,7 +228,7 @@ fn gap_is_sent_to_subscribers_of_its_partition() {
 fn subscribers_with_different_filters_share_an_event() {
     let hub = hub();
     let queues = ["", "a"].map(|prefix| subscribe(&hub, &by_prefix(prefix)));
-    hub.deliver(1, &page(vec![event(1, "a", "k")]));
+    hub.deliver(PartitionId(1), &page(vec![event(1, "a", "k")]));
     let [Some(Item::Commit(first)), Some(Item::Commit(second))] =
         queues.map(|queue| queue.try_pop())
     else {
@@ -241,7 +242,7 @@ fn only_the_stalled_subscriber_is_disconnected() {
     let hub = hub();
     let [stalled, reading] = [(); 2].map(|()| subscribe(&hub, &by_prefix("")));
     for seq in 1..=QUEUE_EVENTS_MAX as u64 + 1 {
-        hub.deliver(1, &page(vec![event(seq, "a", "k")]));
+        hub.deliver(PartitionId(1), &page(vec![event(seq, "a", "k")]));
         assert_eq!(received(&reading), [format!("a{seq}")]);
     }
     assert_eq!(received(&stalled), ["end slow-reader"]);
@@ -256,14 +257,14 @@ fn queue_past_its_size_in_bytes_is_dropped_unless_it_was_empty() {
         payload: vec![b'7'; QUEUE_BYTES_MAX].into(),
     }];
     hub.deliver(
-        1,
+        PartitionId(1),
         &page(vec![Event {
             emitted,
             ..event(1, "a", "k")
         }]),
     );
     assert_eq!(received(&reading), ["a1"]);
-    hub.deliver(1, &page(vec![event(2, "a", "k")]));
+    hub.deliver(PartitionId(1), &page(vec![event(2, "a", "k")]));
     assert_eq!(received(&reading), ["a2"]);
     assert_eq!(received(&stalled), ["end slow-reader"]);
 }
@@ -272,9 +273,9 @@ fn queue_past_its_size_in_bytes_is_dropped_unless_it_was_empty() {
 fn end_follows_queued_events_and_prevents_subscriptions() {
     let hub = hub();
     let queue = subscribe(&hub, &by_prefix(""));
-    hub.deliver(1, &page(vec![event(1, "a", "k")]));
+    hub.deliver(PartitionId(1), &page(vec![event(1, "a", "k")]));
     hub.end(StreamEnd::Removed);
-    hub.deliver(1, &page(vec![event(2, "a", "k")]));
+    hub.deliver(PartitionId(1), &page(vec![event(2, "a", "k")]));
     hub.end(StreamEnd::Stopping);
     assert_eq!(received(&queue), ["a1", "end class-removed"]);
     assert_eq!(hub.join(&queue), Err(StreamEnd::Removed));
@@ -283,10 +284,10 @@ fn end_follows_queued_events_and_prevents_subscriptions() {
 #[test]
 fn unsubscribed_queue_receives_nothing() {
     let hub = hub();
-    for filter in [by_prefix(""), by_object("a", 1)] {
+    for filter in [by_prefix(""), by_object("a", PartitionId(1))] {
         let queue = subscribe(&hub, &filter);
         hub.leave(&queue);
-        hub.deliver(1, &page(vec![event(1, "a", "k")]));
+        hub.deliver(PartitionId(1), &page(vec![event(1, "a", "k")]));
         assert_eq!(received(&queue), [""; 0]);
     }
 }
@@ -348,15 +349,15 @@ proptest! {
         let stream = subscribe(&hub, &by_prefix(&prefix));
         let mut last = BTreeMap::from([(1, 0), (2, 0)]);
         let mut all = Vec::new();
-        for (group, count) in pages {
+        for (partition, count) in pages {
             let items: Vec<Event> = (0..count).map(|n| {
-                let seq = last.entry(group).or_default();
+                let seq = last.entry(partition).or_default();
                 *seq += 1;
-                let object = format!("{}{group}", ["a", "b"][(*seq as usize + n) % 2]);
-                all.push((group, *seq, object.clone()));
+                let object = format!("{}{partition}", ["a", "b"][(*seq as usize + n) % 2]);
+                all.push((partition, *seq, object.clone()));
                 event(*seq, &object, "k")
             }).collect();
-            hub.deliver(group, &page(items));
+            hub.deliver(partition, &page(items));
         }
         let expected: Vec<_> = all.iter().filter(|(.., object)| object.starts_with(&prefix)).collect();
         let received = blocks(&stream);
@@ -365,7 +366,7 @@ proptest! {
             prop_assert_eq!(description, &format!("{object}{seq}"));
             let position = EventCursor::parse(id).unwrap();
             let later: Vec<_> =
-                expected.iter().filter(|(group, seq, _)| *seq > position.positions[group]).collect();
+                expected.iter().filter(|(partition, seq, _)| *seq > position.positions[partition]).collect();
             prop_assert_eq!(later, expected[index + 1..].iter().collect::<Vec<_>>());
         }
     }

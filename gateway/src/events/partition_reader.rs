@@ -9,7 +9,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Execution};
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassName, PartitionId};
 use oprc_types::wire::{EventPage, ReadEvents};
 use tokio::time::{
     Instant, Interval, MissedTickBehavior, interval_at, sleep, sleep_until, timeout_at,
@@ -35,18 +35,22 @@ const PARALLEL_QUERIES_MAX: usize = 32;
 /// Interval of heartbeats on idle streams.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 
-/// Starts the missing readers of the partitions `groups`. A new reader begins after the newest event.
+/// Starts the missing readers of `partitions`. A new reader begins after the newest event.
 ///
 /// # Errors
 /// The error of a partition whose leader does not respond before the deadline.
-pub(super) async fn start_readers(context: &Context, hub: &Arc<Hub>, groups: &[u64]) -> Result<()> {
+pub(super) async fn start_readers(
+    context: &Context,
+    hub: &Arc<Hub>,
+    partitions: &[PartitionId],
+) -> Result<()> {
     let (state, deadline) = (&context.state, context.deadline.at);
     let missing = || {
         let read = hub.position().positions;
-        groups
+        partitions
             .iter()
             .copied()
-            .filter(|group| !read.contains_key(group))
+            .filter(|partition| !read.contains_key(partition))
             .collect::<Vec<_>>()
     };
     if missing().is_empty() {
@@ -59,17 +63,23 @@ pub(super) async fn start_readers(context: &Context, hub: &Arc<Hub>, groups: &[u
     let _start = timeout_at(deadline, hub.reader_start.lock())
         .await
         .map_err(timed_out)?;
-    let newest = stream::iter(missing()).map(|group| async move {
-        let page = read_events(state, &hub.key.class, &hub.read_request(group), deadline).await?;
-        Ok::<_, ApiError>((group, page.read_up_to))
+    let newest = stream::iter(missing()).map(|partition| async move {
+        let page = read_events(
+            state,
+            &hub.key.class,
+            &hub.read_request(partition),
+            deadline,
+        )
+        .await?;
+        Ok::<_, ApiError>((partition, page.read_up_to))
     });
     let newest: Vec<_> = newest
         .buffer_unordered(PARALLEL_QUERIES_MAX)
         .try_collect()
         .await?;
-    for (group, position) in newest {
-        hub.add_partition(group, position);
-        let reader = read_partition(state.clone(), hub.clone(), group, position);
+    for (partition, position) in newest {
+        hub.add_partition(partition, position);
+        let reader = read_partition(state.clone(), hub.clone(), partition, position);
         let stop = hub.stop.clone();
         state.spawn(async move { stop.run_until_cancelled(reader).await.unwrap_or_default() });
     }
@@ -83,7 +93,7 @@ pub(super) async fn read_events(
     read: &ReadEvents,
     deadline: Instant,
 ) -> Result<EventPage> {
-    let target = Target::Partition(class, read.group);
+    let target = Target::ClassPartition(class, read.partition);
     let operation = |revision| ReadEvents {
         revision,
         ..read.clone()
@@ -104,7 +114,7 @@ pub(super) async fn read_page(
         match read_events(state, class, read, deadline).await {
             Ok(page) => return page,
             Err(error) => {
-                tracing::debug!(group = read.group, problem = %error.problem(), "cannot read events; trying again");
+                tracing::debug!(group = read.partition.0, problem = %error.problem(), "cannot read events; trying again");
             }
         }
         retry_pause().await;
@@ -117,17 +127,22 @@ pub(super) async fn retry_pause() {
 }
 
 /// Delivers the events of a partition to the hub until the task is cancelled.
-async fn read_partition(state: Arc<GatewayState>, hub: Arc<Hub>, group: u64, after: u64) {
+async fn read_partition(
+    state: Arc<GatewayState>,
+    hub: Arc<Hub>,
+    partition: PartitionId,
+    after: u64,
+) {
     let mut read = ReadEvents {
         after: Some(after),
         wait_ms: WAIT_MS,
-        ..hub.read_request(group)
+        ..hub.read_request(partition)
     };
     loop {
         let page = read_page(&state, &hub.key.class, &read).await;
         let not_before = Instant::now() + Duration::from_millis(PAGE_INTERVAL_MS);
         read.after = Some(page.read_up_to);
-        hub.deliver(group, &page);
+        hub.deliver(partition, &page);
         sleep_until(not_before).await;
     }
 }
@@ -159,8 +174,8 @@ fn end_reason(view: &CatalogView, key: &HubKey) -> Option<StreamEnd> {
         .grid(&class.grid)
         .into_iter()
         .flat_map(|grid| &grid.partitions);
-    let current: BTreeSet<u64> = partitions.map(|partition| partition.group).collect();
-    (current != key.groups.iter().copied().collect()).then_some(StreamEnd::Moved)
+    let current: BTreeSet<PartitionId> = partitions.map(|partition| partition.id).collect();
+    (current != key.partitions.iter().copied().collect()).then_some(StreamEnd::Moved)
 }
 
 /// Ticks when the next heartbeat is due.

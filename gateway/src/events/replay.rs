@@ -4,6 +4,7 @@
 //! A replay never goes beyond the position of the hub, because the hub's next event must be new to the client.
 
 use oprc_types::events::EventCursor;
+use oprc_types::id::PartitionId;
 use oprc_types::limits::MIB;
 use oprc_types::wire::{EventPage, ReadEvents};
 
@@ -41,8 +42,8 @@ impl Replay {
             };
         }
         let known = position.positions.len();
-        for (&group, &last) in &target.positions {
-            position.positions.entry(group).or_insert(last);
+        for (&partition, &last) in &target.positions {
+            position.positions.entry(partition).or_insert(last);
         }
         let is_incomplete = position.positions.len() > known;
         let gap =
@@ -63,13 +64,13 @@ impl Replay {
         filter: &Filter,
     ) -> Option<Vec<Item>> {
         let mut targets = self.target.positions.iter();
-        let (&group, &last) =
-            targets.find(|(group, last)| position_in(&self.position, **group) != **last)?;
-        let after = position_in(&self.position, group);
+        let (&partition, &last) =
+            targets.find(|(partition, last)| position_in(&self.position, **partition) != **last)?;
+        let after = position_in(&self.position, partition);
         // The target follows the hub up to a client that is ahead of it, and back if the partition has lost its log.
-        let target = last.max(after).min(position_in(&hub.position(), group));
+        let target = last.max(after).min(position_in(&hub.position(), partition));
         if target != last {
-            self.target.positions.insert(group, target);
+            self.target.positions.insert(partition, target);
             return Some(Vec::new());
         }
         let (prefix, exact) = match &filter.scope {
@@ -80,13 +81,13 @@ impl Replay {
             after: Some(after),
             prefix,
             exact,
-            ..hub.read_request(group)
+            ..hub.read_request(partition)
         };
         let page = read_page(state, &hub.key.class, &read).await;
 
         let mut items = Vec::new();
         if let Some(end) = page.gap {
-            self.position.positions.insert(group, end);
+            self.position.positions.insert(partition, end);
             let reason = if after < last {
                 GapReason::Trimmed
             } else {
@@ -95,7 +96,7 @@ impl Replay {
             items.push(filter.gap(&hub.key.class, &self.position, reason));
         }
         if after < last {
-            items.extend(self.take_events(page, group, hub, filter));
+            items.extend(self.take_events(page, partition, hub, filter));
         } else if page.gap.is_none() {
             // The client is ahead of the hub. If the partition had lost its log, the leader would report a gap. So the client has
             // received its last event from another gateway, and the hub will follow in a moment.
@@ -108,17 +109,17 @@ impl Replay {
     fn take_events(
         &mut self,
         page: EventPage,
-        group: u64,
+        partition: PartitionId,
         hub: &Hub,
         filter: &Filter,
     ) -> Vec<Item> {
-        let last = position_in(&self.target, group);
+        let last = position_in(&self.target, partition);
         let (mut items, mut bytes) = (Vec::new(), 0);
         for event in page.items {
             if event.seq > last || !filter.matches(&event) {
                 continue;
             }
-            self.position.positions.insert(group, event.seq);
+            self.position.positions.insert(partition, event.seq);
             let item = Item::Commit(Commit::new(self.position.id(), &hub.key.class, event));
             bytes += item.bytes();
             items.push(item);
@@ -126,7 +127,7 @@ impl Replay {
                 return items;
             }
         }
-        let reached = self.position.positions.entry(group).or_default();
+        let reached = self.position.positions.entry(partition).or_default();
         *reached = page.read_up_to.min(last).max(*reached);
         items
     }

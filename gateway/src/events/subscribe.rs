@@ -17,7 +17,7 @@ use std::sync::Arc;
 use futures::{StreamExt as _, stream};
 use oprc_types::error::{Code, Execution};
 use oprc_types::events::EventCursor;
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassName, ObjectId, PartitionId};
 
 use super::earlier_output::EarlierOutput;
 use super::filter::{Filter, ObjectScope};
@@ -59,23 +59,26 @@ pub(crate) async fn subscribe(
         )
     };
     let grid = view.grid(&deployed.grid).ok_or_else(no_partition)?;
-    let all_groups: Vec<u64> = grid.partitions.iter().map(|info| info.group).collect();
-    let (scope, groups) = match object {
-        None => (ObjectScope::Prefix(request.prefix), all_groups.clone()),
+    let all_partitions: Vec<PartitionId> = grid.partitions.iter().map(|info| info.id).collect();
+    let (scope, partitions) = match object {
+        None => (ObjectScope::Prefix(request.prefix), all_partitions.clone()),
         Some(object) => {
             let partition = view.locate(&deployed, class, object);
-            let group = partition.ok_or_else(no_partition)?.group;
-            (ObjectScope::Object(object.clone(), group), vec![group])
+            let partition_id = partition.ok_or_else(no_partition)?.id;
+            (
+                ObjectScope::Object(object.clone(), partition_id),
+                vec![partition_id],
+            )
         }
     };
     let key = HubKey {
         class: class.clone(),
         class_id: deployed.id,
-        groups: all_groups,
+        partitions: all_partitions,
         content: request.content,
     };
     let lease = hubs.lease(key, |hub| state.spawn(supervise(state.clone(), hub)));
-    start_readers(context, &lease.hub, &groups).await?;
+    start_readers(context, &lease.hub, &partitions).await?;
 
     let queue = Arc::new(Queue::new(Filter {
         scope,
@@ -90,7 +93,7 @@ pub(crate) async fn subscribe(
         earlier_output: None,
         _permit: permit,
     };
-    let start = if let Some(start) = request.since.cursor(deployed.id, &groups) {
+    let start = if let Some(start) = request.since.cursor(deployed.id, &partitions) {
         subscriber.resume(start.clone());
         start
     } else {
@@ -152,8 +155,9 @@ impl Subscriber {
         let joined = hub.join(&self.queue).map_err(closed)?;
         match &filter.scope {
             // Output changes no field, so it never passes a filter for keys.
-            ObjectScope::Object(object, group) if has_tasks && filter.keys.is_empty() => {
-                let earlier = EarlierOutput::find(context, hub, object, *group, &joined).await?;
+            ObjectScope::Object(object, partition) if has_tasks && filter.keys.is_empty() => {
+                let earlier =
+                    EarlierOutput::find(context, hub, object, *partition, &joined).await?;
                 let start = earlier.start(&joined);
                 self.phase = Phase::Joined(Replay::between(start.clone(), joined));
                 self.earlier_output = Some(earlier);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use oprc_types::access::Action;
 use oprc_types::events::EventCursor;
-use oprc_types::id::{FieldKey, ObjectId};
+use oprc_types::id::{ClassId, FieldKey, ObjectId, PartitionId};
 use oprc_types::wire::Condition;
 
 use super::hub::EventContent;
@@ -100,18 +100,20 @@ impl StartPosition {
         }
     }
 
-    /// The position in the partitions `groups` of the class with the number `class`; `None` to begin now.
-    pub(super) fn cursor(self, class: u64, groups: &[u64]) -> Option<EventCursor> {
+    /// The position in `partitions` of the class with the number `class`; `None` to begin now.
+    pub(super) fn cursor(self, class: ClassId, partitions: &[PartitionId]) -> Option<EventCursor> {
         match self {
             Self::Now => None,
             Self::Oldest => {
-                let positions: BTreeMap<u64, u64> =
-                    groups.iter().map(|group| (*group, 0)).collect();
+                let positions: BTreeMap<PartitionId, u64> =
+                    partitions.iter().map(|partition| (*partition, 0)).collect();
                 Some(EventCursor { class, positions })
             }
             Self::After(mut cursor) => {
                 // the position of a stream of the whole class is also valid for one object
-                cursor.positions.retain(|group, _| groups.contains(group));
+                cursor
+                    .positions
+                    .retain(|partition, _| partitions.contains(partition));
                 Some(cursor)
             }
         }
@@ -136,7 +138,7 @@ mod tests {
     #[test]
     fn since_is_an_event_id_or_oldest() {
         let since = |text: &str| request("", "", text).map(|request| request.since);
-        let cursor = EventCursor::single(1, 2, 3);
+        let cursor = EventCursor::single(ClassId(1), PartitionId(2), 3);
         assert_eq!(since("").unwrap(), StartPosition::Now);
         assert_eq!(since("oldest").unwrap(), StartPosition::Oldest);
         assert_eq!(since(&cursor.id()).unwrap(), StartPosition::After(cursor));
@@ -158,17 +160,20 @@ mod tests {
     #[test]
     fn class_position_is_valid_for_an_object() {
         let of_class = EventCursor {
-            class: 1,
+            class: ClassId(1),
             positions: BTreeMap::from([(2, 5), (3, 6)]),
         };
         assert_eq!(
-            StartPosition::After(of_class).cursor(1, &[3]),
-            Some(EventCursor::single(1, 3, 6))
+            StartPosition::After(of_class).cursor(ClassId(1), &[PartitionId(3)]),
+            Some(EventCursor::single(ClassId(1), PartitionId(3), 6))
         );
         assert_eq!(
-            StartPosition::Oldest.cursor(1, &[3]),
-            Some(EventCursor::single(1, 3, 0))
+            StartPosition::Oldest.cursor(ClassId(1), &[PartitionId(3)]),
+            Some(EventCursor::single(ClassId(1), PartitionId(3), 0))
         );
-        assert_eq!(StartPosition::Now.cursor(1, &[3]), None);
+        assert_eq!(
+            StartPosition::Now.cursor(ClassId(1), &[PartitionId(3)]),
+            None
+        );
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use oprc_types::id::{ClassName, NodeId, ObjectId};
+use oprc_types::id::{ClassId, ClassName, NodeId, ObjectId};
 use oprc_types::wire::{LogPage, ReadLogs};
 use tokio::time::Instant;
 
@@ -40,7 +40,7 @@ pub(super) async fn read_host(
     let state = &context.state;
     // the host may not know yet that an earlier class of this name was purged
     let class_id = state.catalog().class(&read.class).map(|class| class.id);
-    read.class_id = class_id.unwrap_or(0);
+    read.class_id = class_id.unwrap_or(ClassId::NONE);
     match state.mesh.request(node, read, deadline).await {
         Ok(page) => Some(page),
         Err(problem) => {

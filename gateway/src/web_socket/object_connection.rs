@@ -9,7 +9,7 @@ use bytes::Bytes;
 use oprc_types::access::Action;
 use oprc_types::catalog::{CallTarget, SocketMethods};
 use oprc_types::error::Code;
-use oprc_types::id::{ClassName, MethodName, ObjectId};
+use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
 use oprc_types::limits::DEADLINE_MS_MAX;
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
@@ -27,7 +27,7 @@ pub(super) struct ObjectConnection {
     pub(super) client: Client,
     class: ClassName,
     /// The number of the class at the handshake. After a purge, the next class with its name has not accepted this client.
-    class_id: u64,
+    class_id: ClassId,
     object: ObjectId,
     /// By which the object knows the connection. No other connection has it.
     pub(super) id: String,
@@ -54,7 +54,12 @@ struct Arguments<'a> {
 }
 
 impl ObjectConnection {
-    pub(super) fn new(client: Client, class: ClassName, class_id: u64, object: ObjectId) -> Self {
+    pub(super) fn new(
+        client: Client,
+        class: ClassName,
+        class_id: ClassId,
+        object: ObjectId,
+    ) -> Self {
         Self {
             client,
             class,

@@ -130,7 +130,7 @@ async fn split_names_the_log_of_the_partition() {
     view.grids[0]
         .partitions
         .iter_mut()
-        .for_each(|info| info.log = 9);
+        .for_each(|info| info.group = 9);
     server.mesh.announce_catalog(view.into());
     let begun = json(server.post("/cluster/split?partition=default/3", ""), 202).await;
     assert_eq!(begun, value!({"log": 9, "partitions": PARTITIONS}));

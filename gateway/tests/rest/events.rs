@@ -6,7 +6,7 @@ use bytes::Bytes;
 use oprc_gateway::GatewayConfig;
 use oprc_types::catalog::{ClassSettings, SocketMethods};
 use oprc_types::events::EventCursor;
-use oprc_types::id::{Digest, slot};
+use oprc_types::id::{Digest, PartitionId, slot};
 use oprc_types::wire::Op;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -295,7 +295,11 @@ async fn start_with_endless_drain() -> TestGateway {
 #[tokio::test]
 async fn shutdown_ends_replaying_streams() {
     let server = start_with_endless_drain().await;
-    let ahead = EventCursor::single(server.host.view().classes.iter().next().unwrap().id, 1, 999);
+    let ahead = EventCursor::single(
+        server.host.view().classes.iter().next().unwrap().id,
+        PartitionId(1),
+        999,
+    );
     let mut stream = EventStream::open(
         &server,
         &format!("{}?since={}", path(&object()), ahead.id()),

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use oprc_gateway::{Access, GatewayConfig};
 use oprc_types::access::{ApiKey, Token};
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::ClassId;
 use oprc_types::wire::{Op, ReadLogs};
 use reqwest::{Method, RequestBuilder, Response};
 
@@ -32,7 +33,7 @@ async fn lines_are_read_from_hosts() {
         class,
         object,
         tail: 7,
-        class_id: 1,
+        class_id: ClassId(1),
         ..ReadLogs::default()
     });
     assert!(server.host.received.lock().unwrap().contains(&expected));

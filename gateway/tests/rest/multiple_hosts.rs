@@ -8,7 +8,7 @@ use std::time::Duration;
 use oprc_gateway::GatewayConfig;
 use oprc_mesh::{Mesh, MeshConfig};
 use oprc_types::error::Code;
-use oprc_types::id::{Digest, NodeId};
+use oprc_types::id::{Digest, NodeId, PartitionId};
 use oprc_types::wire::{Leadership, Op};
 
 use crate::fake_host::{FakeHost, PARTITIONS, not_run, settings};
@@ -79,9 +79,9 @@ impl Cluster {
 
     /// Makes a host the leader of all partitions.
     fn set_leader(&self, term: u64, host: usize) {
-        for group in 1..=u64::from(PARTITIONS) {
+        for partition in (1..=u64::from(PARTITIONS)).map(PartitionId) {
             let leads = Leadership {
-                group,
+                partition,
                 term,
                 node: NODES[host].0,
             };
@@ -231,7 +231,7 @@ async fn call_is_retried_elsewhere_if_the_leader_has_no_quorum() {
 async fn deployment_moves_to_another_host_if_one_is_unavailable() {
     let cluster = Cluster::start().await;
     cluster.gateway.mesh.directory().update_leader(Leadership {
-        group: 0,
+        partition: PartitionId(0),
         term: 1,
         node: NODES[0].0,
     });

@@ -1,7 +1,7 @@
 //! Retries: which failed requests the gateway repeats.
 
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::NodeId;
+use oprc_types::id::{NodeId, PartitionId};
 use oprc_types::wire::Leadership;
 use reqwest::Method;
 use serde_json::Value;
@@ -205,17 +205,17 @@ async fn call_without_a_leader_fails_at_its_deadline() {
 #[tokio::test]
 async fn unreachable_leader_is_replaced_by_another_host() {
     let server = start().await;
-    for group in 1..=4 {
+    for partition in (1..=4).map(PartitionId) {
         // a host that does not exist leads with a later term
         server.mesh.directory().update_leader(Leadership {
-            group,
+            partition,
             term: 9,
             node: 0xdead,
         });
     }
     text(server.post(ECHO, "5"), 200).await;
     let leader = (1..=4)
-        .filter_map(|group| server.mesh.directory().leader(group))
+        .filter_map(|partition| server.mesh.directory().leader(partition))
         .find(|leader| *leader == NODE);
     assert_eq!(
         leader,

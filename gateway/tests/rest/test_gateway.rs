@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use oprc_gateway::{Gateway, GatewayConfig};
 use oprc_mesh::{Mesh, MeshConfig};
-use oprc_types::id::Digest;
+use oprc_types::id::{Digest, PartitionId};
 use oprc_types::wire::Leadership;
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use serde_json::Value;
@@ -39,9 +39,9 @@ pub(crate) async fn start_with(config: GatewayConfig) -> TestGateway {
     let (mesh, host) = cluster().await;
     host.put_class("Counter", Digest::of(b"counter"), settings());
     mesh.announce_catalog(host.view().into());
-    for group in 1..=u64::from(PARTITIONS) {
+    for partition in (1..=u64::from(PARTITIONS)).map(PartitionId) {
         mesh.announce_leader(Leadership {
-            group,
+            partition,
             term: 3,
             node: NODE.0,
         });

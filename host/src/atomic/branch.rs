@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use oprc_odgm::{Commit, ObjectWrite, Partition, TimerTotals};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{NodeId, ObjectId};
+use oprc_types::id::{ClassId, NodeId, ObjectId, PartitionId};
 use oprc_types::limits::{
     ATOMIC_ITEMS_MAX, ATOMIC_OBJECTS_MAX, ATOMIC_WRITE_BYTES_MAX, OBJECT_TIMERS_BYTES_MAX,
     OBJECT_TIMERS_MAX,
@@ -43,19 +43,19 @@ pub(crate) struct LocalBranches {
     pub(super) added: Notify,
 }
 
-/// The id of the transaction, and the group of the partition.
-type BranchKey = (String, u64);
+/// The id of the transaction, and the partition.
+type BranchKey = (String, PartitionId);
 
 /// A branch that runs calls.
 pub(crate) struct LocalBranch {
     pub(crate) id: u64,
-    group: u64,
+    partition: PartitionId,
     transaction: Transaction,
     state: Mutex<BranchState>,
 }
 
 /// The class's number, and the id.
-type ObjectKey = (u64, ObjectId);
+type ObjectKey = (ClassId, ObjectId);
 
 enum BranchState {
     /// `None` for an object on which a call runs.
@@ -83,9 +83,13 @@ pub(crate) struct PreparedObject {
 }
 
 impl LocalBranches {
-    /// The branch of a transaction in the partition of `group`. Begins it if there is none.
-    pub(crate) fn open(&self, transaction: &Transaction, group: u64) -> Arc<LocalBranch> {
-        let key = (transaction.id.clone(), group);
+    /// The branch of a transaction in `partition`. Begins it if there is none.
+    pub(crate) fn open(
+        &self,
+        transaction: &Transaction,
+        partition: PartitionId,
+    ) -> Arc<LocalBranch> {
+        let key = (transaction.id.clone(), partition);
         let mut by_key = self.by_key.lock();
         let branch = by_key.entry(key).or_insert_with(|| {
             self.added.notify_one();
@@ -96,7 +100,7 @@ impl LocalBranches {
                 until,
                 known_open: now,
             };
-            LocalBranch::new(transaction.clone(), group, state)
+            LocalBranch::new(transaction.clone(), partition, state)
         });
         branch.clone()
     }
@@ -105,32 +109,38 @@ impl LocalBranches {
     pub(super) fn add_prepared(
         &self,
         transaction: Transaction,
-        group: u64,
+        partition: PartitionId,
         objects: Vec<PreparedObject>,
     ) {
-        let key = (transaction.id.clone(), group);
+        let key = (transaction.id.clone(), partition);
         let state = BranchState::Prepared {
             objects,
             until: Instant::now() + DECISION_WAIT,
         };
-        let branch = LocalBranch::new(transaction, group, state);
+        let branch = LocalBranch::new(transaction, partition, state);
         self.by_key.lock().insert(key, branch);
         self.added.notify_one();
     }
 
     /// Removes a branch. Its objects are unlocked unless the caller takes them.
-    pub(super) fn remove(&self, transaction: &str, group: u64) -> Option<Arc<LocalBranch>> {
-        self.by_key.lock().remove(&(transaction.to_owned(), group))
+    pub(super) fn remove(
+        &self,
+        transaction: &str,
+        partition: PartitionId,
+    ) -> Option<Arc<LocalBranch>> {
+        self.by_key
+            .lock()
+            .remove(&(transaction.to_owned(), partition))
     }
 
     /// Like [`Self::remove`], but only if the objects of the branch can commit in one entry with those of `partition`.
-    pub(super) fn remove_if_in_log(
+    pub(super) fn remove_if_in_group(
         &self,
         transaction: &str,
-        group: u64,
+        partition_id: PartitionId,
         partition: &Partition,
     ) -> Option<Arc<LocalBranch>> {
-        let key = (transaction.to_owned(), group);
+        let key = (transaction.to_owned(), partition_id);
         match self.by_key.lock().entry(key) {
             Entry::Occupied(branch) if branch.get().can_commit_with(partition) => {
                 Some(branch.remove())
@@ -140,8 +150,8 @@ impl LocalBranches {
     }
 
     /// Removes a branch that is not prepared, and unlocks its objects. Returns whether there was one.
-    pub(super) fn roll_back_open(&self, transaction: &str, group: u64) -> bool {
-        let key = (transaction.to_owned(), group);
+    pub(super) fn roll_back_open(&self, transaction: &str, partition: PartitionId) -> bool {
+        let key = (transaction.to_owned(), partition);
         let mut by_key = self.by_key.lock();
         if !by_key.get(&key).is_some_and(|branch| branch.is_open()) {
             return false;
@@ -155,7 +165,7 @@ impl LocalBranches {
     /// Removes a branch without objects: its first call could not begin.
     pub(crate) fn remove_if_unused(&self, branch: &LocalBranch) {
         if branch.is_unused() {
-            self.remove(&branch.transaction.id, branch.group);
+            self.remove(&branch.transaction.id, branch.partition);
         }
     }
 
@@ -175,12 +185,12 @@ impl LocalBranches {
 
     /// The open branches that have existed for a while since this was last called. Their transactions may have ended
     /// without them, if an answer was lost.
-    pub(super) fn take_unconfirmed(&self) -> Vec<(Transaction, u64)> {
+    pub(super) fn take_unconfirmed(&self) -> Vec<(Transaction, PartitionId)> {
         let now = Instant::now();
         let by_key = self.by_key.lock();
         let unconfirmed = by_key.values().filter(|branch| branch.is_unconfirmed(now));
         unconfirmed
-            .map(|branch| (branch.transaction.clone(), branch.group))
+            .map(|branch| (branch.transaction.clone(), branch.partition))
             .collect()
     }
 
@@ -198,10 +208,10 @@ pub(super) fn unique_id() -> u128 {
 }
 
 impl LocalBranch {
-    fn new(transaction: Transaction, group: u64, state: BranchState) -> Arc<Self> {
+    fn new(transaction: Transaction, partition: PartitionId, state: BranchState) -> Arc<Self> {
         Arc::new(Self {
             id: unique_id() as u64,
-            group,
+            partition,
             transaction,
             state: Mutex::new(state),
         })
@@ -215,7 +225,7 @@ impl LocalBranch {
             BranchState::Ended => 0,
         };
         Branch {
-            group: self.group,
+            partition: self.partition,
             id: self.id,
             node: node.0,
             objects,
@@ -297,7 +307,7 @@ impl LocalBranch {
         std::mem::replace(&mut *self.state.lock(), BranchState::Ended)
     }
 
-    /// Checks each object, because the branch's partition may have moved to another log between two calls.
+    /// Checks each object, because the branch's partition may have moved to another group between two calls.
     fn can_commit_with(&self, partition: &Partition) -> bool {
         let BranchState::Open { objects, .. } = &*self.state.lock() else {
             return false;

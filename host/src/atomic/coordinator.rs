@@ -6,7 +6,7 @@ use futures::future::try_join_all;
 use oprc_odgm::{BeginLock, Commit, LockChange};
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, NodeId, ObjectId};
+use oprc_types::id::{ClassId, ClassName, NodeId, ObjectId};
 use oprc_types::wire::{Branch, Invoke, PrepareBranch, Transaction, TurnAge};
 use prost::Message as _;
 use tokio::time::Instant;
@@ -44,7 +44,7 @@ impl Drop for UndecidedCommit {
 }
 
 /// The class number of records that belong to a partition, and to no class.
-pub(super) const NO_CLASS: u64 = 0;
+pub(super) const NO_CLASS: ClassId = ClassId::NONE;
 
 impl Transactions {
     /// The transaction of a run of an atomic method. It costs nothing until the method calls others.
@@ -55,7 +55,7 @@ impl Transactions {
     ) -> Arc<TransactionScope> {
         let transaction = Transaction {
             id: Uuid::from_u128(unique_id()).simple().to_string(),
-            coordinator: snapshot.location.partition.group(),
+            coordinator: snapshot.location.partition.id(),
             node: self.node.0,
             age,
             left_ms: snapshot.location.limits.wall_ms,
@@ -98,12 +98,12 @@ impl TransactionScope {
         let mut awaiting = Vec::new();
         let mut is_cross_partition = false;
         for branch in self.branches() {
-            let local = if branch.group == transaction.coordinator {
-                host.branches.remove(&transaction.id, branch.group)
+            let local = if branch.partition == transaction.coordinator {
+                host.branches.remove(&transaction.id, branch.partition)
             } else if !ticket.needs_two_phases
-                && let Some(local) = host.branches.remove_if_in_log(
+                && let Some(local) = host.branches.remove_if_in_group(
                     &transaction.id,
-                    branch.group,
+                    branch.partition,
                     &snapshot.location.partition,
                 )
             {
@@ -118,14 +118,14 @@ impl TransactionScope {
             };
             objects.extend(local.take_objects()?);
         }
-        // A split can have moved the method's own partition to another log before one of its calls.
+        // A split can have moved the method's own partition to another group before one of its calls.
         let own = &snapshot.location.partition;
         let mut snapshots = objects.iter().map(|locked| &locked.snapshot);
         if !snapshots.all(|other| own.can_commit_with(&other.location.partition)) {
             return Ok(run_again(snapshot));
         }
         match participant_turns(snapshot, &write_set, objects, has_failed) {
-            // Each partition may still be within the limits. They must not depend on which partitions share a log.
+            // Each partition may still be within the limits. They must not depend on which partitions share a group.
             Err(problem) if is_cross_partition && problem.kind() == Code::WriteLimit => {
                 ticket.needs_two_phases = true;
                 return Ok(run_again(snapshot));
@@ -145,7 +145,7 @@ impl TransactionScope {
         if !awaiting.is_empty() {
             participants.record = Some(decision(transaction, snapshot, &awaiting)?);
             record = Some(LockKey {
-                group: transaction.coordinator,
+                partition: transaction.coordinator,
                 class: NO_CLASS,
                 name: snapshot.class.clone(),
                 object: ObjectId::parse(&transaction.id)?,
@@ -232,8 +232,8 @@ fn decision(
     snapshot: &TurnSnapshot,
     awaiting: &[Branch],
 ) -> Result<Commit, Problem> {
-    let groups = awaiting.iter().map(|branch| branch.group).collect();
-    let record = TransactionRecord::Committed(CommittedTransaction { groups });
+    let partitions = awaiting.iter().map(|branch| branch.partition).collect();
+    let record = TransactionRecord::Committed(CommittedTransaction { partitions });
     let invoke = Invoke {
         class: snapshot.class.shared(),
         object: Some(snapshot.object.shared()),

@@ -33,7 +33,10 @@ pub(crate) async fn drain_grid(
 ) -> Result<(), Problem> {
     let drain = |partition: DrainPartition| async move {
         let op = step_op(&Transaction::default(), partition);
-        let drained = host.objects.send_to_group(partition.group, op, until).await;
+        let drained = host
+            .objects
+            .send_to_partition(partition.id, op, until)
+            .await;
         drained.map(drop)
     };
     stream::iter(partitions)
@@ -51,7 +54,7 @@ pub(crate) async fn drain_partition(
     request: DrainPartition,
     deadline: Instant,
 ) -> Result<(), Problem> {
-    let partition = host.locator.partition(request.group)?;
+    let partition = host.locator.partition(request.partition)?;
     fence(&partition, request).await?;
     // This replica has applied all decisions, so the result holds even if it no longer leads.
     while has_decision(&partition) || partition.has_messages_for_other_grids()? {

@@ -6,8 +6,8 @@
 //! | State | Event | Next state |
 //! | --- | --- | --- |
 //! | none, `Open` | a call runs ([`crate::executor::participant`]) | `Open`: its changes are in memory only |
-//! | `Open` | the method commits, and its partition uses the same log ([`coordinator`]) | `Ended`, by the method's own log entry |
-//! | `Open` | the method commits in another log ([`two_phase::prepare`]) | `Prepared`: one entry stores its changes in object locks |
+//! | `Open` | the method commits, and its partition uses the same group ([`coordinator`]) | `Ended`, by the method's own log entry |
+//! | `Open` | the method commits in another group ([`two_phase::prepare`]) | `Prepared`: one entry stores its changes in object locks |
 //! | `Open` | rollback, timeout, or loss of the coordinator | `Ended`, without an effect |
 //! | `Prepared` | the decision arrives ([`two_phase::finish_branch`]) | `Ended`: one entry applies or drops its changes |
 //! | `Prepared` | timeout, or loss of either host | `Ended` in memory; the stored locks stay until [`recovery`] has the decision |

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use oprc_odgm::{Commit, ObjectLock, Partition};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ObjectId;
+use oprc_types::id::{ObjectId, PartitionId};
 use oprc_types::wire::{
     Consistency, FinishBranch, Operation, ReadDecision, Transaction, TransactionDecision,
     TransactionStep,
@@ -47,15 +47,15 @@ pub(crate) async fn finish_transaction(
             let is_committed = ask_for_decision(host, transaction).await?;
             (Commit::from_bytes(commit)?, is_committed)
         }
-        TransactionRecord::Committed(CommittedTransaction { groups }) => {
+        TransactionRecord::Committed(CommittedTransaction { partitions }) => {
             let transaction = Transaction {
                 id: key.object.as_str().to_owned(),
                 ..Transaction::default()
             };
             let mut finished = Ok(());
-            for group in groups {
+            for partition_id in partitions {
                 // One partition that gives no answer must not keep the others waiting.
-                finished = finished.and(commit_branch(host, &transaction, *group).await);
+                finished = finished.and(commit_branch(host, &transaction, *partition_id).await);
             }
             finished?;
             // The term is set when it is proposed.
@@ -97,7 +97,7 @@ pub(crate) async fn read_decision(
 /// # Errors
 /// It is not decided yet, or the coordinating partition gives no answer.
 async fn ask_for_decision(host: &Transactions, transaction: &Transaction) -> Result<bool, Problem> {
-    if host.locator.is_group_deleted(transaction.coordinator) {
+    if host.locator.is_partition_deleted(transaction.coordinator) {
         return Ok(false); // it stored no decision when it was deleted: see `grid_drain`
     }
     let step = ReadDecision {};
@@ -112,28 +112,28 @@ async fn ask_for_decision(host: &Transactions, transaction: &Transaction) -> Res
 async fn commit_branch(
     host: &Transactions,
     transaction: &Transaction,
-    group: u64,
+    partition: PartitionId,
 ) -> Result<(), Problem> {
-    if host.locator.is_group_deleted(group) {
+    if host.locator.is_partition_deleted(partition) {
         return Ok(());
     }
     let step = FinishBranch {
-        group,
+        partition,
         is_committed: true,
     };
-    request(host, transaction, group, step).await.map(drop)
+    request(host, transaction, partition, step).await.map(drop)
 }
 
 /// Sends a step to the leader of a partition.
 async fn request<S: Operation<TransactionStep>>(
     host: &Transactions,
     transaction: &Transaction,
-    group: u64,
+    partition: PartitionId,
     step: S,
 ) -> Result<S::Answer, Problem> {
     let op = step_op(transaction, step);
     let until = Instant::now() + REQUEST_MAX;
-    host.objects.send_to_group(group, op, until).await
+    host.objects.send_to_partition(partition, op, until).await
 }
 
 fn undecided() -> Problem {
@@ -151,8 +151,8 @@ pub(crate) async fn watch_branches(host: Arc<Transactions>) {
             for branch in host.branches.remove_overdue(is_alive) {
                 leave_to_recovery(&host, branch.take_prepared());
             }
-            for (transaction, group) in host.branches.take_unconfirmed() {
-                let confirm = confirm(host.clone(), transaction, group);
+            for (transaction, partition) in host.branches.take_unconfirmed() {
+                let confirm = confirm(host.clone(), transaction, partition);
                 host.durable.tasks.spawn(confirm);
             }
         }
@@ -160,8 +160,8 @@ pub(crate) async fn watch_branches(host: Arc<Transactions>) {
 }
 
 /// Ends an open branch if its transaction has ended.
-async fn confirm(host: Arc<Transactions>, transaction: Transaction, group: u64) {
+async fn confirm(host: Arc<Transactions>, transaction: Transaction, partition: PartitionId) {
     if ask_for_decision(&host, &transaction).await.is_ok() {
-        host.branches.roll_back_open(&transaction.id, group);
+        host.branches.roll_back_open(&transaction.id, partition);
     }
 }

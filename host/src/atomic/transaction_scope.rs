@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use oprc_types::error::Problem;
-use oprc_types::id::{NodeId, ObjectId};
+use oprc_types::id::{ClassId, NodeId, ObjectId, PartitionId};
 use oprc_types::limits::ATOMIC_OBJECTS_MAX;
 use oprc_types::wire::{
     Branch, CalledInTransaction, FinishBranch, InTransaction, Invoke, Transaction,
@@ -34,7 +34,7 @@ pub(crate) struct TransactionScope {
 /// The branches that the calls of a run have used.
 #[derive(Debug, Default)]
 struct UsedBranches {
-    by_group: BTreeMap<u64, Branch>,
+    by_partition: BTreeMap<PartitionId, Branch>,
     has_written: bool,
     must_roll_back: bool,
     /// A call has left, and its branches are not known. A run makes one call at a time.
@@ -44,7 +44,7 @@ struct UsedBranches {
 impl UsedBranches {
     fn add(&mut self, branches: &[Branch]) -> Result<(), Problem> {
         for branch in branches {
-            let known = self.by_group.entry(branch.group).or_insert(*branch);
+            let known = self.by_partition.entry(branch.partition).or_insert(*branch);
             if known.id != branch.id {
                 return Err(lost_branch());
             }
@@ -52,21 +52,21 @@ impl UsedBranches {
             known.items = known.items.max(branch.items);
         }
         let objects: usize = self
-            .by_group
+            .by_partition
             .values()
             .map(|branch| branch.objects as usize)
             .sum();
         if objects > ATOMIC_OBJECTS_MAX {
             return Err(too_many_objects());
         }
-        let all = self.by_group.values();
+        let all = self.by_partition.values();
         check_items(all.map(|branch| branch.items as usize).sum())
     }
 }
 
 /// The atomic method's own run.
 pub(super) struct AtomicMethod {
-    pub(super) class: u64,
+    pub(super) class: ClassId,
     pub(super) object: ObjectId,
     /// Set by its first call.
     pub(super) registration: OnceLock<Arc<RunningTransaction>>,
@@ -137,16 +137,16 @@ impl TransactionScope {
 
     /// Whether calls have locked objects.
     pub(crate) fn has_branches(&self) -> bool {
-        !self.used.lock().by_group.is_empty()
+        !self.used.lock().by_partition.is_empty()
     }
 
     pub(super) fn branches(&self) -> Vec<Branch> {
-        self.used.lock().by_group.values().copied().collect()
+        self.used.lock().by_partition.values().copied().collect()
     }
 
     /// Hands the branches over to the caller, who must end them.
     pub(crate) fn take_branches(&self) -> Vec<Branch> {
-        std::mem::take(&mut self.used.lock().by_group)
+        std::mem::take(&mut self.used.lock().by_partition)
             .into_values()
             .collect()
     }
@@ -231,12 +231,15 @@ impl Transactions {
 
     /// Rolls back the branches of a transaction. Returns before other hosts have done so.
     pub(super) fn roll_back(&self, transaction: &Transaction, branches: Vec<Branch>) {
-        for Branch { group, node, .. } in branches {
-            if node == self.node.0 && self.branches.roll_back_open(&transaction.id, group) {
+        for Branch {
+            partition, node, ..
+        } in branches
+        {
+            if node == self.node.0 && self.branches.roll_back_open(&transaction.id, partition) {
                 continue;
             }
             let finish = FinishBranch {
-                group,
+                partition,
                 is_committed: false,
             };
             let op = step_op(transaction, finish);
@@ -296,9 +299,9 @@ mod tests {
 
     use super::*;
 
-    fn branch(group: u64, id: u64, objects: u32) -> [Branch; 1] {
+    fn branch(partition: PartitionId, id: u64, objects: u32) -> [Branch; 1] {
         [Branch {
-            group,
+            partition,
             id,
             objects,
             ..Branch::default()
@@ -308,18 +311,18 @@ mod tests {
     #[test]
     fn lost_branch_ends_the_transaction() {
         let mut used = UsedBranches::default();
-        used.add(&branch(1, 7, 1)).unwrap();
-        used.add(&branch(2, 8, 1)).unwrap();
-        used.add(&branch(1, 7, 2)).unwrap();
+        used.add(&branch(PartitionId(1), 7, 1)).unwrap();
+        used.add(&branch(PartitionId(2), 8, 1)).unwrap();
+        used.add(&branch(PartitionId(1), 7, 2)).unwrap();
         assert_eq!(
-            used.by_group
+            used.by_partition
                 .values()
                 .map(|branch| branch.objects)
                 .collect::<Vec<_>>(),
             [2, 1]
         );
         assert_eq!(
-            used.add(&branch(1, 9, 1)).unwrap_err().kind(),
+            used.add(&branch(PartitionId(1), 9, 1)).unwrap_err().kind(),
             Code::Unavailable
         );
     }
@@ -327,27 +330,27 @@ mod tests {
     #[test]
     fn items_are_limited_over_all_partitions() {
         let mut used = UsedBranches::default();
-        let mut add = |group, items| {
+        let mut add = |partition, items| {
             let added = used.add(&[Branch {
-                group,
+                partition,
                 items,
                 ..Branch::default()
             }]);
             added.map_err(|problem| problem.kind())
         };
-        assert_eq!(add(1, ATOMIC_ITEMS_MAX as u32 - 1), Ok(()));
-        assert_eq!(add(2, 1), Ok(()));
-        assert_eq!(add(2, 2), Err(Code::WriteLimit));
+        assert_eq!(add(PartitionId(1), ATOMIC_ITEMS_MAX as u32 - 1), Ok(()));
+        assert_eq!(add(PartitionId(2), 1), Ok(()));
+        assert_eq!(add(PartitionId(2), 2), Err(Code::WriteLimit));
     }
 
     #[test]
     fn number_of_objects_is_limited_over_all_partitions() {
         let mut used = UsedBranches::default();
-        used.add(&branch(1, 7, ATOMIC_OBJECTS_MAX as u32 - 1))
+        used.add(&branch(PartitionId(1), 7, ATOMIC_OBJECTS_MAX as u32 - 1))
             .unwrap();
-        used.add(&branch(2, 8, 1)).unwrap();
+        used.add(&branch(PartitionId(2), 8, 1)).unwrap();
         assert_eq!(
-            used.add(&branch(2, 8, 2)).unwrap_err().kind(),
+            used.add(&branch(PartitionId(2), 8, 2)).unwrap_err().kind(),
             Code::WriteLimit
         );
     }

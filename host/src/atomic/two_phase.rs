@@ -1,4 +1,4 @@
-//! The two phases of a branch that does not share the coordinator's log: [`prepare`] stores its changes in object locks, and
+//! The two phases of a branch that does not share the coordinator's group: [`prepare`] stores its changes in object locks, and
 //! [`finish_branch`] applies or drops them.
 
 use std::collections::BTreeSet;
@@ -9,7 +9,7 @@ use oprc_odgm::{
     Change, Commit, CommitReply, LockChange, MessageEffects, OtherCommit, Partition, Rejection,
 };
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassName, ObjectId, PartitionId};
 use oprc_types::wire::{
     BranchPrepared, Consistency, FinishBranch, Invoke, PrepareBranch, Transaction,
 };
@@ -40,7 +40,7 @@ pub(crate) async fn prepare(
     request: PrepareBranch,
 ) -> Result<BranchPrepared, Problem> {
     let PrepareBranch { branch, reads_only } = request;
-    let local = host.branches.remove(&transaction.id, branch.group);
+    let local = host.branches.remove(&transaction.id, branch.partition);
     let local = local.filter(|local| local.id == branch.id);
     let mut objects = Vec::new();
     let mut budget = EntryBudget::default();
@@ -58,7 +58,7 @@ pub(crate) async fn prepare(
         check_timers(objects.iter().map(|(turn, _)| &turn.snapshot))?;
         let prepared = store(host, &transaction, objects).await?;
         host.branches
-            .add_prepared(transaction, branch.group, prepared);
+            .add_prepared(transaction, branch.partition, prepared);
     }
     Ok(BranchPrepared {
         awaits_decision: !reads_only,
@@ -128,13 +128,13 @@ pub(crate) async fn finish_branch(
     request: FinishBranch,
     deadline: Instant,
 ) -> Result<(), Problem> {
-    let group = request.group;
-    let local = host.branches.remove(&transaction.id, group);
+    let partition_id = request.partition;
+    let local = host.branches.remove(&transaction.id, partition_id);
     let prepared = local
         .map(|branch| branch.take_prepared())
         .unwrap_or_default();
     if !prepared.is_empty() {
-        let partition = host.locator.partition(group)?;
+        let partition = host.locator.partition(partition_id)?;
         let locks = prepared
             .iter()
             .map(|object| (&object.ticket, object.lock, object.change.clone()))
@@ -144,7 +144,7 @@ pub(crate) async fn finish_branch(
             Err(_) => leave_to_recovery(host, prepared),
         }
     }
-    timeout_at(deadline, wait_until_free(host, transaction, group))
+    timeout_at(deadline, wait_until_free(host, transaction, partition_id))
         .await
         .map_err(|_| unanswered())?
 }
@@ -161,9 +161,9 @@ pub(super) fn leave_to_recovery(host: &Transactions, prepared: Vec<PreparedObjec
 async fn wait_until_free(
     host: &Transactions,
     transaction: &Transaction,
-    group: u64,
+    partition_id: PartitionId,
 ) -> Result<(), Problem> {
-    let partition = host.locator.partition(group)?;
+    let partition = host.locator.partition(partition_id)?;
     loop {
         partition
             .confirm_leadership(Consistency::Linearizable)
@@ -277,7 +277,7 @@ pub(crate) async fn prepared_objects(
             && change.transaction.id == transaction
         {
             found.push(LockKey {
-                group: partition.group(),
+                partition: partition.id(),
                 class,
                 name: ClassName::parse(&call.class.name)?,
                 object,

@@ -30,9 +30,9 @@ pub(super) fn expiry_timer(
     // Without the old timer, a new one replaces it.
     let waiting_ms = snapshot.timer_due_ms(EXPIRY_TIMER).ok().flatten();
     let due_ms = next_due_ms(u64::from(hours), snapshot.now_ms(), waiting_ms)?;
-    let group = snapshot.location.partition.group();
+    let partition = snapshot.location.partition.id();
     let class = snapshot.class.as_str();
-    let timer = OutgoingMessage::expiry(class, snapshot.object.as_str(), group, due_ms);
+    let timer = OutgoingMessage::expiry(class, snapshot.object.as_str(), partition, due_ms);
     Some(bound(snapshot, timer))
 }
 
@@ -101,12 +101,12 @@ impl FieldTimes {
         change: &mut ObjectChange,
         messages: &mut MessageEffects,
     ) -> Result<(), Problem> {
-        let group = snapshot.location.partition.group();
+        let partition = snapshot.location.partition.id();
         let (class, object) = (snapshot.class.as_str(), snapshot.object.as_str());
         let first_timer = messages.sends.len();
         for (key, at_ms) in self.0 {
             if let Some(at_ms) = at_ms {
-                let timer = OutgoingMessage::field_expiry(class, object, group, &key, at_ms);
+                let timer = OutgoingMessage::field_expiry(class, object, partition, &key, at_ms);
                 messages.sends.push(bound(snapshot, timer));
             } else if snapshot.has_timer(&field_timer(&key))? {
                 messages.cancels.push(field_timer(&key));
@@ -166,12 +166,14 @@ mod tests {
     use oprc_types::wire::FieldWrite;
 
     use oprc_types::error::Code;
+    use oprc_types::id::PartitionId;
 
     use super::*;
 
     #[test]
     fn timers_of_fields_count_for_the_write_limit() {
-        let timers = ["a", "b"].map(|key| OutgoingMessage::field_expiry("Class", "o", 1, key, 5));
+        let timers = ["a", "b"]
+            .map(|key| OutgoingMessage::field_expiry("Class", "o", PartitionId(1), key, 5));
         let check = |value_bytes| {
             let write = FieldWrite {
                 key: "a".into(),

@@ -3,6 +3,7 @@
 use oprc_odgm::{JobAddress, Message, MessageKind, OutgoingMessage, PageRange, ReplyAddress};
 use oprc_types::catalog::{CallTarget, CatalogView, Class, MethodKind};
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::PartitionId;
 use oprc_types::limits::WORKFLOW_BYTES_MAX;
 use oprc_types::wire::JobKind;
 use oprc_wasm::{GuestMessage, Purpose, ReplyTo};
@@ -21,7 +22,7 @@ pub(super) fn outgoing(
     snapshot: &TurnSnapshot,
     message: GuestMessage,
 ) -> Result<OutgoingMessage, Problem> {
-    let group = snapshot.location.partition.group();
+    let partition = snapshot.location.partition.id();
     let is_workflow =
         |class: &Class| class.settings.kind_of(message.method.as_str()) == MethodKind::Workflow;
     let receiver = catalog.class(message.class.as_str());
@@ -39,7 +40,7 @@ pub(super) fn outgoing(
         Purpose::Signal(name, to) => (MessageKind::Signal, Some(name.to_string()), to, None),
         Purpose::CancelWorkflow(id) => (MessageKind::CancelWorkflow, None, id, None),
     };
-    let mut outgoing = address(catalog, message, group);
+    let mut outgoing = address(catalog, message, partition);
     let message = &mut outgoing.message;
     message.from_class = snapshot.class.to_string();
     message.from_object = snapshot.object.to_string();
@@ -88,7 +89,7 @@ fn reply_address(
         }
     };
     Ok(ReplyAddress {
-        group: snapshot.location.partition.group(),
+        partition: snapshot.location.partition.id(),
         method,
         workflow,
         key,
@@ -136,12 +137,16 @@ fn check_signal(snapshot: &TurnSnapshot, signal: &Message) -> Result<(), Problem
 
 /// Addresses a message to the partition of its receiver. A message to a function stays in the sender's partition. So
 /// does one to a class that is not deployed: it fails there until the class is.
-fn address(catalog: &CatalogView, message: GuestMessage, own_group: u64) -> OutgoingMessage {
+fn address(
+    catalog: &CatalogView,
+    message: GuestMessage,
+    own_partition: PartitionId,
+) -> OutgoingMessage {
     let located = message.object.as_ref().and_then(|object| {
         let class = catalog.class(message.class.as_str())?;
         catalog.locate(class, &message.class, object)
     });
-    let to_group = located.map_or(own_group, |info| info.group);
+    let to_partition = located.map_or(own_partition, |info| info.id);
 
     let due_ms = message.due_ms;
     let key = message.key.map(|key| key.as_str().to_owned());
@@ -157,7 +162,7 @@ fn address(catalog: &CatalogView, message: GuestMessage, own_group: u64) -> Outg
     };
     OutgoingMessage {
         message,
-        to_group,
+        to_partition,
         due_ms,
         key,
     }
@@ -182,10 +187,10 @@ mod tests {
             purpose: Purpose::Send,
         };
         let catalog = CatalogView::default();
-        let outgoing = address(&catalog, message("{}"), 5);
-        assert_eq!(outgoing.to_group, 5);
+        let outgoing = address(&catalog, message("{}"), PartitionId(5));
+        assert_eq!(outgoing.to_partition, PartitionId(5));
         assert_eq!(outgoing.message.form, PayloadForm::Json as i32);
-        let raw = address(&catalog, message("x"), 5);
+        let raw = address(&catalog, message("x"), PartitionId(5));
         assert_eq!(raw.message.form, PayloadForm::Raw as i32);
     }
 }

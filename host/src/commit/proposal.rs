@@ -13,7 +13,7 @@ use oprc_odgm::{
 };
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{FieldKey, ObjectId};
+use oprc_types::id::{ClassId, FieldKey, ObjectId};
 use oprc_types::wire::Tag;
 use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
@@ -36,7 +36,7 @@ pub(crate) enum CommitResult {
     Rejected(Rejection),
 }
 
-/// Turns of other objects in the partitions of a log that commit together with one, or not at all.
+/// Turns of other objects in the partitions of a group that commit together with one, or not at all.
 #[derive(Default)]
 pub(crate) struct Participants {
     pub(crate) turns: Vec<ParticipantTurn>,
@@ -54,7 +54,7 @@ pub(crate) struct ParticipantTurn {
 }
 
 /// A commit that changes nothing. Set what it is to change, and its term, which is 0.
-pub(crate) fn empty_commit(class: u64, object: &ObjectId, invocation: String) -> Commit {
+pub(crate) fn empty_commit(class: ClassId, object: &ObjectId, invocation: String) -> Commit {
     Commit {
         class,
         object: object.as_str().to_owned(),
@@ -107,7 +107,7 @@ pub(crate) async fn commit_together(
     if !span.is_none() {
         mark_messages(&mut write_set.messages.sends);
         let fields = i64::try_from(write_set.change.writes.len()).unwrap_or(i64::MAX);
-        span.set(|| [partition(replica.group())]);
+        span.set(|| [partition(replica.id())]);
         span.set(|| [KeyValue::new("oprc.fields", fields)]);
     }
     let proposal = propose(tasks, ticket, snapshot, write_set, key, participants);

@@ -15,7 +15,7 @@ use oprc_types::catalog::{
 };
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, Digest, MethodName};
+use oprc_types::id::{ClassId, ClassName, Digest, MethodName};
 use oprc_wasm::configuration::{ClassConfig, SecretKeys, secret_id};
 use oprc_wasm::{ClassRevision, LoadPurpose, LoadedComponent, Runtime};
 use parking_lot::{Mutex, RwLock};
@@ -128,7 +128,7 @@ impl ClassRegistry {
         &self,
         name: &ClassName,
         target: CallTarget<'_>,
-        id: u64,
+        id: ClassId,
     ) -> Result<LoadedClass, Problem> {
         let catalog = self.odgm.catalog();
         let newest = || match find_class(&catalog.view(), name)?.serving(target) {

@@ -16,7 +16,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use oprc_telemetry::trace::Span;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, Digest};
+use oprc_types::id::{ClassId, ClassName, Digest};
 use oprc_types::wire::{
     Deployed, DeploymentStart, DeploymentState, DeploymentStatus, ReadDeployment,
 };
@@ -166,7 +166,7 @@ impl Deployments {
         &self,
         read: &ReadDeployment,
         is_queued: impl FnOnce(&Digest) -> bool,
-        is_purged: impl FnOnce(u64) -> bool,
+        is_purged: impl FnOnce(ClassId) -> bool,
     ) -> Result<DeploymentStatus, Problem> {
         let mut status = DeploymentStatus {
             number: read.number,

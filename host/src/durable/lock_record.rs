@@ -4,7 +4,7 @@ use bytes::Bytes;
 use oprc_odgm::ReadyKey;
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, MethodName, ObjectId};
+use oprc_types::id::{ClassName, MethodName, ObjectId, PartitionId};
 use oprc_types::wire::{Invoke, Transaction, TurnAge};
 use oprc_wasm::CallContext;
 use oprc_wasm::journal::Journal;
@@ -66,9 +66,9 @@ pub(crate) struct PreparedChange {
 /// A transaction that has committed.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct CommittedTransaction {
-    /// The Raft groups whose branches must commit, too.
-    #[prost(uint64, repeated, tag = "1")]
-    pub(crate) groups: Vec<u64>,
+    /// The partitions whose branches must commit, too.
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) partitions: Vec<PartitionId>,
 }
 
 /// The stored form of a [`TurnSource`] other than a caller.

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassId, ClassName};
 use oprc_types::limits::KIB;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -21,7 +21,7 @@ const SLOT_BYTES: usize = 256 * KIB;
 
 /// The queues by the number of their class. Each unfinished turn has one strong reference, so their count is the length.
 #[derive(Default)]
-pub(crate) struct RecoveryQueue(Mutex<HashMap<u64, Weak<ClassSlots>>>);
+pub(crate) struct RecoveryQueue(Mutex<HashMap<ClassId, Weak<ClassSlots>>>);
 
 /// Each call depth has its own slots, so that a replay never waits for a slot that its callers have.
 type ClassSlots = Mutex<HashMap<usize, Arc<Semaphore>>>;
@@ -34,7 +34,7 @@ impl RecoveryQueue {
     ///
     /// # Errors
     /// `overloaded` if its queue is full.
-    pub(crate) fn admit(&self, class: u64, name: &ClassName) -> Result<(), Problem> {
+    pub(crate) fn admit(&self, class: ClassId, name: &ClassName) -> Result<(), Problem> {
         if self.0.lock().get(&class).map_or(0, Weak::strong_count) < UNFINISHED_MAX {
             return Ok(());
         }
@@ -47,7 +47,7 @@ impl RecoveryQueue {
     }
 
     /// Adds an unfinished turn of a class.
-    pub(crate) fn enter(&self, class: u64) -> QueueEntry {
+    pub(crate) fn enter(&self, class: ClassId) -> QueueEntry {
         let mut classes = self.0.lock();
         if let Some(slots) = classes.get(&class).and_then(Weak::upgrade) {
             return QueueEntry(slots);
@@ -80,11 +80,16 @@ mod tests {
     fn full_queue_refuses_only_its_class() {
         let queue = RecoveryQueue::default();
         let name = ClassName::parse("C").unwrap();
-        let mut entries: Vec<_> = (0..UNFINISHED_MAX).map(|_| queue.enter(1)).collect();
-        assert_eq!(queue.admit(1, &name).unwrap_err().kind(), Code::Overloaded);
-        queue.admit(2, &name).unwrap();
+        let mut entries: Vec<_> = (0..UNFINISHED_MAX)
+            .map(|_| queue.enter(ClassId(1)))
+            .collect();
+        assert_eq!(
+            queue.admit(ClassId(1), &name).unwrap_err().kind(),
+            Code::Overloaded
+        );
+        queue.admit(ClassId(2), &name).unwrap();
         drop(entries.pop());
-        queue.admit(1, &name).unwrap();
+        queue.admit(ClassId(1), &name).unwrap();
     }
 
     #[test]
@@ -97,7 +102,7 @@ mod tests {
                 .now_or_never()
                 .is_some()
         };
-        let large = queue.enter(1);
+        let large = queue.enter(ClassId(1));
         let slots = large.acquire(0, usize::MAX).now_or_never().unwrap();
         assert_eq!([runs(1, 0), runs(1, 1), runs(2, 0)], [false, true, true]);
         drop(slots);

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use oprc_odgm::{ObjectLock, Partition};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassId, ClassName, ObjectId, PartitionId};
 use oprc_types::limits::DEADLINE_MS_MAX;
 use oprc_wasm::journal::{EffectList, stored_effects};
 use parking_lot::Mutex;
@@ -68,10 +68,10 @@ pub(crate) fn too_many_locks(class: &str) -> Problem {
 /// An object that a turn has locked, or may have.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct LockKey {
-    /// The Raft group of its partition.
-    pub(crate) group: u64,
+    /// Its partition.
+    pub(crate) partition: PartitionId,
     /// The number of its class.
-    pub(crate) class: u64,
+    pub(crate) class: ClassId,
     pub(crate) name: ClassName,
     pub(crate) object: ObjectId,
 }
@@ -79,7 +79,7 @@ pub(crate) struct LockKey {
 impl LockKey {
     pub(crate) fn at(location: &ObjectLocation, name: &ClassName, object: &ObjectId) -> Self {
         Self {
-            group: location.partition.group(),
+            partition: location.partition.id(),
             class: location.class,
             name: name.clone(),
             object: object.clone(),
@@ -87,12 +87,12 @@ impl LockKey {
     }
 
     fn id(&self) -> LockedObjectId {
-        (self.group, self.class, self.object.clone())
+        (self.partition, self.class, self.object.clone())
     }
 }
 
-/// The group, class and object of a [`LockKey`]. They are known without reading the lock's record.
-type LockedObjectId = (u64, u64, ObjectId);
+/// The partition, class and object of a [`LockKey`]. They are known without reading the lock's record.
+type LockedObjectId = (PartitionId, ClassId, ObjectId);
 
 /// Why a run has not finished its durable turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -375,8 +375,8 @@ mod unfinished_turns_tests {
     fn key() -> LockKey {
         let name = ClassName::parse("C").unwrap();
         LockKey {
-            group: 1,
-            class: 2,
+            partition: PartitionId(1),
+            class: ClassId(2),
             name,
             object: ObjectId::parse("o").unwrap(),
         }

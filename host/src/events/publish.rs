@@ -35,7 +35,7 @@ async fn while_subscribed(
         tokio::select! {
             none_left = has_subscribers.wait_for(|any| !*any) => if none_left.is_err() { return },
             Err(error) = publish_new_events(&publisher, &odgm, &partition) => {
-                return tracing::warn!(group = partition.group(), %error, "stopped publishing the events of a partition");
+                return tracing::warn!(group = partition.id().0, %error, "stopped publishing the events of a partition");
             }
         }
     }
@@ -64,7 +64,7 @@ async fn publish_new_events(
             });
             // the name of a removed class is unknown
             if let Some(name) = name.as_deref() {
-                let id = EventCursor::single(event.class, partition.group(), event.seq).id();
+                let id = EventCursor::single(event.class, partition.id(), event.seq).id();
                 publisher.publish(name, &event.object, document(&id, name, event));
             }
         }

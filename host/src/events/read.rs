@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use oprc_odgm::{EventFilter, Partition};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassId, ClassName};
 use oprc_types::limits::EVENT_WAIT_MS_MAX;
 use oprc_types::wire::{Consistency, EventPage, ReadEvents};
 use tokio::time::{Instant, sleep_until};
@@ -36,7 +36,7 @@ pub(crate) async fn read_events(
         .wait_for_class(&name, read.revision, deadline)
         .await?;
     let class = find_class(&turns.classes.odgm.catalog().view(), &name)?.id;
-    let partition = turns.classes.odgm.partition(read.group);
+    let partition = turns.classes.odgm.partition(read.partition);
     let partition = partition.ok_or_else(|| no_replica(None))?;
     partition.leader_term()?;
     if read.exact && read.after.is_none() {
@@ -68,7 +68,7 @@ pub(crate) async fn read_events(
 async fn next_page(
     turns: &TurnExecutor,
     partition: &Partition,
-    class: u64,
+    class: ClassId,
     read: &ReadEvents,
     mut after: u64,
     deadline: Instant,

@@ -5,11 +5,12 @@
 use std::collections::{BTreeMap, HashMap};
 
 use oprc_odgm::{Partition, ReadyKey};
+use oprc_types::id::ClassId;
 use oprc_types::wire::{EventPage, OutputStart, TaskRun};
 use parking_lot::Mutex;
 
 /// The number of a class, and the id of an object.
-type Owner = (u64, String);
+type Owner = (ClassId, String);
 /// The key of a task's message, and the number of the attempt.
 type AttemptId = (ReadyKey, u32);
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use oprc_types::catalog::CallTarget;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassId, ClassName, ObjectId};
 use oprc_types::wire::{
     CallInTransaction, CalledInTransaction, Empty, Invoke, Invoked, Operation as _, Transaction,
     TransactionRequest, TransactionResult, TransactionStep, answer_to,
@@ -153,7 +153,7 @@ async fn call_object(
     check_allowed(turns, class, object, &call).await?;
     let location = turns.locator.locate(class, object)?;
     let branches = &turns.transactions.branches;
-    let branch = branches.open(&scope.transaction, location.partition.group());
+    let branch = branches.open(&scope.transaction, location.partition.id());
     let key = (location.class, object.clone());
     let known = branch.begin_call(&key)?;
     let mut running = RunningCall {
@@ -217,7 +217,7 @@ async fn check_allowed(
 /// A call that runs on an object of a branch. If it is lost, so are the object's changes, and the branch ends.
 struct RunningCall<'b> {
     branch: &'b LocalBranch,
-    key: &'b (u64, ObjectId),
+    key: &'b (ClassId, ObjectId),
     is_lost: bool,
 }
 

@@ -71,6 +71,7 @@ fn reservation_time(yields: u32) -> Option<Duration> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use futures::FutureExt as _;
+    use oprc_types::id::ClassId;
 
     use super::*;
     use crate::mailbox::turn_queue::QueuePosition;
@@ -114,7 +115,7 @@ mod tests {
         for (begun_ms, is_admitted) in [(5, true), (4, true), (6, false)] {
             let age = nested(5).age;
             let ticket = mailboxes
-                .enter(1, &object, QueuedCall::by_age(age))
+                .enter(ClassId(1), &object, QueuedCall::by_age(age))
                 .await
                 .unwrap();
             let mut reservation = Box::pin(reserve(ticket, age, Duration::from_mins(1)));
@@ -124,10 +125,10 @@ mod tests {
                 position: QueuePosition::Last,
                 ..nested(9)
             };
-            let mut outside = Box::pin(mailboxes.enter(1, &object, outside));
+            let mut outside = Box::pin(mailboxes.enter(ClassId(1), &object, outside));
             assert!((&mut outside).now_or_never().is_none());
             assert!((&mut reservation).now_or_never().is_none());
-            let mut call = Box::pin(mailboxes.enter(1, &object, nested(begun_ms)));
+            let mut call = Box::pin(mailboxes.enter(ClassId(1), &object, nested(begun_ms)));
             assert_eq!(
                 (&mut call).now_or_never().is_some(),
                 !is_admitted,

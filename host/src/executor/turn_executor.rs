@@ -237,7 +237,7 @@ impl TurnExecutor {
                 DuplicateCheck::Duplicate(outcome) => return Ok(*outcome),
                 DuplicateCheck::Again => continue,
             }
-            Span::current().set(|| [partition(snapshot.location.partition.group())]);
+            Span::current().set(|| [partition(snapshot.location.partition.id())]);
 
             // Permit and run. The runtime takes the permit when it starts the guest. An operator can interrupt the run.
             let calling_turn = &ticket.pipeline().calling_turn;
@@ -318,7 +318,7 @@ impl TurnExecutor {
         let finished = async {
             calling_turn.wait_behind(age, unfinished.done()).await??;
             // The recovery also ends without finishing the turn: if this host no longer leads, or stops.
-            self.locator.partition(partition.group())?.leader_term()?;
+            self.locator.partition(partition.id())?.leader_term()?;
             if partition.has_lock_on(location.class, request.object) {
                 sleep(TERM_PAUSE).await;
             }

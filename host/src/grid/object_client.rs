@@ -13,7 +13,7 @@ use oprc_odgm::Odgm;
 use oprc_telemetry::trace::in_current_span;
 use oprc_types::catalog::{CallTarget, CatalogView, Class, NodeState};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, FieldKey, NodeId, ObjectId};
+use oprc_types::id::{ClassId, ClassName, FieldKey, NodeId, ObjectId, PartitionId};
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::wire::{
@@ -36,7 +36,7 @@ const SCANS_MAX: usize = 2;
 /// A [`Target`] that a task can own.
 pub(crate) enum ReadTarget {
     Object(ClassName, ObjectId),
-    Group(u64),
+    Partition(PartitionId),
 }
 
 /// Reads and calls objects on any host.
@@ -78,20 +78,21 @@ impl ObjectClient {
     ///
     /// # Errors
     /// `conflict`, which ends the run.
-    pub(crate) fn check_not_purged(&self, class_id: u64) -> Result<(), Problem> {
-        if class_id != 0 && self.odgm.catalog().is_purged(class_id) {
+    pub(crate) fn check_not_purged(&self, class_id: ClassId) -> Result<(), Problem> {
+        if class_id != ClassId::NONE && self.odgm.catalog().is_purged(class_id) {
             return Err(purged());
         }
         Ok(())
     }
 
     /// The number of an object's class, if this host leads the partition of the object.
-    pub(crate) fn class_led_here(&self, name: &ClassName, object: &ObjectId) -> Option<u64> {
+    pub(crate) fn class_led_here(&self, name: &ClassName, object: &ObjectId) -> Option<ClassId> {
         let catalog = self.catalog();
         let class = catalog.class(name.as_str())?;
         let class = class.serving(CallTarget::Object(object));
-        let group = catalog.locate(class, name, object)?.group;
-        self.leads(&ReadTarget::Group(group)).then_some(class.id)
+        let partition = catalog.locate(class, name, object)?.id;
+        self.leads(&ReadTarget::Partition(partition))
+            .then_some(class.id)
     }
 
     /// The versions of a class, oldest first, also if the class was removed.
@@ -99,12 +100,16 @@ impl ObjectClient {
         self.odgm.catalog().stored_versions(class)
     }
 
-    /// The group of an object's partition, also if the class was removed. `None` if it was purged.
-    pub(crate) fn stored_group(&self, name: &ClassName, object: &ObjectId) -> Option<u64> {
+    /// The id of an object's partition, also if the class was removed. `None` if it was purged.
+    pub(crate) fn stored_partition(
+        &self,
+        name: &ClassName,
+        object: &ObjectId,
+    ) -> Option<PartitionId> {
         let catalog = self.catalog();
         let deployed = catalog.classes.get(name.as_str()).cloned();
         let class = deployed.or_else(|| self.stored_versions(name).pop())?;
-        Some(catalog.locate(&class, name, object)?.group)
+        Some(catalog.locate(&class, name, object)?.id)
     }
 
     /// Records the peak memory of a run.
@@ -142,13 +147,18 @@ impl ObjectClient {
     ///
     /// # Errors
     /// What the operation fails with.
-    pub(crate) async fn send_to_group<O: Operation>(
+    pub(crate) async fn send_to_partition<O: Operation>(
         &self,
-        group: u64,
+        partition: PartitionId,
         op: O,
         until: Instant,
     ) -> Result<O::Answer, Problem> {
-        let answer = self.request(Target::Group(group), op.into_op(), Idempotency::Safe, until);
+        let answer = self.request(
+            Target::Partition(partition),
+            op.into_op(),
+            Idempotency::Safe,
+            until,
+        );
         O::parse_answer(answer.await?)
     }
 
@@ -180,10 +190,10 @@ impl ObjectClient {
         let known = find_class(&catalog, class)?;
         let class_id = known.id;
         let revision = known.revision;
-        let group = catalog.locate(known, class, object).map(|info| info.group);
-        let group = group.ok_or_else(|| no_partition(class))?;
+        let partition_id = catalog.locate(known, class, object).map(|info| info.id);
+        let partition_id = partition_id.ok_or_else(|| no_partition(class))?;
         drop(catalog);
-        if let Some(partition) = self.odgm.partition(group) {
+        if let Some(partition) = self.odgm.partition(partition_id) {
             let confirmed =
                 confirm_object_read(&partition, class_id, object, Consistency::Lease, until);
             if is_confirmed(confirmed.await)? {
@@ -229,10 +239,10 @@ impl ObjectClient {
         let grid = catalog
             .grid(&known.grid)
             .ok_or_else(|| no_partition(class))?;
-        let fetch = |groups: Vec<u64>, after: String, limit: u32| async move {
+        let fetch = |partitions: Vec<PartitionId>, after: String, limit: u32| async move {
             let list = ListObjects {
                 class: class.as_str().to_owned(),
-                group: groups[0],
+                partition: partitions[0],
                 prefix: range.prefix.clone(),
                 after,
                 limit,
@@ -246,13 +256,9 @@ impl ObjectClient {
                 more,
                 stale_ms: None,
             };
-            Ok::<_, Problem>(vec![PartialAnswer { groups, answer }])
+            Ok::<_, Problem>(vec![PartialAnswer { partitions, answer }])
         };
-        let sets = grid
-            .partitions
-            .iter()
-            .map(|info| vec![info.group])
-            .collect();
+        let sets = grid.partitions.iter().map(|info| vec![info.id]).collect();
         drop(catalog);
         let page = merge_pages(sets, &range.after, limit, fetch).await?;
         Ok(ObjectPage {
@@ -267,13 +273,13 @@ impl ObjectClient {
         list: ListObjects,
         until: Instant,
     ) -> Result<(Vec<ObjectEntry>, bool), Problem> {
-        if let Some(partition) = self.odgm.partition(list.group)
+        if let Some(partition) = self.odgm.partition(list.partition)
             && is_confirmed(partition.confirm_leadership(Consistency::Lease).await)?
         {
             let (reader, limit) = (partition.snapshot(), list.limit as usize);
             return Ok(reader.objects(list.class_id, &list.prefix, &list.after, limit)?);
         }
-        let target = ReadTarget::Group(list.group);
+        let target = ReadTarget::Partition(list.partition);
         let page = self.remote_read(target, list, until).await?;
         Ok((page.items, page.more))
     }
@@ -304,8 +310,8 @@ impl ObjectClient {
             class_id: known.id,
             ..plan
         };
-        let send = |group, query: QueryObjects| async move {
-            let target = ReadTarget::Group(group);
+        let send = |partition, query: QueryObjects| async move {
+            let target = ReadTarget::Partition(partition);
             let page = self.remote_read(target, query, until).await?;
             if !page.is_built {
                 return Err(index_not_ready(class, plan));
@@ -342,7 +348,7 @@ impl ObjectClient {
         let read = async move {
             let target = match &target {
                 ReadTarget::Object(class, object) => Target::Object(class, object),
-                ReadTarget::Group(group) => Target::Group(*group),
+                ReadTarget::Partition(partition) => Target::Partition(*partition),
             };
             O::parse_answer(client.request(target, op, Idempotency::Safe, until).await?)
         };
@@ -357,8 +363,8 @@ impl ObjectClient {
     fn leads(&self, target: &ReadTarget) -> bool {
         match target {
             ReadTarget::Object(class, object) => self.class_led_here(class, object).is_some(),
-            ReadTarget::Group(group) => {
-                let partition = self.odgm.partition(*group);
+            ReadTarget::Partition(partition_id) => {
+                let partition = self.odgm.partition(*partition_id);
                 partition.is_some_and(|partition| partition.leader_term().is_ok())
             }
         }

@@ -2,7 +2,7 @@
 
 use oprc_odgm::Partition;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ObjectId;
+use oprc_types::id::{ClassId, ObjectId};
 use oprc_types::wire::Consistency;
 use tokio::time::Instant;
 
@@ -47,7 +47,7 @@ pub(crate) async fn confirm_read(
 /// Those of [`confirm_read`] and [`wait_for_decision`].
 pub(crate) async fn confirm_object_read(
     partition: &Partition,
-    class: u64,
+    class: ClassId,
     object: &ObjectId,
     consistency: Consistency,
     deadline: Instant,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use oprc_odgm::Partition;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ObjectId;
+use oprc_types::id::{ClassId, ObjectId};
 use tokio::time::{Instant, sleep};
 
 use crate::durable::lock_record::{LockRecord, TransactionRecord};
@@ -21,7 +21,7 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(32);
 /// `deadline` if the decision takes longer than the caller waits.
 pub(crate) async fn wait_for_decision(
     partition: &Partition,
-    class: u64,
+    class: ClassId,
     object: &ObjectId,
     deadline: Instant,
 ) -> Result<bool, Problem> {
@@ -39,7 +39,7 @@ pub(crate) async fn wait_for_decision(
     Ok(has_waited)
 }
 
-fn is_undecided(partition: &Partition, class: u64, object: &ObjectId) -> Result<bool, Problem> {
+fn is_undecided(partition: &Partition, class: ClassId, object: &ObjectId) -> Result<bool, Problem> {
     let Some(held) = partition.object_lock(class, object)? else {
         return Ok(false);
     };

@@ -172,11 +172,12 @@ impl DurableCall {
     ) -> Result<Option<CallOutcome>, Problem> {
         let client = self.client.clone();
         let object = ObjectId::parse(&request.object)?;
-        let Some(group) = client.stored_group(&self.callee.class, &object) else {
+        let Some(partition) = client.stored_partition(&self.callee.class, &object) else {
             return Err(unanswered);
         };
         let until = Instant::now() + CANCELLATION_MAX;
-        let reply = receive(async move { client.send_to_group(group, request, until).await });
+        let reply =
+            receive(async move { client.send_to_partition(partition, request, until).await });
         cancellation_outcome(&self.subject, reply.await, unanswered)
     }
 

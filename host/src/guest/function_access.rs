@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassId, ClassName, ObjectId};
 use oprc_types::wire::{
     Consistency, EffectState, FieldPage, ListFields, TurnEffects, WriteMode, WriteObject,
 };
@@ -221,7 +221,7 @@ impl ObjectAccess for FunctionAccess {
 /// The pause between the attempts of a write doubles up to this.
 const PAUSE_MAX: Duration = Duration::from_millis(320);
 
-fn revision(client: &ObjectClient, class: &ClassName, class_id: u64) -> Result<u64, Problem> {
+fn revision(client: &ObjectClient, class: &ClassName, class_id: ClassId) -> Result<u64, Problem> {
     let catalog = client.catalog();
     client.check_not_purged(class_id)?;
     Ok(find_class(&catalog, class)?.revision)

@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{MethodName, ObjectId};
+use oprc_types::id::{ClassId, MethodName, ObjectId};
 use oprc_types::limits::MAILBOX_CALLS_MAX;
 use oprc_types::text::SharedText;
 use oprc_types::wire::{InvocationState, Invoke, ListedCall, TurnAge, WaitingCaller};
@@ -26,7 +26,7 @@ const SHARDS: usize = 64;
 /// The `Retry-After` of a call that a full mailbox rejects.
 const RETRY_AFTER_MS: u64 = 1_000;
 
-type MailboxKey = (u64, ObjectId);
+type MailboxKey = (ClassId, ObjectId);
 type Shard = Mutex<HashMap<MailboxKey, Weak<Mailbox>>>;
 
 /// The mailboxes of all objects of this host that have one.
@@ -108,7 +108,7 @@ impl Mailboxes {
     /// `overloaded` if 1,024 calls wait already.
     pub(crate) fn ticket(
         self: &Arc<Self>,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         call: QueuedCall,
     ) -> Result<MailboxTicket, Problem> {
@@ -144,7 +144,7 @@ impl Mailboxes {
     /// Those of [`Self::ticket`] and [`MailboxTicket::take_turn`].
     pub(crate) async fn enter(
         self: &Arc<Self>,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         call: QueuedCall,
     ) -> Result<MailboxTicket, Problem> {
@@ -154,20 +154,20 @@ impl Mailboxes {
     }
 
     /// Whether a nested call of this age would have to abort here, as far as this host knows.
-    pub(crate) fn must_yield(&self, class: u64, object: &ObjectId, age: TurnAge) -> bool {
+    pub(crate) fn must_yield(&self, class: ClassId, object: &ObjectId, age: TurnAge) -> bool {
         self.get(class, object).is_some_and(|mailbox| {
             let turn = &mailbox.pipeline.calling_turn;
             turn.precedes(age) || (turn.has_called() && mailbox.queue.has_older(age))
         })
     }
 
-    fn get(&self, class: u64, object: &ObjectId) -> Option<Arc<Mailbox>> {
+    fn get(&self, class: ClassId, object: &ObjectId) -> Option<Arc<Mailbox>> {
         let key = (class, object.clone());
         self.shard(&key).lock().get(&key)?.upgrade()
     }
 
     /// Keeps an object's mailbox alive, or creates it.
-    pub(crate) fn guard(self: &Arc<Self>, class: u64, object: &ObjectId) -> Arc<Mailbox> {
+    pub(crate) fn guard(self: &Arc<Self>, class: ClassId, object: &ObjectId) -> Arc<Mailbox> {
         let key = (class, object.clone());
         let mut shard = self.shard(&key).lock();
         let known = shard.entry(key.clone()).or_default();
@@ -187,7 +187,7 @@ impl Mailboxes {
     /// Up to `limit` calls of an object with their numbers, in order of arrival. Begins after the number `after`.
     pub(crate) fn calls(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         after: u64,
         limit: usize,

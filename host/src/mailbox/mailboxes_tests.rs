@@ -4,6 +4,7 @@
 
 use super::*;
 use futures::FutureExt as _;
+use oprc_types::id::ClassId;
 
 fn object() -> ObjectId {
     ObjectId::parse("alice").unwrap()
@@ -13,12 +14,12 @@ fn object() -> ObjectId {
 async fn turns_run_one_at_a_time_in_arrival_order() {
     let mailboxes = Mailboxes::new();
     let first = mailboxes
-        .enter(1, &object(), QueuedCall::default())
+        .enter(ClassId(1), &object(), QueuedCall::default())
         .await
         .unwrap();
     let second_object = object();
-    let mut second = Box::pin(mailboxes.enter(1, &second_object, QueuedCall::default()));
-    let mut third = Box::pin(mailboxes.enter(1, &second_object, QueuedCall::default()));
+    let mut second = Box::pin(mailboxes.enter(ClassId(1), &second_object, QueuedCall::default()));
+    let mut third = Box::pin(mailboxes.enter(ClassId(1), &second_object, QueuedCall::default()));
     assert!((&mut second).now_or_never().is_none());
     assert!((&mut third).now_or_never().is_none());
     drop(first);
@@ -35,15 +36,19 @@ async fn turns_run_one_at_a_time_in_arrival_order() {
 async fn other_objects_and_classes_do_not_wait() {
     let mailboxes = Mailboxes::new();
     let _alice = mailboxes
-        .enter(1, &object(), QueuedCall::default())
+        .enter(ClassId(1), &object(), QueuedCall::default())
         .await
         .unwrap();
     let _bob = mailboxes
-        .enter(1, &ObjectId::parse("bob").unwrap(), QueuedCall::default())
+        .enter(
+            ClassId(1),
+            &ObjectId::parse("bob").unwrap(),
+            QueuedCall::default(),
+        )
         .await
         .unwrap();
     let _other_class = mailboxes
-        .enter(2, &object(), QueuedCall::default())
+        .enter(ClassId(2), &object(), QueuedCall::default())
         .await
         .unwrap();
 }
@@ -53,14 +58,14 @@ async fn released_turn_is_taken_again_behind_the_next_call() {
     let mailboxes = Mailboxes::new();
     let object = object();
     let mut first = mailboxes
-        .enter(1, &object, QueuedCall::default())
+        .enter(ClassId(1), &object, QueuedCall::default())
         .await
         .unwrap();
     let pipeline = Arc::downgrade(first.pipeline());
     let guard = first.guard();
     first.release_turn();
     let second = mailboxes
-        .enter(1, &object, QueuedCall::default())
+        .enter(ClassId(1), &object, QueuedCall::default())
         .await
         .unwrap();
     let mut again = Box::pin(first.take_turn());
@@ -70,7 +75,7 @@ async fn released_turn_is_taken_again_behind_the_next_call() {
     drop(first);
     // a commit in flight keeps what the next turn starts from
     let next = mailboxes
-        .enter(1, &object, QueuedCall::default())
+        .enter(ClassId(1), &object, QueuedCall::default())
         .await
         .unwrap();
     assert!(std::ptr::eq(next.pipeline().as_ref(), guard.pipeline()));
@@ -87,12 +92,12 @@ async fn exactly_1024_calls_may_wait_and_all_slots_come_back() {
     let mailboxes = Mailboxes::new();
     let object = object();
     let running = mailboxes
-        .enter(1, &object, QueuedCall::default())
+        .enter(ClassId(1), &object, QueuedCall::default())
         .await
         .unwrap();
     let mut waiting = Vec::new();
     for _ in 0..MAILBOX_CALLS_MAX {
-        let mut call = Box::pin(mailboxes.enter(1, &object, QueuedCall::default()));
+        let mut call = Box::pin(mailboxes.enter(ClassId(1), &object, QueuedCall::default()));
         assert!((&mut call).now_or_never().is_none());
         waiting.push(call);
     }
@@ -104,7 +109,7 @@ async fn exactly_1024_calls_may_wait_and_all_slots_come_back() {
         }
     );
     let rejected = mailboxes
-        .enter(1, &object, QueuedCall::default())
+        .enter(ClassId(1), &object, QueuedCall::default())
         .await
         .err()
         .unwrap();
@@ -113,7 +118,7 @@ async fn exactly_1024_calls_may_wait_and_all_slots_come_back() {
         (Code::Overloaded, RETRY_AFTER_MS)
     );
     waiting.pop(); // one call is cancelled: its slot is free again
-    let mut again = Box::pin(mailboxes.enter(1, &object, QueuedCall::default()));
+    let mut again = Box::pin(mailboxes.enter(ClassId(1), &object, QueuedCall::default()));
     assert!((&mut again).now_or_never().is_none());
     drop((again, waiting, running));
     assert!(mailboxes.shards.iter().all(|shard| shard.lock().is_empty()));

@@ -10,7 +10,7 @@ use oprc_odgm::{
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
 use oprc_types::catalog::{CallTarget, CatalogView, Class, ClassSettings, MethodKind};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
+use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId, PartitionId};
 use oprc_types::wire::{Invoke, Invoked, Outcome, PayloadForm, TurnEffects};
 use tokio::time::Instant;
 
@@ -40,13 +40,13 @@ pub(super) enum DeliveryOutcome {
     Returned(Outcome),
     /// An asynchronous invocation ran without a commit. This outcome is to be stored, and the message settled.
     Decided(Box<CommitOutcome>),
-    /// Its receiver lives in the partition of this group by now.
-    Moved(u64),
+    /// Its receiver lives in this partition by now.
+    Moved(PartitionId),
     /// It becomes a dead letter at once. A message that has run before has effects.
     Rejected(Problem, Option<Box<TurnEffects>>),
 }
 
-/// Runs a message that the partition of `group` has accepted. The run belongs to the sender's trace. If the message was
+/// Runs a message that the partition has accepted. The run belongs to the sender's trace. If the message was
 /// delayed, the run begins a trace of its own with a link to the sender.
 ///
 /// # Errors
@@ -54,7 +54,7 @@ pub(super) enum DeliveryOutcome {
 pub(super) async fn deliver(
     turns: &TurnExecutor,
     invocations: &RunningInvocations,
-    group: u64,
+    partition_id: PartitionId,
     ready: &ReadyMessage,
 ) -> Result<DeliveryOutcome, Problem> {
     let message = &ready.message;
@@ -73,11 +73,16 @@ pub(super) async fn deliver(
     let invocation = asked.map_or(&message.id, |asked| &asked.invocation);
     describe(&span, &message.class, object, &message.method, invocation);
     let attempt = i64::from(ready.attempts) + 1;
-    span.set(|| [KeyValue::new("oprc.attempt", attempt), partition(group)]);
+    span.set(|| {
+        [
+            KeyValue::new("oprc.attempt", attempt),
+            partition(partition_id),
+        ]
+    });
     let begun = Instant::now();
     let run = match asked {
-        Some(call) => run_invocation(turns, invocations, group, ready, call).boxed(),
-        None => run_message(turns, group, ready).boxed(),
+        Some(call) => run_invocation(turns, invocations, partition_id, ready, call).boxed(),
+        None => run_message(turns, partition_id, ready).boxed(),
     };
     let outcome = span.run(run).await;
     let failed = match &outcome {
@@ -97,7 +102,7 @@ pub(super) async fn deliver(
 /// Runs a message of an object.
 async fn run_message(
     turns: &TurnExecutor,
-    group: u64,
+    partition: PartitionId,
     ready: &ReadyMessage,
 ) -> Result<DeliveryOutcome, Problem> {
     let message = &ready.message;
@@ -106,7 +111,7 @@ async fn run_message(
         return Ok(DeliveryOutcome::Ran);
     }
     if let Some(key) = message.expired_field() {
-        return delete_expired_field(turns, group, ready, &FieldKey::parse(key)?).await;
+        return delete_expired_field(turns, partition, ready, &FieldKey::parse(key)?).await;
     }
     let name = ClassName::parse(&message.class)?;
     let method = MethodName::parse(&message.method)?;
@@ -147,15 +152,15 @@ async fn run_message(
     };
     let kind = call.kind(&class.class.settings);
     if kind == MethodKind::Task {
-        let attempt = run_attempt(turns, group, ready, &class, call);
+        let attempt = run_attempt(turns, partition, ready, &class, call);
         return Box::pin(attempt).await.map(DeliveryOutcome::Returned);
     }
     let Some(object) = object else {
         run_function(&turns.guests, &class, &call).await?;
         return Ok(DeliveryOutcome::Ran);
     };
-    let owner = turns.locator.group_of(&class.class, &name, &object);
-    if let Some(other) = owner.filter(|owner| *owner != group) {
+    let owner = turns.locator.partition_id_of(&class.class, &name, &object);
+    if let Some(other) = owner.filter(|owner| *owner != partition) {
         return Ok(DeliveryOutcome::Moved(other));
     }
     if class.is_readonly(&method) && kind == MethodKind::Plain {
@@ -218,7 +223,7 @@ fn is_from_outside(turns: &TurnExecutor, message: &Message, receiver: &Class) ->
 /// waits for its next deployment.
 async fn delete_expired_field(
     turns: &TurnExecutor,
-    group: u64,
+    partition: PartitionId,
     ready: &ReadyMessage,
     key: &FieldKey,
 ) -> Result<DeliveryOutcome, Problem> {
@@ -236,8 +241,8 @@ async fn delete_expired_field(
     };
     let class_id = class.id;
     check_receiver(turns, &ready.message, class_id)?;
-    let owner = turns.locator.group_of(class, &name, &object);
-    if let Some(other) = owner.filter(|owner| *owner != group) {
+    let owner = turns.locator.partition_id_of(class, &name, &object);
+    if let Some(other) = owner.filter(|owner| *owner != partition) {
         return Ok(DeliveryOutcome::Moved(other));
     }
     let deadline = attempt_deadline(&class.serving(CallTarget::Object(&object)).settings.limits);
@@ -319,7 +324,7 @@ pub(super) fn receiver_settings<'v>(
     Some(&catalog.class(&message.class)?.serving(target).settings)
 }
 
-/// Runs an invocation that the partition of `group` has accepted.
+/// Runs an invocation that the partition has accepted.
 ///
 /// A client waits for the outcome. So the guest's own error is an outcome, and only failures that may pass are retried.
 ///
@@ -328,7 +333,7 @@ pub(super) fn receiver_settings<'v>(
 async fn run_invocation(
     turns: &TurnExecutor,
     running: &RunningInvocations,
-    group: u64,
+    partition_id: PartitionId,
     ready: &ReadyMessage,
     invocation: &AsyncInvocation,
 ) -> Result<DeliveryOutcome, Problem> {
@@ -336,7 +341,7 @@ async fn run_invocation(
         return Ok(DeliveryOutcome::Ran);
     }
     let message = &ready.message;
-    let partition = turns.locator.partition(group)?;
+    let partition = turns.locator.partition(partition_id)?;
     let key = InvocationKey::of(message, invocation);
     // First of all: a cancelled invocation must not fail, or move to another partition.
     if is_decided(&partition, &key)? {
@@ -354,7 +359,10 @@ async fn run_invocation(
     }
     let catalog = turns.locator.catalog();
     let owner = catalog.locate_call(&loaded.class, &class, object.as_ref(), id);
-    if let Some(other) = owner.map(|info| info.group).filter(|owner| *owner != group) {
+    if let Some(other) = owner
+        .map(|info| info.id)
+        .filter(|owner| *owner != partition_id)
+    {
         return Ok(DeliveryOutcome::Moved(other));
     }
     drop(catalog);
@@ -405,7 +413,7 @@ async fn run_invocation(
             turn.await
         }
     };
-    let partition = turns.locator.partition(group)?;
+    let partition = turns.locator.partition(partition_id)?;
     if !partition.messages().is_ready(ready.key)? {
         return result.map(|_| DeliveryOutcome::Settled);
     }

@@ -139,7 +139,7 @@ impl DeliveryLoop {
         loop {
             window.hold_back(read_only_classes(&views.borrow_and_update()));
             let next_ms = self.search(&mut window, &mut deliveries).await.unwrap_or_else(|error| {
-                tracing::warn!(group = self.partition.group(), %error, "messages cannot be read");
+                tracing::warn!(group = self.partition.id().0, %error, "messages cannot be read");
                 Some(self.partition.now_ms() + 1_000)
             });
             tokio::select! {
@@ -212,7 +212,7 @@ impl DeliveryLoop {
 
     async fn after_delivery(&self, entry: ReadyEntry, result: Result<(), Problem>) -> Progress {
         if let Err(problem) = result {
-            tracing::debug!(group = self.partition.group(), %problem, "a message is delivered again later");
+            tracing::debug!(group = self.partition.id().0, %problem, "a message is delivered again later");
         }
         // also without an error: the log rejects the settlement of a message whose own turn holds its object
         if !self.is_unsettled(entry.key) {
@@ -268,7 +268,7 @@ impl DeliveryLoop {
     /// A failure that has nothing to do with the message. It stays ready.
     async fn deliver(&self, entry: &ReadyEntry) -> Result<Option<LongDelivery>, Problem> {
         let _slot = self.slots.wait(&entry.class).await;
-        // While a log is split, this host still leads it, but must not run the messages of partitions that leave it.
+        // While a group is split, this host still leads it, but must not run the messages of partitions that leave it.
         self.partition.leader_term()?;
         let Some(ready) = self.partition.messages().ready_message(entry.key)? else {
             return Ok(None);
@@ -297,8 +297,8 @@ impl DeliveryLoop {
     }
 
     async fn run_and_settle(&self, ready: &ReadyMessage) -> Result<(), Problem> {
-        let group = self.partition.group();
-        let outcome = deliver(&self.turns, &self.invocations, group, ready).await;
+        let partition = self.partition.id();
+        let outcome = deliver(&self.turns, &self.invocations, partition, ready).await;
         failpoint("after-turn");
         self.settle(ready, outcome).await
     }
@@ -422,8 +422,8 @@ impl DeliveryLoop {
                 outcome: Some(outcome),
                 ..settle(key, SettleAction::Consumed)
             },
-            Ok(DeliveryOutcome::Moved(to_group)) => SettleMessage {
-                to_group,
+            Ok(DeliveryOutcome::Moved(to_partition)) => SettleMessage {
+                to_partition,
                 ..settle(key, SettleAction::Forward)
             },
             Ok(DeliveryOutcome::Rejected(problem, effects)) => SettleMessage {

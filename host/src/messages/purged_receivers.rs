@@ -83,6 +83,7 @@ pub(crate) async fn visible_page<K, T>(
 #[cfg(test)]
 mod tests {
     use oprc_odgm::OutgoingMessage;
+    use oprc_types::id::PartitionId;
 
     use super::*;
 
@@ -104,8 +105,8 @@ mod tests {
         assert_eq!(are_for_it, [false, true, false]);
 
         for mut timer in [
-            OutgoingMessage::expiry("R", "o", 1, 200),
-            OutgoingMessage::field_expiry("R", "o", 1, "k", 200),
+            OutgoingMessage::expiry("R", "o", PartitionId(1), 200),
+            OutgoingMessage::field_expiry("R", "o", PartitionId(1), "k", 200),
         ] {
             timer.message.sent_ms = 101;
             assert!(!is_for_successor(&timer.message, Some(&successor)));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use oprc_odgm::{Partition, ReadyKey, ReadyMessage};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ObjectId;
+use oprc_types::id::{ClassId, ObjectId, PartitionId};
 use oprc_types::limits::{EMITTED_BYTES_MAX, EMITTED_EVENTS_MAX};
 use oprc_types::wire::{Emitted, Outcome, TaskRun};
 use oprc_wasm::TaskContext;
@@ -31,18 +31,18 @@ const CANCEL_INTERVAL: Duration = Duration::from_millis(250);
 /// The pause before output is committed again that the partition has had no room for.
 const REFUSED_PAUSE: Duration = Duration::from_millis(500);
 
-/// Runs the attempt of a task that the partition of `group` has just counted. Returns the reply, after all output is committed.
+/// Runs the attempt of a task that the partition has just counted. Returns the reply, after all output is committed.
 ///
 /// # Errors
 /// What the task fails with; `conflict` if it is cancelled; why its output cannot be committed.
 pub(super) async fn run_attempt(
     turns: &TurnExecutor,
-    group: u64,
+    partition_id: PartitionId,
     ready: &ReadyMessage,
     class: &LoadedClass,
     mut call: MethodCall<'_>,
 ) -> Result<Outcome, Problem> {
-    let partition = turns.locator.partition(group)?;
+    let partition = turns.locator.partition(partition_id)?;
     // A hibernating leader would not notice that it has lost its majority.
     let _awake = partition.keep_awake();
     let job = ready.message.job().map(|job| partition.messages().job(job));
@@ -84,7 +84,7 @@ struct Attempt<'a> {
     output_starts: &'a OutputStarts,
     term: u64,
     ready: ReadyKey,
-    class: u64,
+    class: ClassId,
     owner: ObjectId,
     run: TaskRun,
 }

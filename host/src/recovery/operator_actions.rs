@@ -133,8 +133,8 @@ impl StoredTurn<'_> {
         let end = Box::pin(async {
             if let Some(TransactionRecord::Prepared(change)) = &turn.record.transaction {
                 // The change is dropped without a decision. The rest of its transaction may have committed.
-                let (group, transaction) = (key.group, &change.transaction.id);
-                tracing::warn!(group, class = %key.name, object = %key.object, transaction, "dropped a change of an undecided transaction");
+                let (partition_id, transaction) = (key.partition, &change.transaction.id);
+                tracing::warn!(group = partition_id.0, class = %key.name, object = %key.object, transaction, "dropped a change of an undecided transaction");
                 let locks = vec![(&ticket, turn.held.id, Commit::from_bytes(&change.commit)?)];
                 end_locks(&turns.transactions, partition, locks, false).await
             } else {
@@ -200,7 +200,7 @@ fn changed_meanwhile() -> Problem {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use futures::FutureExt as _;
-    use oprc_types::id::ObjectId;
+    use oprc_types::id::{ClassId, ObjectId};
 
     use crate::mailbox::{Mailboxes, QueuedCall};
 
@@ -209,11 +209,12 @@ mod tests {
         let mailboxes = Mailboxes::new();
         let object = ObjectId::parse("o").unwrap();
         let running = mailboxes
-            .enter(1, &object, QueuedCall::of_replay())
+            .enter(ClassId(1), &object, QueuedCall::of_replay())
             .await
             .unwrap();
-        let mut next_run = Box::pin(mailboxes.enter(1, &object, QueuedCall::of_replay()));
-        let mut operator = Box::pin(mailboxes.enter(1, &object, QueuedCall::of_operator()));
+        let mut next_run = Box::pin(mailboxes.enter(ClassId(1), &object, QueuedCall::of_replay()));
+        let mut operator =
+            Box::pin(mailboxes.enter(ClassId(1), &object, QueuedCall::of_operator()));
         assert!(next_run.as_mut().now_or_never().is_none());
         assert!(operator.as_mut().now_or_never().is_none());
         drop(running);

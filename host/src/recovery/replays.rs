@@ -24,7 +24,7 @@ use std::time::Duration;
 use oprc_odgm::{LockChange, ObjectLock, Odgm, Partition, Rejection, ReplaceTurn};
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, MethodName, ObjectId};
+use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
 use prost::Message as _;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -89,7 +89,7 @@ async fn search(turns: Arc<TurnExecutor>, partition: Arc<Partition>) {
         let mut page = partition.locked_ids(after.as_ref(), SEARCH_ITEMS);
         for (class, object) in &page {
             if let Err(problem) = report(&turns, &partition, *class, object).await {
-                tracing::error!(group = partition.group(), %problem, "a durable turn cannot be read");
+                tracing::error!(group = partition.id().0, %problem, "a durable turn cannot be read");
             }
         }
         after = page.pop();
@@ -105,18 +105,18 @@ async fn search(turns: Arc<TurnExecutor>, partition: Arc<Partition>) {
 async fn report(
     turns: &TurnExecutor,
     partition: &Partition,
-    class: u64,
+    class: ClassId,
     object: &str,
 ) -> Result<(), Problem> {
     let unfinished = &turns.durable.unfinished;
-    let (group, object) = (partition.group(), ObjectId::parse(object)?);
-    if unfinished.finish_known(&(group, class, object.clone())) {
+    let (partition_id, object) = (partition.id(), ObjectId::parse(object)?);
+    if unfinished.finish_known(&(partition_id, class, object.clone())) {
         return Ok(());
     }
     tokio::task::yield_now().await;
     if let Some(held) = partition.object_lock(class, &object)? {
         unfinished.finish(LockKey {
-            group,
+            partition: partition_id,
             class,
             name: ClassName::parse(&LockRecord::read(&held.turn)?.class.name)?,
             object,
@@ -136,10 +136,10 @@ enum ReplayEnd {
 /// Replays a turn until it is finished, or this host no longer leads its partition.
 async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
     let UnfinishedTurn { key, wanted, .. } = unfinished;
-    let (group, class, object) = (key.group, &key.name, &key.object);
+    let (partition_id, class, object) = (key.partition, &key.name, &key.object);
     let mut failures = 0;
     let mut entry = None;
-    while let Ok(partition) = turns.locator.partition(group)
+    while let Ok(partition) = turns.locator.partition(partition_id)
         && partition.leader_term().is_ok()
     {
         if unfinished.runs().state == RecoveryState::Paused {
@@ -162,9 +162,9 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
         let is_stuck = cause == ReplayCause::Stuck;
         if may_log(turns, key, &problem) {
             if is_stuck {
-                tracing::warn!(group, %class, %object, %problem, "a durable turn waits for an operator");
+                tracing::warn!(group = partition_id.0, %class, %object, %problem, "a durable turn waits for an operator");
             } else {
-                tracing::info!(group, %class, %object, %problem, "a durable turn is not finished yet");
+                tracing::info!(group = partition_id.0, %class, %object, %problem, "a durable turn is not finished yet");
             }
         }
         unfinished.end_run(problem, cause);
@@ -421,8 +421,8 @@ impl<'a> StoredTurn<'a> {
         match commit_together(tasks, ticket, &snapshot, write_set, call_key, alone).await? {
             CommitResult::Committed(_) => {
                 if may_log(turns, key, problem) {
-                    let (group, invocation) = (key.group, &self.held.invocation);
-                    tracing::warn!(group, class = %key.name, object = %key.object, %method, invocation, %problem, "gave up a durable turn");
+                    let (partition, invocation) = (key.partition, &self.held.invocation);
+                    tracing::warn!(group = partition.0, class = %key.name, object = %key.object, %method, invocation, %problem, "gave up a durable turn");
                 }
                 Ok(())
             }

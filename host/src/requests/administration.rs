@@ -60,8 +60,8 @@ pub(crate) async fn change_catalog(
                 .await?;
             answer_to(&set)(Revision { revision })
         }
-        Op::SplitLog(split) => answer_to(&split)(Revision {
-            revision: catalog.split_log(split, description).await?,
+        Op::SplitGroup(split) => answer_to(&split)(Revision {
+            revision: catalog.split_group(split, description).await?,
         }),
         Op::ChangeKey(change) => answer_to(&change)(Revision {
             revision: catalog.change_key(change, description).await?,
@@ -200,7 +200,7 @@ async fn remove_and_drain(
     };
     let revision = view.revision;
     let partitions = grid.partitions.iter().map(|info| DrainPartition {
-        group: info.group,
+        partition: info.id,
         class: id,
         revision,
     });

@@ -8,9 +8,9 @@ use oprc_odgm::{
     PendingInvocation, StoredOutcome, StoredResult,
 };
 use oprc_telemetry::trace::Span;
-use oprc_types::catalog::{CallTarget, MethodKind};
+use oprc_types::catalog::{CATALOG_PARTITION, CallTarget, MethodKind};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, MethodName, ObjectId};
+use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
 use oprc_types::limits::{PENDING_ASYNC_BYTES_MAX, PENDING_ASYNC_CALLS_MAX};
 use oprc_types::wire::{
     Consistency, FINGERPRINT_BYTES, Invocation, InvocationState, Invoke, JobKind, ReadInvocation,
@@ -107,7 +107,7 @@ fn check(loaded: &LoadedClass, method: &MethodName, invoke: &Invoke) -> Result<(
     Ok(())
 }
 
-fn message(invoke: &Invoke, key: &IdempotencyKey<'_>, class: u64) -> Message {
+fn message(invoke: &Invoke, key: &IdempotencyKey<'_>, class: ClassId) -> Message {
     let invocation = AsyncInvocation {
         class,
         invocation: invoke.invocation.to_string(),
@@ -271,16 +271,16 @@ impl InvocationLocation {
     ) -> Result<Self, Problem> {
         let catalog = turns.locator.catalog();
         let class = find_class(&catalog, name)?;
-        let group = catalog
+        let partition = catalog
             .locate_call(class, name, object, invocation)
-            .map_or(0, |info| info.group);
+            .map_or(CATALOG_PARTITION, |info| info.id);
         let key = InvocationKey {
             class: class.id,
             object: object.map_or_else(String::new, |object| object.as_str().to_owned()),
             invocation: invocation.to_owned(),
         };
         Ok(Self {
-            partition: turns.locator.partition(group)?,
+            partition: turns.locator.partition(partition)?,
             class: name.clone(),
             key,
         })

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use oprc_odgm::{ListedOutcome, Message, PageRange, Partition, RecordPage, StoredResult};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassId, ClassName, ObjectId};
 use oprc_types::limits::PAGE_BYTES_MAX;
 use oprc_types::wire::{
     CallListing, CallPage, Consistency, FINGERPRINT_BYTES, InboxPurged, InvocationState, ListCalls,
@@ -56,7 +56,7 @@ pub(crate) async fn list(
             }
         }
     } else if listing == CallListing::Inbox {
-        led_partition(turns, list.group).await?
+        led_partition(turns, list.partition).await?
     } else {
         return Err(invalid("only the inbox can be listed without an object"));
     };
@@ -184,7 +184,7 @@ fn outcome(object: &ObjectId, position: Vec<u8>, listed: &ListedOutcome) -> List
 
 fn mailbox(
     mailboxes: &Mailboxes,
-    class: u64,
+    class: ClassId,
     object: &ObjectId,
     range: PageRange<'_>,
 ) -> Result<CallPage, Problem> {
@@ -226,7 +226,7 @@ pub(crate) async fn purge_inbox(
     deadline: Instant,
 ) -> Result<InboxPurged, Problem> {
     let class = ClassName::parse(&purge.class)?;
-    let partition = led_partition(turns, purge.group).await?;
+    let partition = led_partition(turns, purge.partition).await?;
     let Ok(count) = tokio::time::timeout_at(deadline, partition.purge_inbox(&class)).await else {
         let problem = Problem::new(
             Code::Deadline,

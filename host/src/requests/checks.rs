@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use oprc_odgm::Partition;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassId, ClassName, PartitionId};
 use oprc_types::limits::PAGE_ITEMS_MAX;
 use oprc_types::wire::Consistency;
 use tokio::time::Instant;
@@ -38,22 +38,22 @@ pub(super) async fn known_class(
 pub(super) fn class_number(
     turns: &TurnExecutor,
     name: &ClassName,
-    expected: u64,
-) -> Result<u64, Problem> {
+    expected: ClassId,
+) -> Result<ClassId, Problem> {
     let found = find_class(&turns.locator.catalog(), name)?.id;
     check_class(expected, found)?;
     Ok(found)
 }
 
-/// Returns the partition of a Raft group, after confirming that this host leads it.
+/// Returns the partition with this id, after confirming that this host leads it.
 ///
 /// # Errors
 /// `not-leader`, `no-quorum`, `unavailable`.
 pub(super) async fn led_partition(
     turns: &TurnExecutor,
-    group: u64,
+    partition_id: PartitionId,
 ) -> Result<Arc<Partition>, Problem> {
-    let partition = turns.locator.partition(group)?;
+    let partition = turns.locator.partition(partition_id)?;
     partition.confirm_leadership(Consistency::Lease).await?;
     Ok(partition)
 }

@@ -30,7 +30,7 @@ pub(crate) async fn list(
 ) -> Result<DeadLetterPage, Problem> {
     let class = ClassName::parse(&list.class)?;
     let limit = page_limit(list.limit)?;
-    let partition = led_partition(turns, list.group).await?;
+    let partition = led_partition(turns, list.partition).await?;
     let read_after = |after: Option<&DeadLetterKey>| {
         let after = after.copied().or(list.after.map(key));
         Ok(partition
@@ -56,7 +56,7 @@ pub(crate) async fn change(
     change: &ChangeDeadLetters,
 ) -> Result<DeadLettersChanged, Problem> {
     let class = ClassName::parse(&change.class)?;
-    let partition = turns.locator.partition(change.group)?;
+    let partition = turns.locator.partition(change.partition)?;
     let action = if change.purge {
         DeadLetterAction::Purge
     } else {

@@ -6,7 +6,7 @@ use oprc_odgm::{
     ChangeDeadLetters, DeadLetterAction, JobAddress, JobRecord, NEVER_MS, PageRange, Partition,
 };
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ObjectId;
+use oprc_types::id::{ClassId, ObjectId};
 use oprc_types::limits::{PAGE_BYTES_MAX, PAGE_ITEMS_MAX};
 use oprc_types::text::truncated;
 use oprc_types::wire::{
@@ -33,20 +33,22 @@ pub(crate) async fn list(
 ) -> Result<JobPage, Problem> {
     let name = known_class(turns, &list.class, list.revision, deadline).await?;
     let object = list.object.as_deref();
-    let group = match object.map(ObjectId::parse).transpose()? {
-        Some(object) => turns.locator.locate(&name, &object)?.partition.group(),
-        None => list.group,
+    let partition_id = match object.map(ObjectId::parse).transpose()? {
+        Some(object) => turns.locator.locate(&name, &object)?.partition.id(),
+        None => list.partition,
     };
-    let partition = led_partition(turns, group).await?;
+    let partition = led_partition(turns, partition_id).await?;
     let range = PageRange {
         after: &list.after,
         items: page_limit(list.limit)?,
         bytes: PAGE_BYTES_MAX,
     };
-    let page =
-        partition
-            .messages()
-            .jobs(class_number(turns, &name, 0)?, list.kind(), object, range)?;
+    let page = partition.messages().jobs(
+        class_number(turns, &name, ClassId::NONE)?,
+        list.kind(),
+        object,
+        range,
+    )?;
     let items = page.items.into_iter().map(|(position, record)| Job {
         position: position.into(),
         ..job(&partition, list.kind(), record)
@@ -171,7 +173,7 @@ fn job(partition: &Partition, kind: JobKind, record: JobRecord) -> Job {
             index: key.index,
             position: key.nth,
         }),
-        group: partition.group(),
+        partition: partition.id(),
         ..Job::default()
     }
 }

@@ -35,10 +35,10 @@ pub(crate) async fn list(
     }
     let class = find_class(&turns.locator.catalog(), &name)?.id;
     let limit = page_limit(list.limit)?;
-    let partition = led_partition(turns, list.group).await?;
+    let partition = led_partition(turns, list.partition).await?;
     let status = |LockedObject { object, held, .. }| {
         let key = LockKey {
-            group: list.group,
+            partition: list.partition,
             class,
             name: name.clone(),
             object: ObjectId::parse(&object)?,

@@ -1,4 +1,4 @@
-//! Queries of gateways and guests. One request reads all its partitions that share a log, with one confirmation of the
+//! Queries of gateways and guests. One request reads all its partitions that share a group, with one confirmation of the
 //! leadership and one snapshot.
 
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use oprc_odgm::{OdgmError, Partition, QueryReader};
 use oprc_system::spawn_blocking;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassId, ClassName, PartitionId};
 use oprc_types::wire::{QueryCount, QueryObjects, QueryPage};
 use tokio::time::{Instant, timeout_at};
 
@@ -19,13 +19,13 @@ struct LogRead<T> {
     /// `None` if the index is not built, or a scan exceeds its limits.
     found: Option<T>,
     stale_ms: Option<u64>,
-    skipped: Vec<u64>,
+    skipped: Vec<PartitionId>,
 }
 
 /// Reads a page of the objects that a query finds.
 ///
 /// # Errors
-/// Those of [`read_log`]; `invalid` for the page size.
+/// Those of [`read_group`]; `invalid` for the page size.
 pub(crate) async fn query_objects(
     turns: &TurnExecutor,
     query: QueryObjects,
@@ -34,7 +34,7 @@ pub(crate) async fn query_objects(
     let limit = page_limit(query.limit)?;
     let page =
         move |reader: &QueryReader, class, query: &QueryObjects| reader.query(class, query, limit);
-    let read = read_log(turns, query, deadline, page).await?;
+    let read = read_group(turns, query, deadline, page).await?;
     let is_built = read.found.is_some();
     let (items, more) = read.found.unwrap_or_default();
     Ok(QueryPage {
@@ -49,13 +49,13 @@ pub(crate) async fn query_objects(
 /// Counts the objects that a query finds.
 ///
 /// # Errors
-/// Those of [`read_log`].
+/// Those of [`read_group`].
 pub(crate) async fn count_objects(
     turns: &TurnExecutor,
     query: QueryObjects,
     deadline: Instant,
 ) -> Result<QueryCount, Problem> {
-    let read = read_log(turns, query, deadline, QueryReader::count).await?;
+    let read = read_group(turns, query, deadline, QueryReader::count).await?;
     let is_built = read.found.is_some();
     let (count, last) = read.found.unwrap_or_default();
     Ok(QueryCount {
@@ -67,19 +67,19 @@ pub(crate) async fn count_objects(
     })
 }
 
-/// Calls `read` with a snapshot of the query's first partition, and of the others that share its log. `read` also gets the
+/// Calls `read` with a snapshot of the query's first partition, and of the others that share its group. `read` also gets the
 /// number of the class.
 ///
 /// # Errors
 /// Those of [`class_number`], and of [`confirm_read`] for the first partition; `overloaded` if a scan gets
 /// no thread in time.
-async fn read_log<T: Send + 'static>(
+async fn read_group<T: Send + 'static>(
     turns: &TurnExecutor,
     query: QueryObjects,
     deadline: Instant,
-    read: impl Fn(&QueryReader, u64, &QueryObjects) -> Result<Option<T>, OdgmError> + Send + 'static,
+    read: impl Fn(&QueryReader, ClassId, &QueryObjects) -> Result<Option<T>, OdgmError> + Send + 'static,
 ) -> Result<LogRead<T>, Problem> {
-    let Some((first, others)) = query.groups.split_first() else {
+    let Some((first, others)) = query.partitions.split_first() else {
         return Err(Problem::not_run(
             Code::Invalid,
             "the query names no partition",
@@ -92,11 +92,11 @@ async fn read_log<T: Send + 'static>(
     let local: Vec<Arc<Partition>> = others
         .iter()
         .filter(|_| !query.is_scan)
-        .filter_map(|group| turns.locator.partition(*group).ok())
+        .filter_map(|partition_id| turns.locator.partition(*partition_id).ok())
         .collect();
     let reader = partition.query_reader(&local, query.consistency());
     let mut skipped = others.to_vec();
-    skipped.retain(|group| !reader.includes(*group));
+    skipped.retain(|partition_id| !reader.includes(*partition_id));
     let found = if query.is_scan {
         scan(turns, &name, deadline, move || read(&reader, class, &query)).await?
     } else {

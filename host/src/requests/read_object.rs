@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use oprc_odgm::{FieldRange, Head, OdgmError, Reader};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{FieldKey, ObjectId};
+use oprc_types::id::{ClassId, FieldKey, ObjectId};
 use oprc_types::limits::{OBJECT_READ_BYTES_MAX, OBJECT_READ_FIELDS_MAX, PAGE_BYTES_MAX};
 use oprc_types::wire::{
     Consistency, Field, FieldPage, FieldRead, ListFields, ListObjects, Object, ObjectAddress,
@@ -23,7 +23,7 @@ pub(crate) struct ReadOptions {
     /// The class revision that the caller knows. The host catches up with it first.
     pub(crate) revision: u64,
     /// See [`oprc_types::wire::Invoke::class_id`].
-    pub(crate) class_id: u64,
+    pub(crate) class_id: ClassId,
     pub(crate) deadline: Instant,
 }
 
@@ -31,7 +31,7 @@ pub(crate) struct ReadOptions {
 pub(crate) struct ObjectSnapshot {
     reader: Reader,
     /// The class's number.
-    class: u64,
+    class: ClassId,
     object: ObjectId,
     /// Fields whose time is over at this time are absent.
     now_ms: u64,
@@ -101,7 +101,7 @@ pub(crate) async fn read_object(
     let options = ReadOptions {
         consistency: read.consistency(),
         revision: read.revision,
-        class_id: 0,
+        class_id: ClassId::NONE,
         deadline,
     };
     let snapshot = object_snapshot(turns, &read.class, &read.object, options).await?;
@@ -195,7 +195,7 @@ pub(crate) async fn list_objects(
     let limit = page_limit(list.limit)?;
     let name = known_class(turns, &list.class, list.revision, deadline).await?;
     let class = class_number(turns, &name, list.class_id)?;
-    let partition = turns.locator.partition(list.group)?;
+    let partition = turns.locator.partition(list.partition)?;
     let permission = confirm_read(&partition, list.consistency()).await?;
     let reader = partition.snapshot();
     let (items, more) = reader.objects(class, &list.prefix, &list.after, limit)?;

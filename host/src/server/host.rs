@@ -10,6 +10,7 @@ use oprc_mesh::{Mesh, MeshError};
 use oprc_odgm::Odgm;
 use oprc_telemetry::metrics::{MetricSource, MetricsPage};
 use oprc_types::access::ClassPatterns;
+use oprc_types::id::{GroupId, PartitionId};
 use oprc_wasm::configuration::SecretKeys;
 use oprc_wasm::{CompilerConfig, Runtime, RuntimeConfig};
 use tokio_util::sync::CancellationToken;
@@ -253,28 +254,31 @@ async fn announce_stalled_replicas(mesh: Mesh, odgm: Arc<Odgm>) {
     let mut stalled = odgm.stalled_replicas();
     let mut announced = BTreeSet::new();
     loop {
-        let mut by_log: HashMap<u64, Vec<u64>> = HashMap::new();
+        let mut by_group: HashMap<GroupId, Vec<u64>> = HashMap::new();
         for replica in stalled.borrow_and_update().iter() {
-            by_log.entry(replica.group).or_default().push(replica.node);
+            by_group
+                .entry(replica.group)
+                .or_default()
+                .push(replica.node);
         }
         let view = odgm.catalog().view();
-        let by_partition: HashMap<u64, &Vec<u64>> = view
+        let by_partition: HashMap<PartitionId, &Vec<u64>> = view
             .partitions()
-            .filter_map(|info| Some((info.group, by_log.get(&info.log)?)))
+            .filter_map(|info| Some((info.id, by_group.get(&info.group)?)))
             .collect();
         let before = std::mem::take(&mut announced);
         let leaderships = odgm.leadership().borrow().clone();
         for leadership in leaderships {
-            if let Some(&hosts) = by_partition.get(&leadership.group) {
-                announced.insert(leadership.group);
+            if let Some(&hosts) = by_partition.get(&leadership.partition) {
+                announced.insert(leadership.partition);
                 mesh.announce_stalled(leadership, hosts.clone());
-            } else if before.contains(&leadership.group) {
+            } else if before.contains(&leadership.partition) {
                 mesh.announce_stalled(leadership, Vec::new());
             }
         }
         tokio::select! {
             changed = stalled.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(Mesh::STALLED_REPEAT), if !by_log.is_empty() => {}
+            () = tokio::time::sleep(Mesh::STALLED_REPEAT), if !by_group.is_empty() => {}
         }
     }
 }

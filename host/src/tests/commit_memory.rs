@@ -53,14 +53,14 @@ impl OperationHandler for Server {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Location {
     SamePartition,
-    SameLog,
-    OtherLog,
+    SameGroup,
+    OtherGroup,
 }
 
 const LOCATIONS: [Location; 3] = [
     Location::SamePartition,
-    Location::SameLog,
-    Location::OtherLog,
+    Location::SameGroup,
+    Location::OtherGroup,
 ];
 
 /// A host with two logs. Its class has all the triggers that it can have.
@@ -72,7 +72,7 @@ async fn start() -> TestHost {
 
 async fn start_with(triggers: &str) -> TestHost {
     let component = guest("guest_handler");
-    let mut host = TestHost::with_logs(&component, 2, |config| config.turns_max = 8).await;
+    let mut host = TestHost::with_groups(&component, 2, |config| config.turns_max = 8).await;
     let manifest = Manifest::parse(&format!("[class]\natomic = [\"call-all\"]\n{triggers}"));
     host.revision = deploy_with(&host.odgm, Digest::of(&component), manifest.unwrap()).await;
     let server = Arc::new(Server(Arc::downgrade(&host.turns)));
@@ -85,14 +85,14 @@ fn objects(host: &TestHost, location: Location, count: usize) -> Vec<String> {
     let partition = |id: &str| partition_of(host, &ObjectId::parse(id).unwrap());
     let own = partition(OBJECT);
     let location_of = |id: &str| match partition(id) {
-        other if other.group() == own.group() => Location::SamePartition,
-        other if other.can_commit_with(&own) => Location::SameLog,
-        _ => Location::OtherLog,
+        other if other.id() == own.id() => Location::SamePartition,
+        other if other.can_commit_with(&own) => Location::SameGroup,
+        _ => Location::OtherGroup,
     };
     let ids = || (1_000..10_000).map(|number: u32| number.to_string());
     let first = ids().find(|id| location_of(id) == location).unwrap();
-    let group = partition(&first).group();
-    let colocated = ids().filter(|id| partition(id).group() == group);
+    let partition_id = partition(&first).id();
+    let colocated = ids().filter(|id| partition(id).id() == partition_id);
     colocated.take(count).collect()
 }
 
@@ -172,7 +172,7 @@ async fn atomic_method_changes_a_limited_number_of_fields() {
     let host = start_for_team().await;
     // Each partition is within the limit.
     let mut ids = objects(&host, Location::SamePartition, 4);
-    ids.extend(objects(&host, Location::OtherLog, 4));
+    ids.extend(objects(&host, Location::OtherGroup, 4));
     let payload = |keys: usize| format!("put-keys {} {keys}", ids.join(","));
     let keys = ATOMIC_ITEMS_MAX / ids.len();
     let problem = call(&host, "call-all", payload(keys + 1))
@@ -191,7 +191,7 @@ async fn objects_of_a_branch_share_the_limit_on_old_values() {
         "[[class.trigger]]\non = [\"delete\"]\nfield = \"*\"\ncall = { class = \"C\", method = \"echo\" }\n",
     )
     .await;
-    let ids = objects(&host, Location::SameLog, 2);
+    let ids = objects(&host, Location::SameGroup, 2);
     for id in &ids {
         for number in 0..65 {
             write(&host, id, &format!("k{number}"), MIB).await.unwrap();

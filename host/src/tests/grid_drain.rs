@@ -24,7 +24,7 @@ async fn drained_partition_rejects_commits_until_the_next_deployment() {
     }
     let removed_at = host.revision + 1;
     let request = DrainPartition {
-        group: partition.group(),
+        partition: partition.id(),
         class: location.class,
         revision: removed_at,
     };

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassName, ObjectId, PartitionId};
 use oprc_types::wire::{Condition, EventPage, ReadEvents, WriteMode};
 use tokio_util::sync::CancellationToken;
 
@@ -18,15 +18,15 @@ fn class() -> ClassName {
 }
 
 /// The partition of the object.
-fn group(host: &TestHost) -> u64 {
+fn partition(host: &TestHost) -> PartitionId {
     let object = ObjectId::parse("o").unwrap();
     let location = host.turns.locator.locate(&class(), &object).unwrap();
-    location.partition.group()
+    location.partition.id()
 }
 
 async fn events(host: &TestHost, after: u64, conditions: &[Condition]) -> EventPage {
     let read = ReadEvents {
-        group: group(host),
+        partition: partition(host),
         class: "C".into(),
         after: Some(after),
         wait_ms: 10_000,

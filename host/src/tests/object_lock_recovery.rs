@@ -174,7 +174,7 @@ async fn prepared_change_is_found_without_reading_other_holds() {
     let unreadable = vec![0xff];
     hold(&host, &partition, "x", "other", unreadable, Vec::new()).await;
     let key = LockKey {
-        group: partition.group(),
+        partition: partition.id(),
         class: prepared.class.id,
         name: name(),
         object: id("o"),

@@ -147,10 +147,10 @@ impl LockedObject {
     }
 
     async fn list(&self) -> Vec<ObjectLockStatus> {
-        let group = self.partition.group();
+        let partition = self.partition.id();
         let list = ListObjectLocks {
             class: "C".into(),
-            group,
+            partition,
             limit: 10,
             ..ListObjectLocks::default()
         };

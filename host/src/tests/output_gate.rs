@@ -7,7 +7,7 @@ use futures::future::join_all;
 use futures::{FutureExt as _, StreamExt as _};
 use oprc_odgm::{Change, Commit, CommitReply, FieldRange, Partition};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassId, ClassName, ObjectId};
 use oprc_types::wire::{FieldWrite, Precondition, Tag, WriteMode, WriteObject, Written};
 
 use super::test_host::{TestHost, soon};
@@ -50,15 +50,15 @@ impl TestHost {
         write_object(&self.turns, write, soon()).await
     }
 
-    fn location(&self) -> (u64, std::sync::Arc<Partition>) {
+    fn location(&self) -> (ClassId, std::sync::Arc<Partition>) {
         let view = self.odgm.catalog().view();
         let class = view.class("C").unwrap();
         let object = ObjectId::parse("o").unwrap();
-        let group = view
+        let partition = view
             .locate(class, &ClassName::parse("C").unwrap(), &object)
             .unwrap()
-            .group;
-        (class.id, self.odgm.partition(group).unwrap())
+            .id;
+        (class.id, self.odgm.partition(partition).unwrap())
     }
 
     fn tag(&self) -> Tag {

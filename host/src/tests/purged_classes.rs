@@ -7,7 +7,7 @@ use bytes::Bytes;
 use oprc_odgm::{AsyncInvocation, Message};
 use oprc_types::catalog::Class;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, Digest, FieldKey, MethodName, NodeId, ObjectId};
+use oprc_types::id::{ClassId, ClassName, Digest, FieldKey, MethodName, NodeId, ObjectId};
 use oprc_types::limits::MIB_U64;
 use oprc_types::wire::{
     AuditedOperation, CallListing, FieldWrite, HandleHttp, Invoke, ListCalls, ListObjects,
@@ -41,7 +41,7 @@ fn deployed(host: &TestHost) -> Class {
 }
 
 /// A write of the field `secret` of `C/o`.
-fn write_of(class_id: u64) -> WriteObject {
+fn write_of(class_id: ClassId) -> WriteObject {
     WriteObject {
         class: "C".into(),
         object: "o".into(),
@@ -130,7 +130,11 @@ async fn request_for_a_purged_class_does_not_reach_the_next_class() {
     let new = deployed(&host);
     let turns = &host.turns;
     let location = turns.locator.locate(&name(), &object()).unwrap();
-    for (class_id, expected) in [(old.id, Some(Code::NotFound)), (new.id, None), (0, None)] {
+    for (class_id, expected) in [
+        (old.id, Some(Code::NotFound)),
+        (new.id, None),
+        (ClassId::NONE, None),
+    ] {
         let method = Invoke {
             class: "C".into(),
             object: Some("o".into()),
@@ -147,7 +151,7 @@ async fn request_for_a_purged_class_does_not_reach_the_next_class() {
         };
         let list = ListObjects {
             class: "C".into(),
-            group: location.partition.group(),
+            partition: location.partition.id(),
             limit: 1,
             class_id,
             ..ListObjects::default()
@@ -185,7 +189,7 @@ async fn turn_that_waits_during_a_purge_does_not_run_in_the_next_class() {
     let host = TestHost::new().await;
     let class = name();
     let object = object();
-    let write = write_of(0);
+    let write = write_of(ClassId::NONE);
     let request = TurnRequest::write(&class, &object, &write, soon());
     let queued = host.turns.queue(&request, None).await.unwrap();
     replace_class(&host).await;
@@ -228,7 +232,7 @@ async fn listing_skips_pages_of_hidden_messages() {
     enqueue("new").await;
     let list = ListCalls {
         class: "C".into(),
-        group: partition.group(),
+        partition: partition.id(),
         listing: CallListing::Inbox as i32,
         limit: 1,
         ..ListCalls::default()

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, Digest, FieldKey, NodeId, ObjectId};
+use oprc_types::id::{ClassId, ClassName, Digest, FieldKey, NodeId, ObjectId, PartitionId};
 use oprc_types::wire::{
     Consistency, FieldWrite, Invoke, Invoked, Leadership, PayloadForm, Precondition, QueryObjects,
     WriteMode, WriteObject,
@@ -60,7 +60,7 @@ impl TestHost {
         ReadOptions {
             consistency,
             revision: self.revision,
-            class_id: 0,
+            class_id: ClassId::NONE,
             deadline: soon(),
         }
     }
@@ -161,10 +161,10 @@ async fn host_catches_up_with_its_callers_revision_or_fails() {
 }
 
 /// A stale query for one object of these partitions.
-fn query(groups: &[u64]) -> QueryObjects {
+fn query(partitions: &[PartitionId]) -> QueryObjects {
     QueryObjects {
         class: "C".into(),
-        groups: groups.to_vec(),
+        partitions: partitions.to_vec(),
         limit: 1,
         consistency: Consistency::Stale as i32,
         ..QueryObjects::default()
@@ -175,18 +175,20 @@ fn query(groups: &[u64]) -> QueryObjects {
 async fn query_names_the_partitions_that_the_host_has_not_read() {
     let host = TestHost::new().await;
     let catalog = host.odgm.catalog().view();
-    let local = catalog.partitions().next().unwrap().group;
+    let local = catalog.partitions().next().unwrap().id;
     let served = async {
         loop {
             // it fails while the replica is starting
-            if let Ok(page) = query_objects(&host.turns, query(&[local, 9_999]), soon()).await {
+            if let Ok(page) =
+                query_objects(&host.turns, query(&[local, PartitionId(9_999)]), soon()).await
+            {
                 return page;
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     let page = tokio::time::timeout(Duration::from_mins(1), served).await;
-    assert_eq!(page.unwrap().skipped, [9_999]);
+    assert_eq!(page.unwrap().skipped, [PartitionId(9_999)]);
     let none = query_objects(&host.turns, query(&[]), soon()).await;
     assert_eq!(none.unwrap_err().kind(), Code::Invalid);
     host.odgm.shutdown().await;
@@ -196,7 +198,7 @@ async fn query_names_the_partitions_that_the_host_has_not_read() {
 async fn host_without_a_replica_names_the_partitions_leader() {
     let host = TestHost::new().await;
     let read = async || {
-        query_objects(&host.turns, query(&[9_999]), soon())
+        query_objects(&host.turns, query(&[PartitionId(9_999)]), soon())
             .await
             .unwrap_err()
     };
@@ -206,7 +208,7 @@ async fn host_without_a_replica_names_the_partitions_leader() {
         (Code::NotLeader, Execution::NotRun, 0)
     );
     host.mesh.directory().update_leader(Leadership {
-        group: 9_999,
+        partition: PartitionId(9_999),
         term: 1,
         node: 7,
     });

@@ -59,18 +59,18 @@ impl TestHost {
         component: &[u8],
         change: impl FnOnce(&mut RuntimeConfig),
     ) -> Self {
-        Self::with_logs(component, 16, change).await
+        Self::with_groups(component, 16, change).await
     }
 
-    /// A host whose partitions share this many logs. With 16, each has its own.
-    pub(super) async fn with_logs(
+    /// A host whose partitions share this many groups. With 16, each has its own.
+    pub(super) async fn with_groups(
         component: &[u8],
-        logs: u32,
+        groups: u32,
         change: impl FnOnce(&mut RuntimeConfig),
     ) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let config = OdgmConfig {
-            logs,
+            groups,
             ..OdgmConfig::new(dir.path())
         };
         let odgm = Odgm::open(config).await.unwrap();

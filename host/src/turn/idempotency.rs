@@ -8,6 +8,7 @@ use bytes::Bytes;
 use oprc_odgm::{CommitOutcome, PlannedOutcome, StoredOutcome, StoredResult};
 use oprc_types::catalog::ClassLimits;
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::ClassId;
 use oprc_types::invocation_id::split_invocation_id;
 use oprc_types::limits::{
     IDEMPOTENCY_RETENTION_HOURS, NESTED_CALL_RETENTION_MS, RETENTION_PAST_DEADLINE_MS,
@@ -69,7 +70,7 @@ impl<'a> IdempotencyKey<'a> {
                 revision: 0,
                 invocation: String::new(),
                 consistency: 0,
-                class_id: 0,
+                class_id: ClassId::NONE,
                 ..write.clone()
             };
             key.fingerprint = fingerprint(&[b"", &own.encode_to_vec()]);

@@ -7,7 +7,7 @@ use oprc_mesh::Mesh;
 use oprc_odgm::{Odgm, Partition};
 use oprc_types::catalog::{CallTarget, CatalogView, Class, ClassLimits};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, NodeId, ObjectId};
+use oprc_types::id::{ClassId, ClassName, NodeId, ObjectId, PartitionId};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -20,7 +20,7 @@ const SERVING_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Clone)]
 pub(crate) struct ObjectLocation {
     /// The class's number.
-    pub(crate) class: u64,
+    pub(crate) class: ClassId,
     pub(crate) revision: u64,
     pub(crate) limits: ClassLimits,
     /// That of the class that was deployed at the lookup; 0 if it was removed.
@@ -71,13 +71,13 @@ impl ObjectLocator {
     }
 
     /// Whether the class with this number was purged.
-    pub(crate) fn is_purged(&self, class: u64) -> bool {
+    pub(crate) fn is_purged(&self, class: ClassId) -> bool {
         self.odgm.catalog().is_purged(class)
     }
 
-    /// Whether the partition of a Raft group was deleted with its class.
-    pub(crate) fn is_group_deleted(&self, group: u64) -> bool {
-        self.odgm.catalog().is_group_deleted(group)
+    /// Whether the partition with this id was deleted with its class.
+    pub(crate) fn is_partition_deleted(&self, partition: PartitionId) -> bool {
+        self.odgm.catalog().is_partition_deleted(partition)
     }
 
     /// Where an object lives by the catalog alone. This needs no component.
@@ -138,14 +138,19 @@ impl ObjectLocator {
         object: &ObjectId,
     ) -> Result<ObjectLocation, Problem> {
         let catalog = self.catalog();
-        let group = catalog.locate(class, name, object).map(|info| info.group);
-        let partition = self.partition(group.ok_or_else(|| no_replica(None))?)?;
+        let partition_id = catalog.locate(class, name, object).map(|info| info.id);
+        let partition = self.partition(partition_id.ok_or_else(|| no_replica(None))?)?;
         Ok(self.location(&catalog, class, object, partition))
     }
 
-    /// The Raft group of an object's partition, on whichever host.
-    pub(crate) fn group_of(&self, class: &Class, name: &ClassName, id: &ObjectId) -> Option<u64> {
-        Some(self.catalog().locate(class, name, id)?.group)
+    /// The id of an object's partition, on whichever host.
+    pub(crate) fn partition_id_of(
+        &self,
+        class: &Class,
+        name: &ClassName,
+        id: &ObjectId,
+    ) -> Option<PartitionId> {
+        Some(self.catalog().locate(class, name, id)?.id)
     }
 
     /// The location of an object that lives in `partition`. It has the revision of `class`.
@@ -168,15 +173,15 @@ impl ObjectLocator {
         }
     }
 
-    /// The partition of a Raft group.
+    /// The partition with this id.
     ///
     /// # Errors
     /// `not-leader`, with the leader if it is known, if this host has no replica of the partition;
     /// `unavailable` if the replica has halted.
-    pub(crate) fn partition(&self, group: u64) -> Result<Arc<Partition>, Problem> {
-        self.odgm.partition(group).ok_or_else(|| {
-            let halted = self.odgm.halted(group);
-            halted.unwrap_or_else(|| no_replica(self.mesh.directory().leader(group)))
+    pub(crate) fn partition(&self, partition: PartitionId) -> Result<Arc<Partition>, Problem> {
+        self.odgm.partition(partition).ok_or_else(|| {
+            let halted = self.odgm.halted(partition);
+            halted.unwrap_or_else(|| no_replica(self.mesh.directory().leader(partition)))
         })
     }
 }
@@ -185,8 +190,8 @@ impl ObjectLocator {
 ///
 /// # Errors
 /// `not-found`, as before the name got its next class.
-pub(crate) fn check_class(expected: u64, found: u64) -> Result<(), Problem> {
-    if expected == 0 || expected == found {
+pub(crate) fn check_class(expected: ClassId, found: ClassId) -> Result<(), Problem> {
+    if expected == ClassId::NONE || expected == found {
         return Ok(());
     }
     Err(Problem::not_run(

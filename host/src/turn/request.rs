@@ -9,7 +9,7 @@ use oprc_odgm::{Message, MessageKind, ReadyKey, ReadyMessage};
 use oprc_types::catalog::{CatalogView, ClassSettings, MethodKind};
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, FieldKey, MethodName, ObjectId};
+use oprc_types::id::{ClassId, ClassName, FieldKey, MethodName, ObjectId};
 use oprc_types::wire::{Consistency, Invoke, PayloadForm, TurnAge, WriteObject};
 use oprc_wasm::value::is_json;
 use tokio::time::Instant;
@@ -29,7 +29,7 @@ pub(crate) struct TurnRequest<'a> {
     pub(crate) age: TurnAge,
     pub(crate) source: TurnSource,
     /// See [`Invoke::class_id`].
-    pub(crate) class_id: u64,
+    pub(crate) class_id: ClassId,
     /// How the result is confirmed if the turn commits nothing.
     pub(crate) consistency: Consistency,
     /// When the caller stops waiting.
@@ -192,7 +192,7 @@ impl<'a> TurnRequest<'a> {
         class: &'a ClassName,
         object: &'a ObjectId,
         key: &'a FieldKey,
-        class_id: u64,
+        class_id: ClassId,
         source: TurnSource,
         deadline: Instant,
     ) -> Self {

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use oprc_odgm::{MessageKind, OutgoingMessage};
 use oprc_telemetry::trace::{KeyValue, Span, SpanKind};
+use oprc_types::id::PartitionId;
 
 /// The span name of a method's or function's run.
 pub(crate) fn run_name(class: &str, method: &str) -> Cow<'static, str> {
@@ -29,9 +30,9 @@ pub(crate) fn describe(
     }
 }
 
-/// The attribute for a partition, by its Raft group.
-pub(crate) fn partition(group: u64) -> KeyValue {
-    KeyValue::new("oprc.partition", group.cast_signed())
+/// The attribute for a partition.
+pub(crate) fn partition(id: PartitionId) -> KeyValue {
+    KeyValue::new("oprc.partition", id.0.cast_signed())
 }
 
 /// Stores the current span in messages, so that their delivery belongs to its trace.

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use oprc_odgm::{JournalEntry, JournalEvent, StepEnd, StepStart, Suspension, step_task_key};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::FieldKey;
+use oprc_types::id::{ClassId, FieldKey};
 use oprc_types::limits::{WORKFLOW_BYTES_MAX, WORKFLOW_STEPS_MAX};
 use oprc_types::wire::{Outcome, OutcomeKind, StepKind};
 use oprc_wasm::{
@@ -111,7 +111,7 @@ impl Replay {
     /// The turn has failed, and must commit nothing.
     pub(crate) fn finish(
         mut self,
-        class: u64,
+        class: ClassId,
         result: Result<CallOutput, Problem>,
     ) -> Result<(TurnEnd, Vec<GuestMessage>), Problem> {
         let result = match result {
@@ -148,7 +148,7 @@ impl Replay {
         Err(Problem::new(Code::NondeterministicReplay, detail).hint(hint))
     }
 
-    fn suspension(&self, class: u64) -> Result<Suspension, Problem> {
+    fn suspension(&self, class: ClassId) -> Result<Suspension, Problem> {
         let entries = &self.journal.entries;
         // Signals that no step has taken are limited when they are sent, so that they cannot stop the workflow.
         let own = (0..entries.len()).filter(|position| !self.journal.signals.contains(position));

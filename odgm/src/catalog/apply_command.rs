@@ -40,7 +40,7 @@ pub(super) fn apply_command(
         CatalogCommand::SetNodeState(change) => nodes::set_state(state, *change, index),
         CatalogCommand::AssignPartition(assignment) => partitions::assign(state, assignment, index),
         CatalogCommand::ReportMembers(report) => partitions::report_members(state, report, index),
-        CatalogCommand::SplitLog(split) => partitions::split_log(state, split, index),
+        CatalogCommand::SplitGroup(split) => partitions::split_group(state, split, index),
         CatalogCommand::KeepHost(keep) => lost_hosts::keep_host(state, keep, index),
         CatalogCommand::Deploy(deploy) => classes::deploy(state, deploy, index),
         CatalogCommand::Rollback(rollback) => rollback::roll_back(state, rollback, index),

@@ -8,7 +8,7 @@ use rocksdb::WriteBatch;
 
 use crate::catalog::records::{AuditLogBounds, StoredAuditRecord};
 use crate::error::OdgmError;
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 use crate::storage::scan::decode;
 
 /// Records that one page examines at most, including those that the request excludes.
@@ -23,7 +23,7 @@ fn is_too_large(records: u64, bytes: u64) -> bool {
 
 /// The audit log in the state of the catalog's group. The numbers of its records have no gaps.
 #[derive(Clone, Copy)]
-pub(crate) struct AuditLog<'s>(pub(crate) &'s GroupState);
+pub(crate) struct AuditLog<'s>(pub(crate) &'s ReplicaState);
 
 impl AuditLog<'_> {
     /// Bounds and size of the log.

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use oprc_types::catalog::CLUSTER_VERSION;
+use oprc_types::catalog::{CATALOG_GROUP, CLUSTER_VERSION};
 
 use super::*;
 use crate::catalog::records::AuditEntry;
@@ -14,14 +14,14 @@ use crate::testing::TestDataDir;
 /// The audit log of a catalog.
 struct TestLog {
     _dir: TestDataDir,
-    group: Arc<GroupState>,
+    state: Arc<ReplicaState>,
 }
 
 impl TestLog {
     fn new() -> Self {
         let dir = TestDataDir::new();
         Self {
-            group: dir.group(0),
+            state: dir.state(CATALOG_GROUP),
             _dir: dir,
         }
     }
@@ -36,8 +36,8 @@ impl TestLog {
             entry,
             ..StoredAuditRecord::default()
         };
-        AuditLog(&self.group).append(&mut batch, record).unwrap();
-        self.group
+        AuditLog(&self.state).append(&mut batch, record).unwrap();
+        self.state
             .write(
                 batch,
                 &AppliedRecord {
@@ -70,7 +70,7 @@ impl TestLog {
     }
 
     fn read(&self, read: &ReadAuditLog) -> (Vec<u64>, bool) {
-        let page = AuditLog(&self.group).read(read).unwrap();
+        let page = AuditLog(&self.state).read(read).unwrap();
         (
             page.items.iter().map(|item| item.number).collect(),
             page.more,
@@ -79,7 +79,7 @@ impl TestLog {
 
     /// The numbers of all records.
     fn numbers(&self) -> Vec<u64> {
-        let log = AuditLog(&self.group);
+        let log = AuditLog(&self.state);
         (0..=log.bounds().unwrap().last)
             .filter(|number| log.record(*number).unwrap().is_some())
             .collect()
@@ -204,7 +204,7 @@ fn page_ends_after_its_maximum_of_steps() {
         limit: 1,
         ..ReadAuditLog::default()
     };
-    let page = AuditLog(&log.group).read(&other).unwrap();
+    let page = AuditLog(&log.state).read(&other).unwrap();
     assert_eq!(
         (page.items.len(), page.position, page.more),
         (0, PAGE_STEPS_MAX as u64, true)

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use oprc_types::catalog::{Canary, Class, Grid, Node, PartitionInfo};
 use oprc_types::error::Problem;
+use oprc_types::id::{GroupId, PartitionId};
 use oprc_types::limits::SLOTS;
 use oprc_types::wire::{Deployed, Proposed};
 
@@ -86,19 +87,29 @@ impl ChangeSet {
         self.writes.push(CatalogWrite::Delete(key));
     }
 
-    /// Takes the next number for a partition or a log.
-    pub(super) fn next_group(&mut self) -> u64 {
-        self.counters.next_group += 1;
-        self.counters.next_group - 1
+    /// Takes the id for a new partition.
+    pub(super) fn next_partition(&mut self) -> PartitionId {
+        PartitionId(self.next_number())
     }
 
-    /// Places a new log, whose Raft group has yet to be founded. Returns the fields that all its partitions have in common.
+    /// Takes the id for a new Raft group.
+    pub(super) fn next_group(&mut self) -> GroupId {
+        GroupId(self.next_number())
+    }
+
+    /// Partitions and groups share one sequence, because the keys of both begin with their number.
+    fn next_number(&mut self) -> u64 {
+        self.counters.next_number += 1;
+        self.counters.next_number - 1
+    }
+
+    /// Places a new Raft group, which has yet to be founded. Returns the fields that all its partitions have in common.
     /// `nodes` must not be empty.
-    pub(super) fn new_log(&mut self, replicas: u32, nodes: &[&Node]) -> PartitionInfo {
-        let log = self.next_group();
-        let nodes = initial_placement(nodes, replicas, log);
+    pub(super) fn new_group(&mut self, replicas: u32, nodes: &[&Node]) -> PartitionInfo {
+        let group = self.next_group();
+        let nodes = initial_placement(nodes, replicas, group);
         PartitionInfo {
-            log,
+            group,
             current_nodes: sorted_set(nodes.clone()),
             founder: nodes[0],
             desired_nodes: nodes,
@@ -106,38 +117,38 @@ impl ChangeSet {
         }
     }
 
-    /// Creates a grid whose partitions share `logs` logs, each a range of slots. `nodes` must not be empty.
+    /// Creates a grid whose partitions share `groups` groups, each a range of slots. `nodes` must not be empty.
     pub(super) fn add_grid(
         &mut self,
         name: &str,
         partitions: u32,
-        logs: u32,
+        groups: u32,
         replicas: u32,
         nodes: &[&Node],
     ) {
-        let logs = logs.clamp(1, partitions);
-        let first_partition = self.counters.next_group;
-        self.counters.next_group += u64::from(partitions);
-        let of_logs: Vec<_> = slot_ranges(logs)
+        let groups = groups.clamp(1, partitions);
+        let ids: Vec<_> = (0..partitions).map(|_| self.next_partition()).collect();
+        let of_groups: Vec<_> = slot_ranges(groups)
             .into_iter()
             .map(|(_, slot_last)| PartitionInfo {
                 slot_last,
-                ..self.new_log(replicas, nodes)
+                ..self.new_group(replicas, nodes)
             })
             .collect();
-        let partition = |(group, (slot_first, slot_last)): (u64, (u32, u32))| {
-            let log = of_logs
+        let partition = |(id, (slot_first, slot_last)): (PartitionId, (u32, u32))| {
+            let group = of_groups
                 .iter()
-                .find(|log| slot_first <= log.slot_last)
-                .unwrap_or(&of_logs[0]);
+                .find(|group| slot_first <= group.slot_last)
+                .unwrap_or(&of_groups[0]);
             PartitionInfo {
-                group,
+                id,
                 slot_first,
                 slot_last,
-                ..log.clone()
+                ..group.clone()
             }
         };
-        let partitions = (first_partition..)
+        let partitions = ids
+            .into_iter()
             .zip(slot_ranges(partitions))
             .map(partition)
             .collect();
@@ -153,24 +164,24 @@ impl ChangeSet {
         self.changed().map(|accepted| accepted.with(deployed))
     }
 
-    /// Moves the partitions that `is_lost` selects to new logs on `nodes`. Those that shared a log still do.
-    pub(super) fn replace_logs(
+    /// Moves the partitions that `is_lost` selects to new groups on `nodes`. Those that shared a group still do.
+    pub(super) fn replace_groups(
         &mut self,
         grid: &mut Grid,
         nodes: &[&Node],
         is_lost: impl Fn(&PartitionInfo) -> bool,
     ) {
-        // By the number of the log that they replace.
-        let mut new_logs = BTreeMap::new();
+        // By the number of the group that they replace.
+        let mut new_groups = BTreeMap::new();
         for info in grid.partitions.iter_mut().filter(|info| is_lost(info)) {
-            let log = new_logs
-                .entry(info.log)
-                .or_insert_with(|| self.new_log(grid.replicas, nodes));
+            let group = new_groups
+                .entry(info.group)
+                .or_insert_with(|| self.new_group(grid.replicas, nodes));
             *info = PartitionInfo {
-                group: info.group,
+                id: info.id,
                 slot_first: info.slot_first,
                 slot_last: info.slot_last,
-                ..log.clone()
+                ..group.clone()
             };
         }
     }

@@ -2,6 +2,7 @@
 
 use oprc_types::catalog::{Canary, Class, ClassSettings, OwnGrid};
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::ClassId;
 use oprc_types::limits::GRID_PARTITIONS_MAX;
 
 use super::change_set::{ChangeSet, CommandResult, deployment, unchanged};
@@ -56,12 +57,12 @@ pub(super) fn deploy_version(
     let record = match entry {
         Some(entry) => entry.record.clone(),
         None => ClassRecord {
-            id: changes.counters.next_class,
+            id: ClassId(changes.counters.next_class),
             name: deploy.class.clone(),
             ..ClassRecord::default()
         },
     };
-    changes.counters.next_class = changes.counters.next_class.max(record.id + 1);
+    changes.counters.next_class = changes.counters.next_class.max(record.id.0 + 1);
     let record = ClassRecord {
         version: record.version + 1,
         removed: false,
@@ -171,7 +172,7 @@ pub(super) fn keep_grid(before: &Class, settings: &ClassSettings) -> Result<Stri
     ))
 }
 
-/// The grid of a new class. Creates it if the class has its own, with one log for all partitions.
+/// The grid of a new class. Creates it if the class has its own, with one group for all partitions.
 fn new_grid(
     state: &CatalogState,
     changes: &mut ChangeSet,

@@ -6,6 +6,7 @@ use std::collections::HashSet;
 
 use oprc_types::catalog::{Node, OwnGrid};
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::ClassId;
 use oprc_types::limits::SLOTS;
 
 use super::change_set::CatalogReply;
@@ -38,13 +39,13 @@ fn default_grid_owns_all_slots() {
     let grid = view.grid(DEFAULT_GRID).unwrap();
     assert_eq!(grid.partitions.len(), 16);
     assert!((0..SLOTS).all(|slot| grid.owner(slot).is_some()));
-    let groups: HashSet<_> = grid
+    let partitions: HashSet<_> = grid
         .partitions
         .iter()
-        .map(|partition| partition.group)
+        .map(|partition| partition.id)
         .collect();
-    assert_eq!(groups.len(), 16);
-    assert!(!groups.contains(&0));
+    assert_eq!(partitions.len(), 16);
+    assert!(!partitions.contains(&0));
     assert!(
         grid.partitions
             .iter()
@@ -100,7 +101,10 @@ fn each_deployment_increments_the_version_unless_nothing_changes() {
     let second = catalog.deploy("A", "two", None).unwrap();
     assert_eq!((second.class.id, second.class.version), (1, 2));
     assert!(second.class.revision > same.class.revision);
-    assert_eq!(catalog.deploy("B", "one", None).unwrap().class.id, 2);
+    assert_eq!(
+        catalog.deploy("B", "one", None).unwrap().class.id,
+        ClassId(2)
+    );
     let versions = catalog.state.versions("A").unwrap();
     assert_eq!(
         versions
@@ -129,7 +133,7 @@ fn redeployed_class_continues_with_its_number_and_version() {
         (catalog.view().class("A"), catalog.state.versions("A")),
         (None, None)
     );
-    assert!(!catalog.state.is_purged(1));
+    assert!(!catalog.state.is_purged(ClassId(1)));
     assert_eq!(
         remove(&mut catalog, "A", false).unwrap_err().kind(),
         Code::NotFound
@@ -148,14 +152,19 @@ fn number_of_a_purged_class_is_not_reused() {
     let mut catalog = TestCatalog::with_nodes(1);
     catalog.deploy("A", "one", None).unwrap();
     remove(&mut catalog, "A", true).unwrap();
-    assert!(catalog.state.is_purged(1) && !catalog.state.is_purged(2));
-    assert_eq!(catalog.state.purged(vec![1, 2, 99]), [1]);
+    assert!(catalog.state.is_purged(ClassId(1)) && !catalog.state.is_purged(ClassId(2)));
+    assert_eq!(
+        catalog
+            .state
+            .purged(vec![ClassId(1), ClassId(2), ClassId(99)]),
+        [1]
+    );
     let anew = catalog.deploy("A", "one", None).unwrap();
     assert_eq!((anew.class.id, anew.class.version), (2, 1));
     // A removed class can be purged.
     remove(&mut catalog, "A", false).unwrap();
     remove(&mut catalog, "A", true).unwrap();
-    assert!(catalog.state.is_purged(2));
+    assert!(catalog.state.is_purged(ClassId(2)));
     assert_eq!(
         remove(&mut catalog, "A", true).unwrap_err().kind(),
         Code::NotFound
@@ -195,19 +204,19 @@ fn own_grid_is_created_with_the_class_and_deleted_by_its_purge() {
     let mut catalog = TestCatalog::with_nodes(1);
     let class = catalog.deploy("A", "one", own_grid(3, 1)).unwrap().class;
     assert_eq!(class.grid, "A");
-    let groups = |catalog: &TestCatalog| {
+    let partitions = |catalog: &TestCatalog| {
         catalog
             .view()
             .grid("A")
-            .map(|grid| grid.partitions.iter().map(|p| p.group).collect::<Vec<_>>())
+            .map(|grid| grid.partitions.iter().map(|p| p.id).collect::<Vec<_>>())
     };
-    assert_eq!(groups(&catalog), Some(vec![18, 19, 20]));
+    assert_eq!(partitions(&catalog), Some(vec![18, 19, 20]));
     remove(&mut catalog, "A", false).unwrap();
-    assert!(groups(&catalog).is_some());
+    assert!(partitions(&catalog).is_some());
     remove(&mut catalog, "A", true).unwrap();
-    assert_eq!(groups(&catalog), None);
+    assert_eq!(partitions(&catalog), None);
     catalog.deploy("A", "one", own_grid(1, 1)).unwrap();
-    assert_eq!(groups(&catalog), Some(vec![22]));
+    assert_eq!(partitions(&catalog), Some(vec![22]));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Distributes new logs over the hosts.
+//! Distributes new groups over the hosts.
 //!
 //! Replicas compute the placement from the log, so this algorithm must never change. The catalog's leader
 //! improves placements later with [`crate::cluster::placement`], which may change.
@@ -6,16 +6,17 @@
 use std::collections::BTreeMap;
 
 use oprc_types::catalog::Node;
+use oprc_types::id::GroupId;
 
-/// Returns the hosts of a new log. The first one is the founder and preferred leader.
+/// Returns the hosts of a new group. The first one is the founder and preferred leader.
 ///
-/// Consecutive hosts are in different zones, as far as the sizes of the zones permit, and consecutive logs
+/// Consecutive hosts are in different zones, as far as the sizes of the zones permit, and consecutive groups
 /// begin with different hosts. `nodes` must not be empty.
-pub(super) fn initial_placement(nodes: &[&Node], replicas: u32, log: u64) -> Vec<u64> {
+pub(super) fn initial_placement(nodes: &[&Node], replicas: u32, group: GroupId) -> Vec<u64> {
     let ring = interleave_zones(nodes);
     let replicas = effective_replicas(replicas, ring.len());
     (0..replicas)
-        .map(|replica| ring[(log as usize).wrapping_add(replica) % ring.len()])
+        .map(|replica| ring[(group.0 as usize).wrapping_add(replica) % ring.len()])
         .collect()
 }
 
@@ -60,7 +61,7 @@ mod tests {
             .collect();
         let nodes: Vec<_> = nodes.iter().collect();
         groups
-            .map(|log| initial_placement(&nodes, replicas, log))
+            .map(|group| initial_placement(&nodes, replicas, GroupId(group)))
             .collect()
     }
 

@@ -9,7 +9,7 @@ use super::class_config::with_revision;
 use super::state::{CatalogState, ClassEntry};
 use crate::catalog::records::{CatalogItem, KeepHost};
 
-/// Removes all other hosts. Each partition stays in the log in which the remaining host has it, which ends or cancels a split.
+/// Removes all other hosts. Each partition stays in the group in which the remaining host has it, which ends or cancels a split.
 /// Partitions without data on this host are replaced by new ones.
 pub(super) fn keep_host(state: &CatalogState, keep: &KeepHost, index: u64) -> CommandResult {
     let absent = || {
@@ -26,8 +26,8 @@ pub(super) fn keep_host(state: &CatalogState, keep: &KeepHost, index: u64) -> Co
     let founding = state.founding.ok_or_else(absent)?;
     let mut changes = ChangeSet::new(state, index);
     changes.counters.next_class += keep.skipped_numbers;
-    changes.counters.next_group += keep.skipped_numbers;
-    // The new id keeps the other hosts away if they return: they have the same logs, and could overrule this host.
+    changes.counters.next_number += keep.skipped_numbers;
+    // The new id keeps the other hosts away if they return: they have the same groups, and could overrule this host.
     changes.put(CatalogItem::Founding(Founding {
         cluster: keep.cluster,
         ..founding
@@ -47,18 +47,19 @@ pub(super) fn keep_host(state: &CatalogState, keep: &KeepHost, index: u64) -> Co
     for class in state.classes.values().filter_map(ClassEntry::current) {
         changes.put(CatalogItem::Version(with_revision(class, index)));
     }
+    let kept = keep.groups_by_partition();
     for grid in state.grids.values() {
         let mut grid = grid.clone();
-        // One version for all, because partitions of several logs may share one now.
+        // One version for all, because partitions of several groups may share one now.
         let versions = grid.partitions.iter().map(|info| info.placement_version);
         let placement_version = versions.max().unwrap_or(0) + 1;
-        let is_lost = |info: &PartitionInfo| !keep.partitions.contains_key(&info.group);
-        changes.replace_logs(&mut grid, &[node], is_lost);
+        let is_lost = |info: &PartitionInfo| !kept.contains_key(&info.id);
+        changes.replace_groups(&mut grid, &[node], is_lost);
         for info in &mut grid.partitions {
-            if let Some(&log) = keep.partitions.get(&info.group) {
+            if let Some(&group) = kept.get(&info.id) {
                 *info = PartitionInfo {
-                    log,
-                    next_log: 0,
+                    group,
+                    next_group: None,
                     founded: true,
                     current_nodes: vec![node.id],
                     desired_nodes: vec![node.id],
@@ -67,7 +68,7 @@ pub(super) fn keep_host(state: &CatalogState, keep: &KeepHost, index: u64) -> Co
                 };
             } else {
                 // By the old number, other partitions would take new messages for repeated ones.
-                info.group = changes.next_group();
+                info.id = changes.next_partition();
             }
         }
         changes.put(CatalogItem::Grid(grid));
@@ -78,20 +79,28 @@ pub(super) fn keep_host(state: &CatalogState, keep: &KeepHost, index: u64) -> Co
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use oprc_types::id::PartitionId;
     use oprc_types::limits::SLOTS;
 
     use super::*;
-    use crate::catalog::records::{CatalogCommand, MembersReport};
+    use crate::catalog::records::{CatalogCommand, KeptPartition, MembersReport};
     use crate::catalog::test_catalog::TestCatalog;
 
-    /// Four hosts and partitions on three of them each. Only the first log is not founded yet.
-    fn cluster(logs: u32) -> TestCatalog {
+    fn kept_partition(info: &PartitionInfo) -> KeptPartition {
+        KeptPartition {
+            id: info.id,
+            group: info.group,
+        }
+    }
+
+    /// Four hosts and partitions on three of them each. Only the first group is not founded yet.
+    fn cluster(groups: u32) -> TestCatalog {
         let mut catalog = TestCatalog::founded(
             Founding {
                 cluster: 7,
                 expect: 4,
                 replicas: 3,
-                logs,
+                groups,
                 partitions: 16,
             },
             0,
@@ -103,9 +112,9 @@ mod tests {
             };
             catalog.run(&CatalogCommand::SetNode(host)).unwrap();
         }
-        for (log, info) in catalog.view().logs().into_iter().skip(1) {
+        for (group, info) in catalog.view().groups().into_iter().skip(1) {
             let report = MembersReport {
-                group: log,
+                group: group,
                 members: info.desired_nodes.clone(),
                 placed: 0,
             };
@@ -116,8 +125,8 @@ mod tests {
 
     #[test]
     fn one_host_continues_with_all_that_it_has() {
-        for logs in [4, 16] {
-            let mut catalog = cluster(logs);
+        for groups in [4, 16] {
+            let mut catalog = cluster(groups);
             let before = catalog.view();
             let held = before
                 .partitions()
@@ -125,7 +134,7 @@ mod tests {
             let keep = KeepHost {
                 node: 2,
                 cluster: 8,
-                partitions: held.map(|info| (info.group, info.log)).collect(),
+                partitions: held.map(kept_partition).collect(),
                 skipped_numbers: 500,
                 ..KeepHost::default()
             };
@@ -156,21 +165,19 @@ mod tests {
                     (old.slot_first, old.slot_last),
                     (new.slot_first, new.slot_last)
                 );
-                if keep.partitions.contains_key(&old.group) {
+                if keep.groups_by_partition().contains_key(&old.id) {
                     assert!(
-                        new.founded && (new.group, new.log) == (old.group, old.log),
+                        new.founded && (new.id, new.group) == (old.id, old.group),
                         "{new:?}"
                     );
                     kept += 1;
                 } else {
+                    assert!(!new.founded && new.founder == 2 && before.partition(new.id).is_none());
                     assert!(
-                        !new.founded && new.founder == 2 && before.partition(new.group).is_none()
-                    );
-                    assert!(
-                        new.group > 500,
+                        new.id > PartitionId(500),
                         "the lost hosts may have used the next numbers"
                     );
-                    assert!(!before.logs().contains_key(&new.log));
+                    assert!(!before.groups().contains_key(&new.group));
                     replaced += 1;
                 }
             }
@@ -190,7 +197,7 @@ mod tests {
         let keep = KeepHost {
             node: 9,
             cluster: 8,
-            partitions: founded.map(|info| (info.group, info.log)).collect(),
+            partitions: founded.map(kept_partition).collect(),
             restored,
             ..KeepHost::default()
         };
@@ -204,7 +211,7 @@ mod tests {
         assert_eq!(live.map(|node| node.id).collect::<Vec<_>>(), [9]);
         for (old, new) in before.partitions().zip(after.partitions()) {
             assert_eq!(
-                (&new.current_nodes, new.group == old.group),
+                (&new.current_nodes, new.id == old.id),
                 (&vec![9], old.founded)
             );
         }

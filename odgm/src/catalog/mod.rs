@@ -52,10 +52,9 @@ pub(crate) use self::old_copies::{check_start, is_rolled_back, old_copy};
 pub(crate) use self::records::DeployRecord;
 pub(crate) use self::records::{
     CatalogChange, CatalogCommand, NodeStateChange, PromoteRecord, RemoveRecord, RollbackRecord,
-    SplitLogCommand,
+    SplitGroupCommand,
 };
 pub(crate) use self::rollback::target;
 pub(crate) use self::shared_catalog::{CatalogContent, SharedCatalog};
-pub(crate) use self::state::CATALOG_GROUP;
 pub(crate) use self::state::CatalogState;
 pub(crate) use self::stored::put_catalog;

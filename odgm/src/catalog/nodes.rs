@@ -74,7 +74,7 @@ pub(crate) fn set_node(state: &CatalogState, node: &Node, index: u64) -> Command
             changes.add_grid(
                 DEFAULT_GRID,
                 founding.partitions.max(1),
-                founding.logs,
+                founding.groups,
                 replicas,
                 &live,
             );
@@ -141,7 +141,7 @@ pub(super) fn set_state(
         ..node.clone()
     }));
     if change.state() == NodeState::Removed {
-        replace_unfounded_logs(state, &mut changes, node.id);
+        replace_unfounded_groups(state, &mut changes, node.id);
     }
     changes.changed()
 }
@@ -171,7 +171,7 @@ fn check_removal(state: &CatalogState, node: &Node) -> Result<(), Problem> {
         NodeState::Down => match held.find(|info| !has_other_replica(info)) {
             None => Ok(()),
             Some(info) => {
-                let detail = format!("it has the only copy of partition {}", info.group);
+                let detail = format!("it has the only copy of partition {}", info.id);
                 Err(Problem::new(Code::Conflict, detail).hint("start it again, and drain it first"))
             }
         },
@@ -193,11 +193,11 @@ fn check_removal(state: &CatalogState, node: &Node) -> Result<(), Problem> {
     }
 }
 
-/// Replaces logs that were to be founded with the removed host by new ones.
+/// Replaces groups that were to be founded with the removed host by new ones.
 ///
 /// Even if an old group was founded meanwhile, it has no acknowledged data: a partition serves requests only
 /// after the catalog has recorded that it is founded.
-fn replace_unfounded_logs(state: &CatalogState, changes: &mut ChangeSet, removed: u64) {
+fn replace_unfounded_groups(state: &CatalogState, changes: &mut ChangeSet, removed: u64) {
     let live: Vec<_> = state
         .live_nodes()
         .filter(|node| node.id != removed)
@@ -211,7 +211,7 @@ fn replace_unfounded_logs(state: &CatalogState, changes: &mut ChangeSet, removed
             continue;
         }
         let mut grid: Grid = grid.clone();
-        changes.replace_logs(&mut grid, &live, is_lost);
+        changes.replace_groups(&mut grid, &live, is_lost);
         changes.put(CatalogItem::Grid(grid));
     }
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use oprc_types::catalog::{Grid, PartitionInfo};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::NodeId;
+use oprc_types::id::{GroupId, NodeId, PartitionId};
 
 use super::change_set::{ChangeSet, CommandResult, sorted_set, unchanged};
 use super::state::CatalogState;
-use crate::catalog::records::{CatalogItem, MembersReport, PartitionAssignment, SplitLogCommand};
+use crate::catalog::records::{CatalogItem, MembersReport, PartitionAssignment, SplitGroupCommand};
 
 /// Assigns a partition to hosts. The previous hosts still hold it until its leader reports that the move is
 /// complete.
@@ -58,7 +58,7 @@ pub(super) fn assign(
     replace(state, grid, assignment.group, &new, index)
 }
 
-/// Records the members of a partition's Raft group, as its leader reports them. A host that is neither a
+/// Records the members of a Raft group, as its leader reports them. A host that is neither a
 /// member nor assigned no longer holds the partition.
 ///
 /// A report about an earlier placement releases no host. It may have been delayed, and a host that it does
@@ -85,29 +85,32 @@ pub(super) fn report_members(
         founded: true,
         ..info.clone()
     };
-    if updated == *info && info.next_log != report.group {
+    if updated == *info && info.next_group != Some(report.group) {
         return unchanged(state);
     }
     replace(state, grid, report.group, &updated, index)
 }
 
-/// Lets some of the partitions that share a log move to a new one on the same hosts. The leader of the log carries it out,
-/// and the first report of the new log's leader ends it.
-pub(crate) fn split_log(
+/// Lets some of the partitions that share a group move to a new one on the same hosts. The leader of the group carries it out,
+/// and the first report of the new group's leader ends it.
+pub(crate) fn split_group(
     state: &CatalogState,
-    split: &SplitLogCommand,
+    split: &SplitGroupCommand,
     index: u64,
 ) -> CommandResult {
-    let (grid, info) = find(state, split.log)?;
+    let (grid, info) = find(state, split.group)?;
     let reject = |detail: &str| {
         Err(Problem::new(
             Code::Conflict,
-            format!("the log {} {detail}", split.log),
+            format!("the log {} {detail}", split.group),
         ))
     };
-    let users = grid.partitions.iter().filter(|info| info.log == split.log);
-    let users: Vec<u64> = users.map(|info| info.group).collect();
-    if is_splitting(state, split.log) || users.len() as u64 != split.partitions {
+    let users = grid
+        .partitions
+        .iter()
+        .filter(|info| info.group == split.group);
+    let users: Vec<PartitionId> = users.map(|info| info.id).collect();
+    if is_splitting(state, split.group) || users.len() as u64 != split.partitions {
         return unchanged(state); // The command was repeated.
     }
     if users.len() < 2 {
@@ -117,7 +120,7 @@ pub(crate) fn split_log(
         return reject("is moving to other hosts");
     }
     let is_automatic = !split.moved.is_empty();
-    if is_automatic && state.partitions().any(|info| info.next_log != 0) {
+    if is_automatic && state.partitions().any(PartitionInfo::is_changing_group) {
         return reject("is split later, because another one is being split");
     }
     let moved = if is_automatic {
@@ -125,59 +128,63 @@ pub(crate) fn split_log(
     } else {
         &users[users.len() / 2..]
     };
-    // The first partition has the placement of the old log during the split; see `CatalogView::logs`.
+    // The first partition has the placement of the old group during the split; see `CatalogView::groups`.
     if !moved.iter().all(|partition| users[1..].contains(partition)) {
         return reject("must keep its first partition, and can pass on only its own");
     }
     let mut changes = ChangeSet::new(state, index);
-    let new_log = changes.next_group();
+    let new_group = changes.next_group();
     let mut grid = grid.clone();
     for info in grid
         .partitions
         .iter_mut()
-        .filter(|info| moved.contains(&info.group))
+        .filter(|info| moved.contains(&info.id))
     {
-        info.next_log = new_log;
+        info.next_group = Some(new_group);
     }
     changes.put(CatalogItem::Grid(grid));
     changes.changed()
 }
 
-fn is_splitting(state: &CatalogState, log: u64) -> bool {
+fn is_splitting(state: &CatalogState, group: GroupId) -> bool {
     state
         .partitions()
-        .filter(|info| info.log == log)
-        .any(|info| info.next_log != 0)
+        .filter(|info| info.group == group)
+        .any(PartitionInfo::is_changing_group)
 }
 
-/// A partition of a log, which has the placement of the log, and its grid.
-fn find(state: &CatalogState, log: u64) -> Result<(&Grid, &PartitionInfo), Problem> {
+/// A partition of a group, which has the placement of the group, and its grid.
+fn find(state: &CatalogState, group: GroupId) -> Result<(&Grid, &PartitionInfo), Problem> {
     state
-        .log(log)
-        .ok_or_else(|| Problem::new(Code::NotFound, format!("there is no partition {log}")))
+        .group(group)
+        .ok_or_else(|| Problem::new(Code::NotFound, format!("there is no partition {group}")))
 }
 
-/// Gives all partitions of a log this placement. Partitions that were moving to the log have arrived.
+/// Gives all partitions of a group this placement. Partitions that were moving to the group have arrived.
 fn replace(
     state: &CatalogState,
     grid: &Grid,
-    log: u64,
+    group: GroupId,
     new: &PartitionInfo,
     index: u64,
 ) -> CommandResult {
     let mut changes = ChangeSet::new(state, index);
     let mut grid = grid.clone();
-    for info in grid.partitions.iter_mut().filter(|info| info.uses_log(log)) {
-        if info.next_log == log {
-            info.log = log;
-            info.next_log = 0;
+    for info in grid
+        .partitions
+        .iter_mut()
+        .filter(|info| info.uses_group(group))
+    {
+        if info.next_group == Some(group) {
+            info.group = group;
+            info.next_group = None;
         }
         *info = PartitionInfo {
-            group: info.group,
+            id: info.id,
             slot_first: info.slot_first,
             slot_last: info.slot_last,
-            log: info.log,
-            next_log: info.next_log,
+            group: info.group,
+            next_group: info.next_group,
             ..new.clone()
         };
     }

@@ -4,6 +4,7 @@
 
 use oprc_types::catalog::{Founding, HostStart, Node, NodeState, OwnGrid, PartitionInfo};
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::GroupId;
 use oprc_types::limits::SLOTS;
 
 use super::change_set::CatalogReply;
@@ -17,7 +18,7 @@ const THREE: Founding = Founding {
     cluster: 7,
     expect: 3,
     replicas: 3,
-    logs: 16,
+    groups: 16,
     partitions: 16,
 };
 
@@ -33,7 +34,7 @@ impl TestCatalog {
         }))
     }
 
-    fn assign(&mut self, group: u64, nodes: &[u64]) -> CommandReply {
+    fn assign(&mut self, group: GroupId, nodes: &[u64]) -> CommandReply {
         let placed = self.info(group).placement_version;
         self.run(&CatalogCommand::AssignPartition(PartitionAssignment {
             group,
@@ -42,7 +43,7 @@ impl TestCatalog {
         }))
     }
 
-    fn report_members(&mut self, group: u64, members: &[u64], placed: u64) -> CommandReply {
+    fn report_members(&mut self, group: GroupId, members: &[u64], placed: u64) -> CommandReply {
         self.run(&CatalogCommand::ReportMembers(MembersReport {
             group,
             members: members.to_vec(),
@@ -50,8 +51,8 @@ impl TestCatalog {
         }))
     }
 
-    fn info(&self, group: u64) -> PartitionInfo {
-        self.view().log(group).unwrap().clone()
+    fn info(&self, group: GroupId) -> PartitionInfo {
+        self.view().group(group).unwrap().clone()
     }
 
     fn state_of(&self, id: u64) -> NodeState {
@@ -63,7 +64,7 @@ impl TestCatalog {
         let mut catalog = Self::founded(THREE, 4);
         for info in catalog.view().partitions() {
             catalog
-                .report_members(info.log, &info.desired_nodes, 0)
+                .report_members(info.group, &info.desired_nodes, 0)
                 .unwrap();
         }
         catalog
@@ -255,7 +256,7 @@ fn host_can_be_removed_only_after_its_partitions_have_moved() {
         catalog.set_state(1, NodeState::Removed, None)
     });
     assert!(detail.contains("still holds"), "{detail}");
-    let groups: Vec<_> = catalog.view().partitions().map(|info| info.log).collect();
+    let groups: Vec<_> = catalog.view().partitions().map(|info| info.group).collect();
     for group in groups {
         let nodes: Vec<u64> = (2..=4).collect();
         catalog.assign(group, &nodes).unwrap();
@@ -276,7 +277,7 @@ fn dead_host_with_the_only_copy_cannot_be_removed() {
         },
         2,
     );
-    let group = catalog.view().partitions().next().unwrap().log;
+    let group = catalog.view().partitions().next().unwrap().group;
     catalog.report_members(group, &[1], 0).unwrap();
     catalog.set_state(1, NodeState::Down, None).unwrap();
     let detail = rejected(&mut catalog, Code::Conflict, |catalog| {
@@ -295,10 +296,10 @@ fn unfounded_partition_is_replaced_only_if_one_of_its_hosts_is_removed() {
         .partition(|info| info.desired_nodes.contains(&1));
     for info in before.partitions() {
         rejected(&mut catalog, Code::Conflict, |catalog| {
-            catalog.assign(info.log, &[4, 3, 2])
+            catalog.assign(info.group, &[4, 3, 2])
         });
     }
-    let founded = replaced[0].log;
+    let founded = replaced[0].group;
     catalog
         .report_members(founded, &replaced[0].desired_nodes, 0)
         .unwrap();
@@ -311,17 +312,17 @@ fn unfounded_partition_is_replaced_only_if_one_of_its_hosts_is_removed() {
     assert!(
         unaffected
             .iter()
-            .all(|info| view.log(info.log) == Some(info))
+            .all(|info| view.group(info.group) == Some(info))
     );
     assert_eq!(
-        view.log(founded).unwrap().desired_nodes,
+        view.group(founded).unwrap().desired_nodes,
         replaced[0].desired_nodes
     );
     for info in &replaced[1..] {
-        assert_eq!(view.log(info.log), None);
-        assert!(catalog.state.is_group_deleted(info.log));
+        assert_eq!(view.group(info.group), None);
+        assert!(catalog.state.is_group_deleted(info.group));
     }
-    for info in view.partitions().filter(|info| info.log != founded) {
+    for info in view.partitions().filter(|info| info.group != founded) {
         assert!(
             !info.desired_nodes.contains(&1)
                 && info.founder == info.desired_nodes[0]
@@ -338,7 +339,7 @@ fn placed_partition_is_held_by_old_and_new_hosts_until_the_move_is_complete() {
         .partitions()
         .find(|info| info.current_nodes == [1, 2, 3])
         .unwrap()
-        .log;
+        .group;
     let nodes = catalog.info(group).desired_nodes;
     catalog.assign(group, &[4, 3, 2]).unwrap();
     let info = catalog.info(group);
@@ -375,7 +376,7 @@ fn unexpected_members_hold_the_partition() {
         .partitions()
         .find(|info| info.current_nodes == [1, 2, 3])
         .unwrap()
-        .log;
+        .group;
     for placed in [0, 99] {
         catalog.report_members(group, &[1, 4], placed).unwrap();
         assert_eq!(catalog.info(group).current_nodes, [1, 2, 3, 4]);
@@ -389,11 +390,11 @@ fn impossible_placement_is_rejected() {
     catalog.set_state(4, NodeState::Removed, None).unwrap();
     for nodes in [&[][..], &[1, 1, 2], &[1, 2, 9], &[1, 2, 4]] {
         rejected(&mut catalog, Code::Conflict, |catalog| {
-            catalog.assign(17, nodes)
+            catalog.assign(GroupId(17), nodes)
         });
     }
     let stale = PartitionAssignment {
-        group: 17,
+        group: GroupId(17),
         nodes: vec![1, 3, 2],
         placed: 5,
     };
@@ -401,10 +402,10 @@ fn impossible_placement_is_rejected() {
         catalog.run(&CatalogCommand::AssignPartition(stale))
     });
     rejected(&mut catalog, Code::Invalid, |catalog| {
-        catalog.report_members(17, &[], 0)
+        catalog.report_members(GroupId(17), &[], 0)
     });
     rejected(&mut catalog, Code::NotFound, |catalog| {
-        catalog.report_members(999, &[1], 0)
+        catalog.report_members(GroupId(999), &[1], 0)
     });
 }
 

@@ -1,6 +1,8 @@
 //! The keys of the catalog's records. They follow the catalog's prefix in the state database (see
 //! `storage/key_layout.rs`). They are on disks: assigned bytes never change.
 
+use oprc_types::id::ClassId;
+
 use crate::catalog::records::CatalogItem;
 
 const COUNTERS: u8 = 1;
@@ -18,7 +20,7 @@ pub(crate) enum CatalogKey {
     Node(u64),
     Grid(String),
     Class(String),
-    Version { class: u64, version: u64 },
+    Version { class: ClassId, version: u64 },
     Founding,
     ApiKey(String),
 }
@@ -75,7 +77,7 @@ impl CatalogKey {
             Self::Class(name) => [&[CLASS], name.as_bytes()].concat(),
             Self::Version { class, version } => [
                 &[VERSION],
-                class.to_be_bytes().as_slice(),
+                class.0.to_be_bytes().as_slice(),
                 &version.to_be_bytes(),
             ]
             .concat(),

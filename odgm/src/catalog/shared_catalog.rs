@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use oprc_types::catalog::{CatalogView, Class, ClassLimits};
 use oprc_types::error::Problem;
+use oprc_types::id::ClassId;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
@@ -111,12 +112,12 @@ impl SharedCatalog {
     }
 
     /// The name of the class with this number, unless it is purged.
-    pub(crate) fn name_of(&self, class: u64) -> Option<String> {
+    pub(crate) fn name_of(&self, class: ClassId) -> Option<String> {
         Some(self.state.read().newest_version(class)?.name.clone())
     }
 
     /// The limits of the class with this number. None is set if the class is unknown.
-    pub(crate) fn limits_of(&self, class: u64) -> ClassLimits {
+    pub(crate) fn limits_of(&self, class: ClassId) -> ClassLimits {
         let state = self.state.read();
         state
             .newest_version(class)
@@ -141,7 +142,7 @@ impl SharedCatalog {
     }
 
     /// Those of the numbers whose classes are purged.
-    pub(crate) fn purged(&self, classes: Vec<u64>) -> Vec<u64> {
+    pub(crate) fn purged(&self, classes: Vec<ClassId>) -> Vec<ClassId> {
         self.state.read().purged(classes)
     }
 

@@ -1,4 +1,4 @@
-//! Partitions that share logs: the default grid of a new cluster, and the split of a log.
+//! Partitions that share groups: the default grid of a new cluster, and the split of a group.
 
 #![allow(clippy::unwrap_used)]
 
@@ -6,28 +6,29 @@ use std::collections::BTreeMap;
 
 use oprc_types::catalog::{Founding, NodeState, OwnGrid, PartitionInfo};
 use oprc_types::error::Code;
+use oprc_types::id::{GroupId, PartitionId};
 
 use super::test_catalog::{TestCatalog, node};
 use crate::catalog::records::{
-    CatalogCommand, MembersReport, NodeStateChange, PartitionAssignment, SplitLogCommand,
+    CatalogCommand, MembersReport, NodeStateChange, PartitionAssignment, SplitGroupCommand,
 };
 
-/// A cluster of three hosts, whose partitions share two logs.
+/// A cluster of three hosts, whose partitions share two groups.
 fn founded() -> TestCatalog {
     let founding = Founding {
         cluster: 7,
         expect: 3,
         replicas: 3,
-        logs: 2,
+        groups: 2,
         partitions: 16,
     };
     TestCatalog::founded(founding, 3)
 }
 
-fn report(catalog: &mut TestCatalog, log: u64) {
-    let placed = catalog.view().log(log).unwrap().placement_version;
+fn report(catalog: &mut TestCatalog, group: GroupId) {
+    let placed = catalog.view().group(group).unwrap().placement_version;
     let members = MembersReport {
-        group: log,
+        group: group,
         members: vec![1, 2, 3],
         placed,
     };
@@ -36,11 +37,11 @@ fn report(catalog: &mut TestCatalog, log: u64) {
         .unwrap();
 }
 
-/// The partitions of each log.
-fn users(catalog: &TestCatalog) -> BTreeMap<u64, Vec<u64>> {
-    let mut users: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
+/// The partitions of each group.
+fn users(catalog: &TestCatalog) -> BTreeMap<GroupId, Vec<PartitionId>> {
+    let mut users: BTreeMap<GroupId, Vec<PartitionId>> = BTreeMap::new();
     for info in catalog.view().partitions() {
-        users.entry(info.log).or_default().push(info.group);
+        users.entry(info.group).or_default().push(info.id);
     }
     users
 }
@@ -58,16 +59,16 @@ fn partitions_are_divided_among_the_logs() {
 #[test]
 fn members_of_a_log_are_those_of_all_its_partitions() {
     let mut catalog = founded();
-    report(&mut catalog, 17);
+    report(&mut catalog, GroupId(17));
     let founded: Vec<u64> = catalog
         .view()
         .partitions()
         .filter(|info| info.founded)
-        .map(|info| info.group)
+        .map(|info| info.id)
         .collect();
     assert_eq!(founded, (1..=8).collect::<Vec<_>>());
     let assign = PartitionAssignment {
-        group: 17,
+        group: GroupId(17),
         nodes: vec![1, 2, 3],
         placed: 0,
     };
@@ -80,23 +81,23 @@ fn members_of_a_log_are_those_of_all_its_partitions() {
     assert_eq!(view.partitions().filter(placed).count(), 8);
 }
 
-fn split(log: u64, partitions: u64) -> CatalogCommand {
-    CatalogCommand::SplitLog(SplitLogCommand {
-        log,
+fn split(group: GroupId, partitions: u64) -> CatalogCommand {
+    CatalogCommand::SplitGroup(SplitGroupCommand {
+        group,
         partitions,
-        ..SplitLogCommand::default()
+        ..SplitGroupCommand::default()
     })
 }
 
 #[test]
 fn split_moves_half_of_the_partitions_when_the_new_log_reports() {
     let mut catalog = founded();
-    report(&mut catalog, 17);
-    report(&mut catalog, 18);
-    let split = split(17, 8);
+    report(&mut catalog, GroupId(17));
+    report(&mut catalog, GroupId(18));
+    let split = split(GroupId(17), 8);
     catalog.run(&split).unwrap();
     let begun = catalog.view();
-    assert!(begun.is_splitting(17) && begun.logs().contains_key(&19));
+    assert!(begun.is_splitting(GroupId(17)) && begun.groups().contains_key(&19));
     assert_eq!(
         users(&catalog).len(),
         2,
@@ -104,9 +105,9 @@ fn split_moves_half_of_the_partitions_when_the_new_log_reports() {
     );
     catalog.run(&split).unwrap();
     assert_eq!(catalog.view(), begun, "a repeated command has no effect");
-    let placed = begun.log(17).unwrap().placement_version;
+    let placed = begun.group(GroupId(17)).unwrap().placement_version;
     let assign = PartitionAssignment {
-        group: 17,
+        group: GroupId(17),
         nodes: vec![1, 2, 3],
         placed,
     };
@@ -117,14 +118,14 @@ fn split_moves_half_of_the_partitions_when_the_new_log_reports() {
         "the log stays where it is meanwhile"
     );
 
-    report(&mut catalog, 19);
+    report(&mut catalog, GroupId(19));
     let expected = BTreeMap::from([
         (17, (1..=4).collect()),
         (18, (9..=16).collect()),
         (19, (5..=8).collect()),
     ]);
     assert_eq!(users(&catalog), expected);
-    assert!(!catalog.view().is_splitting(17));
+    assert!(!catalog.view().is_splitting(GroupId(17)));
     catalog.run(&split).unwrap();
     assert_eq!(
         users(&catalog),
@@ -136,41 +137,46 @@ fn split_moves_half_of_the_partitions_when_the_new_log_reports() {
 #[test]
 fn split_by_load_moves_the_chosen_partitions() {
     let mut catalog = founded();
-    report(&mut catalog, 17);
-    report(&mut catalog, 18);
-    let split = |log, moved: &[u64]| {
+    report(&mut catalog, GroupId(17));
+    report(&mut catalog, GroupId(18));
+    let split = |group, moved: &[PartitionId]| {
         let moved = moved.to_vec();
-        CatalogCommand::SplitLog(SplitLogCommand {
-            log,
+        CatalogCommand::SplitGroup(SplitGroupCommand {
+            group,
             partitions: 8,
             moved,
         })
     };
     for not_possible in [&[1, 2][..], &[2, 9]] {
-        let rejected = catalog.run(&split(17, not_possible));
+        let rejected = catalog.run(&split(GroupId(17), not_possible));
         assert_eq!(
             rejected.unwrap_err().kind(),
             Code::Conflict,
             "{not_possible:?}"
         );
     }
-    let before = catalog.view().log(17).unwrap().desired_nodes.clone();
-    catalog.run(&split(17, &[2, 7])).unwrap();
-    assert_eq!(catalog.view().logs()[&17].desired_nodes, before);
-    let second = catalog.run(&split(18, &[10]));
+    let before = catalog
+        .view()
+        .group(GroupId(17))
+        .unwrap()
+        .desired_nodes
+        .clone();
+    catalog.run(&split(GroupId(17), &[2, 7])).unwrap();
+    assert_eq!(catalog.view().groups()[&17].desired_nodes, before);
+    let second = catalog.run(&split(GroupId(18), &[10]));
     assert_eq!(
         second.unwrap_err().kind(),
         Code::Conflict,
         "one log is split at a time"
     );
 
-    report(&mut catalog, 19);
+    report(&mut catalog, GroupId(19));
     let users = users(&catalog);
     assert_eq!(users[&17], [1, 3, 4, 5, 6, 8]);
     assert_eq!(users[&19], [2, 7]);
     let view = catalog.view();
-    assert_eq!(view.logs()[&17].desired_nodes, before);
-    assert_eq!(view.logs()[&19].desired_nodes, before);
+    assert_eq!(view.groups()[&17].desired_nodes, before);
+    assert_eq!(view.groups()[&19].desired_nodes, before);
 }
 
 #[test]
@@ -181,13 +187,13 @@ fn log_of_one_partition_cannot_be_split() {
         replicas: 3,
     };
     catalog.deploy("A", "one", Some(grid)).unwrap();
-    report(&mut catalog, 20);
+    report(&mut catalog, GroupId(20));
     assert_eq!(
-        catalog.run(&split(20, 1)).unwrap_err().kind(),
+        catalog.run(&split(GroupId(20), 1)).unwrap_err().kind(),
         Code::Conflict
     );
     assert_eq!(
-        catalog.run(&split(99, 1)).unwrap_err().kind(),
+        catalog.run(&split(GroupId(99), 1)).unwrap_err().kind(),
         Code::NotFound
     );
 }
@@ -212,7 +218,10 @@ fn unfounded_logs_of_a_removed_host_are_replaced_with_all_their_partitions() {
             .partitions()
             .all(|info| !info.desired_nodes.contains(&1))
     );
-    assert!(catalog.state.is_group_deleted(17) && !catalog.state.is_group_deleted(1));
+    assert!(
+        catalog.state.is_group_deleted(GroupId(17))
+            && !catalog.state.is_partition_deleted(PartitionId(1))
+    );
 }
 
 #[test]
@@ -224,9 +233,9 @@ fn own_grid_has_one_log_that_can_be_split() {
     };
     catalog.deploy("A", "one", Some(grid)).unwrap();
     assert_eq!(users(&catalog)[&23], [19, 20, 21, 22]);
-    report(&mut catalog, 23);
-    catalog.run(&split(23, 4)).unwrap();
-    report(&mut catalog, 24);
+    report(&mut catalog, GroupId(23));
+    catalog.run(&split(GroupId(23), 4)).unwrap();
+    report(&mut catalog, GroupId(24));
     assert_eq!(users(&catalog)[&23], [19, 20]);
     assert_eq!(users(&catalog)[&24], [21, 22]);
 }

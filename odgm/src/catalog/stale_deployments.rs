@@ -5,6 +5,7 @@
 
 use oprc_types::access::TokenHash;
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::ClassId;
 use oprc_types::wire::DeploymentStart;
 
 use super::change_set::{Accepted, CommandResult};
@@ -18,7 +19,10 @@ use crate::catalog::records::{
 pub(crate) fn start(state: &CatalogState, class: &str, at_ms: u64) -> DeploymentStart {
     DeploymentStart {
         revision: state.counters.revision,
-        class_id: state.classes.get(class).map_or(0, |entry| entry.record.id),
+        class_id: state
+            .classes
+            .get(class)
+            .map_or(ClassId::NONE, |entry| entry.record.id),
         at_ms,
     }
 }
@@ -70,8 +74,8 @@ pub(super) fn keep_order(
         .and_then(|record| record.last_changes)
         .unwrap_or_default();
     if let Some(start) = start {
-        let is_purged =
-            start.class_id != 0 && before.is_none_or(|record| record.id != start.class_id);
+        let is_purged = start.class_id != ClassId::NONE
+            && before.is_none_or(|record| record.id != start.class_id);
         if is_purged || has_later_change(last, start) {
             return Err(DeploymentStart::replaced());
         }

@@ -5,6 +5,7 @@
 use bytes::Bytes;
 use oprc_types::access::{ApiKey, ChangeKey, KeyChange, Token};
 use oprc_types::error::Code;
+use oprc_types::id::ClassId;
 use oprc_types::wire::{AuditedOperation, ChangeConfig};
 
 use super::stale_deployments::{check_key, start};
@@ -86,7 +87,7 @@ fn deployment_does_not_overwrite_a_later_change() {
     });
     let earlier = || begin(&base, "earlier", 5);
     let mut anew = earlier();
-    anew.start.as_mut().unwrap().class_id = 0;
+    anew.start.as_mut().unwrap().class_id = ClassId::NONE;
     for later in [
         vec![CatalogCommand::Deploy(begin(&base, "fix", 11))],
         vec![rollback()],

@@ -10,13 +10,12 @@ use oprc_types::catalog::{
     CatalogView, Class, ConfigEntry, Founding, Grid, Node, NodeState, PartitionInfo, Suspension,
 };
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::{ClassId, GroupId, PartitionId};
 use prost::Message as _;
 
 use super::record_keys::{CatalogKey, CatalogWrite};
 use crate::catalog::records::{CatalogItem, ClassRecord, Counters};
 
-/// The Raft group of the catalog.
-pub(crate) const CATALOG_GROUP: u64 = 0;
 /// The grid of all classes that have no grid of their own.
 pub(super) const DEFAULT_GRID: &str = "default";
 
@@ -29,7 +28,7 @@ pub(crate) struct CatalogState {
     pub(super) grids: BTreeMap<String, Grid>,
     pub(super) classes: BTreeMap<String, ClassEntry>,
     /// The keys of `classes`, by the numbers of the classes.
-    class_names: BTreeMap<u64, String>,
+    class_names: BTreeMap<ClassId, String>,
     /// The sum of their [`ClassEntry::total_bytes`].
     pub(super) class_bytes: u64,
     pub(super) api_keys: BTreeMap<String, ApiKey>,
@@ -101,11 +100,11 @@ impl ClassEntry {
 impl Default for CatalogState {
     fn default() -> Self {
         Self {
-            // Class 0 stands for the records of a group itself, and group 0 is the catalog.
+            // Class 0 stands for the records of a partition or group itself, and group 0 is the catalog.
             counters: Counters {
                 revision: 0,
                 next_class: 1,
-                next_group: 1,
+                next_number: 1,
             },
             founding: None,
             nodes: BTreeMap::new(),
@@ -120,7 +119,7 @@ impl Default for CatalogState {
 
 impl CatalogState {
     /// The last version of the class with this number, also if the class was removed.
-    pub(crate) fn newest_version(&self, class: u64) -> Option<&Class> {
+    pub(crate) fn newest_version(&self, class: ClassId) -> Option<&Class> {
         self.classes.get(self.class_names.get(&class)?)?.newest()
     }
 
@@ -299,19 +298,19 @@ impl CatalogState {
     }
 
     /// The number of the class with this name, also if it was removed. `None` if it was purged or never deployed.
-    pub(crate) fn class_number(&self, class: &str) -> Option<u64> {
+    pub(crate) fn class_number(&self, class: &str) -> Option<ClassId> {
         self.classes.get(class).map(|entry| entry.record.id)
     }
 
     /// Whether the class with this number was purged, so that its data can be deleted.
     ///
     /// Returns `false` for a number that this copy of the catalog does not know yet.
-    pub(crate) fn is_purged(&self, class: u64) -> bool {
-        class < self.counters.next_class && !self.class_names.contains_key(&class)
+    pub(crate) fn is_purged(&self, class: ClassId) -> bool {
+        class.0 < self.counters.next_class && !self.class_names.contains_key(&class)
     }
 
     /// Those of the numbers for which [`Self::is_purged`] holds.
-    pub(super) fn purged(&self, mut classes: Vec<u64>) -> Vec<u64> {
+    pub(super) fn purged(&self, mut classes: Vec<ClassId>) -> Vec<ClassId> {
         classes.retain(|class| self.is_purged(*class));
         classes
     }
@@ -321,15 +320,25 @@ impl CatalogState {
         self.counters.next_class - 1 - self.class_names.len() as u64
     }
 
-    /// Whether the Raft group or partition with this number was deleted with its grid, so that its data can be deleted.
+    /// Whether the Raft group was deleted with its grid, so that its data can be deleted.
     ///
     /// Numbers are not reused, so the answer stays true however old this copy of the catalog is. Returns
     /// `false` for a number that this copy does not know yet.
-    pub(crate) fn is_group_deleted(&self, group: u64) -> bool {
-        (1..self.counters.next_group).contains(&group)
-            && !self
-                .partitions()
-                .any(|info| info.group == group || info.uses_log(group))
+    pub(crate) fn is_group_deleted(&self, group: GroupId) -> bool {
+        self.is_retired(group.0)
+    }
+
+    /// Like [`Self::is_group_deleted`], for a partition.
+    pub(crate) fn is_partition_deleted(&self, partition: PartitionId) -> bool {
+        self.is_retired(partition.0)
+    }
+
+    /// Whether a partition or group has had this number, and neither has it now.
+    fn is_retired(&self, number: u64) -> bool {
+        let has_number = |info: &PartitionInfo| {
+            info.id == PartitionId(number) || info.uses_group(GroupId(number))
+        };
+        (1..self.counters.next_number).contains(&number) && !self.partitions().any(has_number)
     }
 
     /// All partitions of all grids.
@@ -337,13 +346,13 @@ impl CatalogState {
         self.grids.values().flat_map(|grid| &grid.partitions)
     }
 
-    /// The first partition that uses a log or moves to it, and its grid.
-    pub(super) fn log(&self, log: u64) -> Option<(&Grid, &PartitionInfo)> {
+    /// The first partition that uses a group or moves to it, and its grid.
+    pub(super) fn group(&self, group: GroupId) -> Option<(&Grid, &PartitionInfo)> {
         self.grids.values().find_map(|grid| {
             let partition = grid
                 .partitions
                 .iter()
-                .find(|partition| partition.uses_log(log))?;
+                .find(|partition| partition.uses_group(group))?;
             Some((grid, partition))
         })
     }

@@ -6,10 +6,10 @@ use rocksdb::WriteBatch;
 use super::record_keys::{CatalogKey, CatalogWrite};
 use super::records::CatalogRecord;
 use crate::error::OdgmError;
-use crate::storage::{GroupState, StateView};
+use crate::storage::{ReplicaState, StateView};
 
 /// Adds writes of the catalog's state machine to a batch.
-pub(crate) fn put_catalog(state: &GroupState, batch: &mut WriteBatch, writes: &[CatalogWrite]) {
+pub(crate) fn put_catalog(state: &ReplicaState, batch: &mut WriteBatch, writes: &[CatalogWrite]) {
     let prefix = state.space().catalog_prefix();
     let key = |key: &CatalogKey| [prefix.as_slice(), &key.to_bytes()].concat();
     for write in writes {

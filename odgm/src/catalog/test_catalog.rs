@@ -68,7 +68,7 @@ impl TestCatalog {
                 cluster: 7,
                 expect: 1,
                 replicas: 1,
-                logs: 1,
+                groups: 1,
                 partitions: 16,
             },
             nodes,

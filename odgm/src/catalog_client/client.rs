@@ -7,10 +7,10 @@ use bytes::Bytes;
 use oprc_types::access::ChangeKey;
 use oprc_types::catalog::{CatalogView, Class, ConfigEntry, Founding, Node, NodeState};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{ClassName, Digest, NodeId};
+use oprc_types::id::{ClassId, ClassName, Digest, NodeId, PartitionId};
 use oprc_types::wire::{
     AuditPage, AuditedOperation, ChangeConfig, ChangeSuspension, Deployed, DeploymentStart, Empty,
-    Promotion, ReadAuditLog, SplitLog,
+    Promotion, ReadAuditLog, SplitGroup,
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -20,7 +20,7 @@ use crate::catalog::audit_log::AuditLog;
 use crate::catalog::new_revision::NewRevision;
 use crate::catalog::{
     CatalogChange, CatalogCommand, CatalogReply, CatalogState, NodeStateChange, PromoteRecord,
-    RemoveRecord, RollbackRecord, SharedCatalog, SplitLogCommand, stale_deployments,
+    RemoveRecord, RollbackRecord, SharedCatalog, SplitGroupCommand, stale_deployments,
     version_summary,
 };
 use crate::partition::problems::proposal_failed;
@@ -100,13 +100,14 @@ impl Catalog {
     }
 
     /// Whether the class with this number was purged. `false` if the local copy does not know the number yet.
-    pub fn is_purged(&self, class: u64) -> bool {
+    pub fn is_purged(&self, class: ClassId) -> bool {
         self.shared.with(|state| state.is_purged(class))
     }
 
-    /// Whether a partition was deleted with its class. Its group's number is not used again.
-    pub fn is_group_deleted(&self, group: u64) -> bool {
-        self.shared.with(|state| state.is_group_deleted(group))
+    /// Whether a partition was deleted with its class. Its id is not used again.
+    pub fn is_partition_deleted(&self, partition: PartitionId) -> bool {
+        self.shared
+            .with(|state| state.is_partition_deleted(partition))
     }
 
     /// Whether a version or canary of any class uses this component.
@@ -330,22 +331,22 @@ impl Catalog {
         Ok(self.request(command, operation).await?.revision)
     }
 
-    /// Lets half of the partitions that share a log move to a new one on the same hosts. Returns the new revision of the
+    /// Lets half of the partitions that share a group move to a new one on the same hosts. Returns the new revision of the
     /// catalog; the partitions move after it.
     ///
     /// # Errors
-    /// `not-found`; `conflict` if the log cannot be split now, with the reason; `not-leader`, `no-quorum` or
+    /// `not-found`; `conflict` if the group cannot be split now, with the reason; `not-leader`, `no-quorum` or
     /// `unavailable`.
-    pub async fn split_log(
+    pub async fn split_group(
         &self,
-        split: SplitLog,
+        split: SplitGroup,
         operation: &AuditedOperation,
     ) -> Result<u64, Problem> {
-        let SplitLog { log, partitions } = split;
-        let command = CatalogCommand::SplitLog(SplitLogCommand {
-            log,
+        let SplitGroup { group, partitions } = split;
+        let command = CatalogCommand::SplitGroup(SplitGroupCommand {
+            group,
             partitions,
-            ..SplitLogCommand::default()
+            ..SplitGroupCommand::default()
         });
         Ok(self.request(command, operation).await?.revision)
     }

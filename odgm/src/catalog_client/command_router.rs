@@ -181,7 +181,7 @@ fn is_repeatable(command: &CatalogCommand) -> bool {
         | CatalogCommand::SetNodeState(_)
         | CatalogCommand::AssignPartition(_)
         | CatalogCommand::ReportMembers(_)
-        | CatalogCommand::SplitLog(_)
+        | CatalogCommand::SplitGroup(_)
         | CatalogCommand::KeepHost(_)
         | CatalogCommand::ChangeSuspension(_)
         // Rather two records than none.

@@ -1,33 +1,33 @@
-//! Decides which log a host splits: a busy one, so that several machines share the load, or a large one, so that its
+//! Decides which group a host splits: a busy one, so that several machines share the load, or a large one, so that its
 //! snapshots stay small.
 //!
-//! The host that leads the log decides, from what it has measured itself. It only divides the partitions: `placement/` then spreads
-//! replicas and leaders of the logs over the hosts.
+//! The host that leads the group decides, from what it has measured itself. It only divides the partitions: `placement/` then spreads
+//! replicas and leaders of the groups over the hosts.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use oprc_types::catalog::{CatalogView, NodeState, PartitionInfo};
-use oprc_types::id::NodeId;
+use oprc_types::id::{GroupId, NodeId, PartitionId};
 
-use crate::catalog::records::SplitLogCommand;
+use crate::catalog::records::SplitGroupCommand;
 use crate::load_statistics::GuestWork;
 use crate::raft::Members;
 
 /// Interval in which the work of guests is measured.
 pub(super) const WORK_INTERVAL: Duration = Duration::from_secs(2);
-/// The guests of a busy log use this much processor time in an interval: a fifth of a core. The utilisation of the machine is no
+/// The guests of a busy group use this much processor time in an interval: a fifth of a core. The utilisation of the machine is no
 /// measure, because hosts can share one, or run in containers with limits.
 const BUSY_TIME_MIN: Duration = Duration::from_millis(400);
-/// The mean processor time of a run in a busy log. More logs make smaller batches, which costs lighter calls more than they gain.
+/// The mean processor time of a run in a busy group. More groups make smaller batches, which costs lighter calls more than they gain.
 const HEAVY_RUN_MIN: Duration = Duration::from_micros(500);
-/// A log is split after this number of busy intervals in a row, because a split cannot be undone.
+/// A group is split after this number of busy intervals in a row, because a split cannot be undone.
 const BUSY_INTERVALS_MIN: u32 = 4;
-/// Entries that a voter may lack when its log is split. Those of a busy log are always some entries behind.
+/// Entries that a voter may lack when its group is split. Those of a busy group are always some entries behind.
 const LAG_ENTRIES_MAX: u64 = 64;
 
-/// What the leader of a log knows about its replicas.
+/// What the leader of a group knows about its replicas.
 #[derive(Debug, Clone)]
 pub(super) struct Replication {
     pub(crate) members: Members,
@@ -58,72 +58,72 @@ impl Replication {
     }
 }
 
-/// The logs that a host leads, by number.
-pub(super) type LedLogs = BTreeMap<u64, Replication>;
+/// The groups that a host leads, by number.
+pub(super) type LedGroups = BTreeMap<GroupId, Replication>;
 
 /// What a host knows about the work of its guests.
 #[derive(Debug, Default)]
 pub(super) struct Load {
     /// The processor time of each partition in the last interval, in microseconds.
-    micros: BTreeMap<u64, u64>,
-    /// For each log, the number of intervals in a row in which it has been busy.
-    busy_intervals: BTreeMap<u64, u32>,
+    micros: BTreeMap<PartitionId, u64>,
+    /// For each group, the number of intervals in a row in which it has been busy.
+    busy_intervals: BTreeMap<GroupId, u32>,
 }
 
 impl Load {
     /// Records the work of each partition in one [`WORK_INTERVAL`].
-    pub(crate) fn record(&mut self, view: &CatalogView, work: &BTreeMap<u64, GuestWork>) {
-        let mut logs = BTreeMap::<u64, GuestWork>::new();
+    pub(crate) fn record(&mut self, view: &CatalogView, work: &BTreeMap<PartitionId, GuestWork>) {
+        let mut groups = BTreeMap::<GroupId, GuestWork>::new();
         let before = std::mem::take(self).busy_intervals;
         for info in view.partitions() {
-            let work = work.get(&info.group).copied().unwrap_or_default();
+            let work = work.get(&info.id).copied().unwrap_or_default();
             let micros = work.processor_time.as_micros() as u64;
-            self.micros.insert(info.group, micros);
-            let sum = logs.entry(info.log).or_default();
+            self.micros.insert(info.id, micros);
+            let sum = groups.entry(info.group).or_default();
             sum.runs += work.runs;
             sum.processor_time += work.processor_time;
         }
-        for (log, work) in logs {
+        for (group, work) in groups {
             if work.processor_time >= BUSY_TIME_MIN.max(HEAVY_RUN_MIN * work.runs) {
-                let intervals = before.get(&log).unwrap_or(&0) + 1;
-                self.busy_intervals.insert(log, intervals);
+                let intervals = before.get(&group).unwrap_or(&0) + 1;
+                self.busy_intervals.insert(group, intervals);
             }
         }
     }
 }
 
-/// A log that could be split.
+/// A group that could be split.
 struct Candidate {
-    log: u64,
+    group: GroupId,
     /// The number and the weight of each partition. The weight is what a split divides evenly: processor time, or bytes.
-    partitions: Vec<(u64, u64)>,
+    partitions: Vec<(PartitionId, u64)>,
 }
 
 impl Candidate {
-    fn new(view: &CatalogView, log: u64, weights: &BTreeMap<u64, u64>) -> Self {
-        let partitions = view.partitions().filter(|info| info.log == log);
+    fn new(view: &CatalogView, group: GroupId, weights: &BTreeMap<PartitionId, u64>) -> Self {
+        let partitions = view.partitions().filter(|info| info.group == group);
         let weighted = |number| (number, weights.get(&number).copied().unwrap_or(0));
-        let partitions = partitions.map(|info| weighted(info.group)).collect();
-        Self { log, partitions }
+        let partitions = partitions.map(|info| weighted(info.id)).collect();
+        Self { group, partitions }
     }
 
     fn weight(&self) -> u64 {
         self.partitions.iter().map(|(_, weight)| weight).sum()
     }
 
-    /// The first split on the way to as few logs as possible with at most `partitions_max` partitions and about the same weight
-    /// each. If that takes three logs, it divides the weight 1 to 2. The log must have more than `partitions_max` partitions.
-    fn into_split(mut self, partitions_max: usize) -> SplitLogCommand {
+    /// The first split on the way to as few groups as possible with at most `partitions_max` partitions and about the same weight
+    /// each. If that takes three groups, it divides the weight 1 to 2. The group must have more than `partitions_max` partitions.
+    fn into_split(mut self, partitions_max: usize) -> SplitGroupCommand {
         let (first, _) = self.partitions[0];
-        let all_logs = self.partitions.len().div_ceil(partitions_max);
-        let logs = [all_logs / 2, all_logs.div_ceil(2)];
+        let all_groups = self.partitions.len().div_ceil(partitions_max);
+        let groups = [all_groups / 2, all_groups.div_ceil(2)];
         let mut sides = [Vec::new(), Vec::new()];
         let mut weights = [0, 0];
         self.partitions.sort_by_key(|(_, weight)| Reverse(*weight));
         for (number, weight) in &self.partitions {
             let fullness = |side: usize| {
-                let is_full = sides[side].len() == logs[side] * partitions_max;
-                let weight = weights[side] / logs[side] as u64;
+                let is_full = sides[side].len() == groups[side] * partitions_max;
+                let weight = weights[side] / groups[side] as u64;
                 (is_full, weight, sides[side].len())
             };
             let side = usize::from(fullness(1) < fullness(0));
@@ -131,73 +131,77 @@ impl Candidate {
             sides[side].push(*number);
         }
         let [one, other] = sides;
-        SplitLogCommand {
-            log: self.log,
+        SplitGroupCommand {
+            group: self.group,
             partitions: self.partitions.len() as u64,
-            // The first partition must stay in its log.
+            // The first partition must stay in its group.
             moved: if one.contains(&first) { other } else { one },
         }
     }
 }
 
-/// The logs that `me` may split now: those that it leads and should lead, and whose replicas are complete. There are none
-/// while any log is being split.
+/// The groups that `me` may split now: those that it leads and should lead, and whose replicas are complete. There are none
+/// while any group is being split.
 ///
-/// All hosts of the log must be `alive`: a host that misses a split needs a snapshot of both logs.
-pub(super) fn splittable_logs(
+/// All hosts of the group must be `alive`: a host that misses a split needs a snapshot of both groups.
+pub(super) fn splittable_groups(
     view: &CatalogView,
     me: NodeId,
-    led: &LedLogs,
+    led: &LedGroups,
     alive: &BTreeSet<NodeId>,
-) -> Vec<u64> {
-    let may_split = !view.partitions().any(PartitionInfo::is_changing_log);
-    let mut logs = view.logs();
-    logs.retain(|log, info| {
+) -> Vec<GroupId> {
+    let may_split = !view.partitions().any(PartitionInfo::is_changing_group);
+    let mut groups = view.groups();
+    groups.retain(|group, info| {
         may_split
             && info.desired_nodes.first() == Some(&me.0)
             && info.is_settled()
             && info.desired_hosts().all(|node| alive.contains(&node))
-            && led.get(log).is_some_and(|log| log.is_complete(me, info))
+            && led
+                .get(group)
+                .is_some_and(|group| group.is_complete(me, info))
     });
-    logs.into_keys().collect()
+    groups.into_keys().collect()
 }
 
-/// Returns the split of the largest of `logs` that exceeds `bytes_max` and has more than one partition. `bytes` has the size of each
+/// Returns the split of the largest of `groups` that exceeds `bytes_max` and has more than one partition. `bytes` has the size of each
 /// partition.
 pub(super) fn choose_split_by_size(
     view: &CatalogView,
-    logs: &[u64],
-    bytes: &BTreeMap<u64, u64>,
+    groups: &[GroupId],
+    bytes: &BTreeMap<PartitionId, u64>,
     bytes_max: u64,
-) -> Option<SplitLogCommand> {
-    let candidates = logs.iter().map(|log| Candidate::new(view, *log, bytes));
+) -> Option<SplitGroupCommand> {
+    let candidates = groups
+        .iter()
+        .map(|group| Candidate::new(view, *group, bytes));
     let largest = candidates
-        .filter(|log| log.partitions.len() >= 2 && log.weight() > bytes_max)
+        .filter(|group| group.partitions.len() >= 2 && group.weight() > bytes_max)
         .max_by_key(Candidate::weight)?;
     let partitions_max = largest.partitions.len() - 1;
     Some(largest.into_split(partitions_max))
 }
 
-/// Returns the split of `log` if all of this is true:
+/// Returns the split of `group` if all of this is true:
 /// - It has been busy for [`BUSY_INTERVALS_MIN`], and no single partition has had three quarters of the work.
 /// - It has more than one host's part of the partitions of its grid.
-/// - The grid has fewer logs than there are hosts. Leaders are balanced by their number, so one log for each host is the aim.
+/// - The grid has fewer groups than there are hosts. Leaders are balanced by their number, so one group for each host is the aim.
 pub(super) fn choose_split_by_load(
     view: &CatalogView,
-    log: u64,
+    group: GroupId,
     load: &Load,
-) -> Option<SplitLogCommand> {
-    let is_busy = *load.busy_intervals.get(&log)? >= BUSY_INTERVALS_MIN;
+) -> Option<SplitGroupCommand> {
+    let is_busy = *load.busy_intervals.get(&group)? >= BUSY_INTERVALS_MIN;
     let mut grids = view.grids.iter().map(|grid| &grid.partitions);
-    let grid = grids.find(|partitions| partitions.iter().any(|info| info.log == log))?;
-    let logs: BTreeSet<u64> = grid.iter().map(|info| info.log).collect();
+    let grid = grids.find(|partitions| partitions.iter().any(|info| info.group == group))?;
+    let groups: BTreeSet<GroupId> = grid.iter().map(|info| info.group).collect();
     let nodes = view.nodes.iter();
     let hosts = nodes.filter(|node| node.state() == NodeState::Live).count();
     let partitions_max = grid.len().div_ceil(hosts.max(1));
-    let log = Candidate::new(view, log, &load.micros);
-    let heaviest = log.partitions.iter().map(|(_, weight)| weight).max()?;
-    let is_divisible = log.partitions.len() > partitions_max && heaviest * 4 < log.weight() * 3;
-    (is_busy && is_divisible && logs.len() < hosts).then(|| log.into_split(partitions_max))
+    let group = Candidate::new(view, group, &load.micros);
+    let heaviest = group.partitions.iter().map(|(_, weight)| weight).max()?;
+    let is_divisible = group.partitions.len() > partitions_max && heaviest * 4 < group.weight() * 3;
+    (is_busy && is_divisible && groups.len() < hosts).then(|| group.into_split(partitions_max))
 }
 
 #[cfg(test)]

@@ -1,16 +1,17 @@
-//! When a host splits a log, and which partitions move.
+//! When a host splits a group, and which partitions move.
 
 #![allow(clippy::unwrap_used)]
 
 use oprc_types::catalog::{Grid, Node};
+use oprc_types::id::{GroupId, PartitionId};
 
 use super::*;
 
-/// Three hosts. Host 1 leads log 17 with the partitions 1 to 4.
+/// Three hosts. Host 1 leads group 17 with the partitions 1 to 4.
 fn view() -> CatalogView {
-    let partition = |group| PartitionInfo {
-        group,
-        log: 17,
+    let partition = |id| PartitionInfo {
+        id: PartitionId(id),
+        group: GroupId(17),
         desired_nodes: vec![1, 2, 3],
         current_nodes: vec![1, 2, 3],
         founded: true,
@@ -32,8 +33,8 @@ fn view() -> CatalogView {
     }
 }
 
-/// The logs 17 and 18. Host 3 lacks as many entries as it may.
-fn led() -> LedLogs {
+/// The groups 17 and 18. Host 3 lacks as many entries as it may.
+fn led() -> LedGroups {
     let replication = Replication {
         members: Members {
             voters: [1, 2, 3].into(),
@@ -43,25 +44,27 @@ fn led() -> LedLogs {
         progress: [(2, 1_000), (3, 1_000 - LAG_ENTRIES_MAX)].into(),
         last_index: 1_000,
     };
-    [17, 18].map(|log| (log, replication.clone())).into()
+    [17, 18]
+        .map(|group| (GroupId(group), replication.clone()))
+        .into()
 }
 
 #[test]
 fn split_waits_for_leadership_and_complete_replicas() {
     let view = view();
-    let splits = |led: &LedLogs| splittable_logs(&view, NodeId(1), led, &alive());
+    let splits = |led: &LedGroups| splittable_groups(&view, NodeId(1), led, &alive());
     assert_eq!(splits(&led()), [17]);
     assert!(splits(&LedLogs::new()).is_empty());
-    assert!(splittable_logs(&view, NodeId(2), &led(), &alive()).is_empty());
+    assert!(splittable_groups(&view, NodeId(2), &led(), &alive()).is_empty());
     let changes: [fn(&mut Replication); 6] = [
-        |log| log.members.voters = [1].into(),
-        |log| log.members.learners = [4].into(),
-        |log| log.members.joint = true,
-        |log| log.members.committed = false,
-        |log| log.last_index += 1,
-        |log| {
-            log.last_index = 1;
-            log.progress = [(2, 1), (3, 0)].into();
+        |group| group.members.voters = [1].into(),
+        |group| group.members.learners = [4].into(),
+        |group| group.members.joint = true,
+        |group| group.members.committed = false,
+        |group| group.last_index += 1,
+        |group| {
+            group.last_index = 1;
+            group.progress = [(2, 1), (3, 0)].into();
         },
     ];
     for (nth, change) in changes.into_iter().enumerate() {
@@ -80,24 +83,24 @@ fn split_waits_for_lost_hosts_moves_and_other_splits() {
     let changes: [fn(&mut CatalogView, &mut BTreeSet<NodeId>); 3] = [
         |_, alive| alive.retain(|node| node.0 != 3),
         |view, _| view.grids[0].partitions[0].current_nodes.push(4),
-        |view, _| view.grids[0].partitions[3].next_log = 18,
+        |view, _| view.grids[0].partitions[3].next_group = Some(GroupId(18)),
     ];
     for (nth, change) in changes.into_iter().enumerate() {
         let (mut view, mut alive) = (view(), alive());
         change(&mut view, &mut alive);
-        let logs = splittable_logs(&view, NodeId(1), &led(), &alive);
-        assert!(logs.is_empty(), "change {nth}");
+        let groups = splittable_groups(&view, NodeId(1), &led(), &alive);
+        assert!(groups.is_empty(), "change {nth}");
     }
 }
 
-/// The numbers of partitions in the logs of a grid of 16, after a minute. `work` returns the runs and their milliseconds for an
+/// The numbers of partitions in the groups of a grid of 16, after a minute. `work` returns the runs and their milliseconds for an
 /// interval and a partition.
 fn logs_after(hosts: u64, work: fn(u32, u64) -> (u32, u64)) -> Vec<usize> {
     let mut view = view();
     let first = view.grids[0].partitions[0].clone();
     view.grids[0].partitions = (1..=16)
-        .map(|group| PartitionInfo {
-            group,
+        .map(|id| PartitionInfo {
+            id: PartitionId(id),
             ..first.clone()
         })
         .collect();
@@ -122,15 +125,16 @@ fn logs_after(hosts: u64, work: fn(u32, u64) -> (u32, u64)) -> Vec<usize> {
         };
         load.record(&view, &(1..=16).map(of_partition).collect());
         let split = view
-            .logs()
+            .groups()
             .keys()
-            .find_map(|log| choose_split_by_load(&view, *log, &load));
+            .find_map(|group| choose_split_by_load(&view, *group, &load));
         for number in split.into_iter().flat_map(|split| split.moved) {
-            view.grids[0].partitions[number as usize - 1].log = 18 + u64::from(interval);
+            view.grids[0].partitions[number.0 as usize - 1].group =
+                GroupId(18 + u64::from(interval));
         }
     }
-    let size = |log| view.partitions().filter(|info| info.log == log).count();
-    let mut sizes: Vec<_> = view.logs().into_keys().map(size).collect();
+    let size = |group| view.partitions().filter(|info| info.group == group).count();
+    let mut sizes: Vec<_> = view.groups().into_keys().map(size).collect();
     sizes.sort_unstable();
     sizes
 }
@@ -155,9 +159,14 @@ fn other_loads_keep_one_log() {
 }
 
 /// `bytes` are the sizes of the partitions from 1 on. The limit is 1,000 bytes.
-fn moved_by_size(view: &CatalogView, bytes: [u64; 4]) -> Option<Vec<u64>> {
-    choose_split_by_size(view, &[17, 18], &(1..).zip(bytes).collect(), 1_000)
-        .map(|split| split.moved)
+fn moved_by_size(view: &CatalogView, bytes: [u64; 4]) -> Option<Vec<PartitionId>> {
+    choose_split_by_size(
+        view,
+        &[17, 18].map(GroupId),
+        &(1..).zip(bytes).collect(),
+        1_000,
+    )
+    .map(|split| split.moved)
 }
 
 #[test]
@@ -173,7 +182,7 @@ fn log_is_split_into_equal_halves_one_byte_past_the_limit() {
 fn large_partition_gets_a_log_of_its_own_and_is_not_split_further() {
     let mut view = view();
     assert_eq!(moved_by_size(&view, [0, 0, 5_000, 0]), Some(vec![3]));
-    view.grids[0].partitions[2].log = 18;
+    view.grids[0].partitions[2].group = 18;
     assert_eq!(moved_by_size(&view, [0, 0, 5_000, 0]), None);
     assert_eq!(moved_by_size(&view, [600, 600, 5_000, 0]), Some(vec![2]));
 }

@@ -34,7 +34,7 @@ pub(crate) struct LedGroup {
     pub(crate) partition: Option<Arc<Partition>>,
 }
 
-/// The selected groups on this host, each log with one of its partitions, which can pause it.
+/// The selected groups on this host, each with one of its partitions, which can pause it.
 pub(crate) fn led_groups(local: &LocalPartitions, select: fn(&Group) -> bool) -> Vec<LedGroup> {
     let led = |group: Arc<Group>| LedGroup {
         partition: local.partitions_of(&group).pop(),
@@ -106,14 +106,14 @@ async fn transfer(
         };
         tried.insert(to);
         if let Err(error) = group.transfer_leadership(to).await {
-            tracing::warn!(group = group.id(), %error, "cannot transfer the leadership of a group");
+            tracing::warn!(group = group.id().0, %error, "cannot transfer the leadership of a group");
             return false;
         }
         let until = deadline.min(Instant::now() + TRANSFER_MAX);
         let has_taken_over = timeout_at(until, wait_until_not_leading(group))
             .await
             .is_ok();
-        tracing::debug!(group = group.id(), to = %NodeId(to), has_taken_over, "transferred a leadership");
+        tracing::debug!(group = group.id().0, to = %NodeId(to), has_taken_over, "transferred a leadership");
     }
     !leads(group)
 }

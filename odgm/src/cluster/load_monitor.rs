@@ -1,18 +1,18 @@
-//! Measures the load of this host and the sizes of its partitions, and splits its busy and its large logs.
+//! Measures the load of this host and the sizes of its partitions, and splits its busy and its large groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use oprc_types::id::NodeId;
+use oprc_types::id::{GroupId, NodeId, PartitionId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::automatic_split::{
-    LedLogs, Load, Replication, WORK_INTERVAL, choose_split_by_load, choose_split_by_size,
-    splittable_logs,
+    LedGroups, Load, Replication, WORK_INTERVAL, choose_split_by_load, choose_split_by_size,
+    splittable_groups,
 };
-use crate::catalog::records::{CatalogCommand, SplitLogCommand};
+use crate::catalog::records::{CatalogCommand, SplitGroupCommand};
 use crate::catalog_client::Catalog;
 use crate::load_statistics::{ProcessorMonitor, SAMPLE_INTERVAL};
 use crate::partition::local_partitions::LocalPartitions;
@@ -24,8 +24,8 @@ pub(crate) struct LoadMonitor {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) processor: Arc<ProcessorMonitor>,
     pub(crate) live_hosts: watch::Receiver<BTreeSet<NodeId>>,
-    /// The size beyond which this host splits a log that it leads. With `None`, it splits no log, not by load either.
-    pub(crate) split_log_bytes: Option<u64>,
+    /// The size beyond which this host splits a group that it leads. With `None`, it splits no group, not by load either.
+    pub(crate) split_group_bytes: Option<u64>,
 }
 
 impl LoadMonitor {
@@ -49,10 +49,10 @@ impl LoadMonitor {
                 bytes = self.sample_sizes().await;
             }
             let partitions = self.partitions.all().into_iter();
-            let work = partitions.map(|partition| (partition.group(), partition.take_guest_work()));
+            let work = partitions.map(|partition| (partition.id(), partition.take_guest_work()));
             load.record(&self.catalog.view(), &work.collect());
             if let Some(split) = self.choose_split(&load, &bytes)
-                && let Err(problem) = self.catalog.run(CatalogCommand::SplitLog(split)).await
+                && let Err(problem) = self.catalog.run(CatalogCommand::SplitGroup(split)).await
             {
                 tracing::debug!(%problem, "a log is split later");
             }
@@ -60,12 +60,12 @@ impl LoadMonitor {
     }
 
     /// Estimates the size of each partition on this host.
-    async fn sample_sizes(&self) -> BTreeMap<u64, u64> {
+    async fn sample_sizes(&self) -> BTreeMap<PartitionId, u64> {
         let partitions = self.partitions.all();
         let sample = move || {
             let sizes = partitions
                 .iter()
-                .map(|partition| (partition.group(), partition.state().sample_size()));
+                .map(|partition| (partition.id(), partition.state().sample_size()));
             sizes.collect::<BTreeMap<_, _>>()
         };
         // a panic only delays a split
@@ -74,7 +74,7 @@ impl LoadMonitor {
             .unwrap_or_default()
     }
 
-    fn led_logs(&self) -> LedLogs {
+    fn led_groups(&self) -> LedGroups {
         let groups = self.partitions.groups().into_iter();
         let led = groups.filter(|group| group.is_leader()).map(|group| {
             let replication = Replication {
@@ -87,24 +87,38 @@ impl LoadMonitor {
         led.collect()
     }
 
-    /// The split of a busy or large log that is due now. `bytes` has the size of each partition.
-    fn choose_split(&self, load: &Load, bytes: &BTreeMap<u64, u64>) -> Option<SplitLogCommand> {
-        let bytes_max = self.split_log_bytes?;
+    /// The split of a busy or large group that is due now. `bytes` has the size of each partition.
+    fn choose_split(
+        &self,
+        load: &Load,
+        bytes: &BTreeMap<PartitionId, u64>,
+    ) -> Option<SplitGroupCommand> {
+        let bytes_max = self.split_group_bytes?;
         let view = self.catalog.view();
-        let logs = splittable_logs(&view, self.me, &self.led_logs(), &self.live_hosts.borrow());
-        let by_load = |log: &u64| choose_split_by_load(&view, *log, load);
-        let (cause, split) = match logs.iter().find_map(by_load) {
+        let groups = splittable_groups(
+            &view,
+            self.me,
+            &self.led_groups(),
+            &self.live_hosts.borrow(),
+        );
+        let by_load = |group: &GroupId| choose_split_by_load(&view, *group, load);
+        let (cause, split) = match groups.iter().find_map(by_load) {
             Some(split) => ("load", split),
             None => (
                 "size",
-                choose_split_by_size(&view, &logs, bytes, bytes_max)?,
+                choose_split_by_size(&view, &groups, bytes, bytes_max)?,
             ),
         };
         // A split stops the tasks of the partitions that move.
-        if self.partitions.group(split.log)?.running_tasks.defer_move() {
+        if self
+            .partitions
+            .group(split.group)?
+            .running_tasks
+            .defer_move()
+        {
             return None;
         }
-        tracing::info!(log = split.log, "splitting a log by {cause}");
+        tracing::info!(log = split.group.0, "splitting a log by {cause}");
         Some(split)
     }
 }

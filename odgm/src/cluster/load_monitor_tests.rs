@@ -7,7 +7,7 @@ use crate::recovery::verification_tests::{Cluster, until};
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn heavy_calls_are_spread_evenly_over_six_hosts() {
-    let mut cluster = Cluster::with_logs(41, 1).await;
+    let mut cluster = Cluster::with_groups(41, 1).await;
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     for dir in &dirs {
         cluster.add_host(dir).await;

@@ -5,15 +5,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use oprc_types::catalog::{Node, NodeState};
+use oprc_types::catalog::{CATALOG_GROUP, Node, NodeState};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::NodeId;
+use oprc_types::id::{GroupId, NodeId};
 use oprc_types::wire::{
     LeaveGroup, PeerOperation, PeerRequest, PeerResponse, RebuildPermits, SendState, answer_to,
 };
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::catalog::{CATALOG_GROUP, check_start, old_copy};
+use crate::catalog::{check_start, old_copy};
 use crate::catalog_client::Catalog;
 use crate::partition::accept_delivery;
 use crate::partition::group_command::run_command;
@@ -137,7 +137,7 @@ impl PeerRequests {
     }
 
     /// This host's replica of a group.
-    fn group(&self, group: u64) -> Result<Arc<Group>, Problem> {
+    fn group(&self, group: GroupId) -> Result<Arc<Group>, Problem> {
         if group == CATALOG_GROUP {
             return Ok(self.catalog_group.clone());
         }
@@ -174,12 +174,12 @@ impl PeerRequests {
         // After the entry of its permit, this copy of the catalog is at least as new as that of `node`.
         let is_current = permits.iter().any(|permit| permit.group == CATALOG_GROUP);
         let view = self.catalog.view();
-        let mut logs = view.logs();
-        // The host may have had a replica of any log, and the rebuild deletes its tombstones.
-        logs.retain(|_, info| is_current && (info.founded || info.may_have_replica(node)));
+        let mut assigned = view.groups();
+        // The host may have had a replica of any group, and the rebuild deletes its tombstones.
+        assigned.retain(|_, info| is_current && (info.founded || info.may_have_replica(node)));
         RebuildPermits {
             permits,
-            assigned_logs: logs.into_keys().collect(),
+            assigned_groups: assigned.into_keys().collect(),
         }
     }
 
@@ -205,7 +205,7 @@ impl PeerRequests {
         let is_member = members.voters.contains(&node) || members.learners.contains(&node);
         let view = self.catalog.view();
         let is_assigned = view
-            .log(leave.group)
+            .group(leave.group)
             .is_some_and(|info| info.may_have_replica(NodeId(node)));
         if !members.committed || members.joint || is_member || is_assigned {
             let detail = format!(

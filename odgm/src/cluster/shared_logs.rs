@@ -1,19 +1,20 @@
-//! Gives new shared logs their partitions, and splits logs, as the catalog demands.
+//! Gives new groups their partitions, and splits groups, as the catalog demands.
 //!
-//! The leader of a log proposes both. A split takes these steps, and each can be repeated by the next leader:
-//! 1. The catalog chooses the partitions that move, and the number of their new log.
-//! 2. The leader stops serving them, and proposes an entry after which they use the new log (`raft/apply/shared_log.rs`).
-//! 3. Each host that applies the entry starts its replica of the new log (`partition/local_partitions.rs`).
-//! 4. The leader of the new log reports to the catalog (`controller/reconciler.rs`), which ends the split.
+//! The leader of a group proposes both. A split takes these steps, and each can be repeated by the next leader:
+//! 1. The catalog chooses the partitions that move, and the number of their new group.
+//! 2. The leader stops serving them, and proposes an entry after which they use the new group (`raft/apply/shared_log.rs`).
+//! 3. Each host that applies the entry starts its replica of the new group (`partition/local_partitions.rs`).
+//! 4. The leader of the new group reports to the catalog (`controller/reconciler.rs`), which ends the split.
 //! 5. Each host purges the first entries of the old log (`raft/group/checkpoint.rs`), so that new replicas begin with a snapshot.
 //!
-//! The leader must stop serving before it proposes: the new log may elect another leader as soon as one replica has applied
+//! The leader must stop serving before it proposes: the new group may elect another leader as soon as one replica has applied
 //! the entry, and this host may apply it later. Calls that arrive meanwhile are repeated until there is a new leader.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_types::catalog::{CatalogView, PartitionInfo};
+use oprc_types::id::{GroupId, PartitionId};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -23,15 +24,15 @@ use crate::partition::group_command::run_command;
 use crate::partition::handle::Partition;
 use crate::partition::local_partitions::LocalPartitions;
 use crate::raft::Group;
-use crate::records::{LogPartitions, SharedOperation, SplitLog};
+use crate::records::{GroupPartitions, SharedOperation, SplitGroup};
 
-/// Interval at which the logs are examined if the catalog does not change. A log may have a new leader.
+/// Interval at which the groups are examined if the catalog does not change. A group may have a new leader.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// How long the host that has split a log waits for its replica of the new one.
-const NEW_LOG_MAX: Duration = Duration::from_secs(10);
+/// How long the host that has split a group waits for its replica of the new one.
+const NEW_GROUP_MAX: Duration = Duration::from_secs(10);
 
 /// Runs until it is dropped. Its own tasks belong to `tasks`, and end after `stop`.
-pub(crate) async fn manage_logs(
+pub(crate) async fn manage_groups(
     partitions: Arc<LocalPartitions>,
     catalog: Arc<SharedCatalog>,
     tasks: TaskTracker,
@@ -44,9 +45,9 @@ pub(crate) async fn manage_logs(
             // Followers too: any of them can be the leader when a host gets a new replica.
             group.purge_start_after_split().await;
             if group.watch_leader().status().leading_term.is_some()
-                && let Some(new_log) = manage_log(&partitions, &group, &view).await
+                && let Some(new_group) = manage_group(&partitions, &group, &view).await
             {
-                let lead = lead_new_log(partitions.clone(), new_log);
+                let lead = lead_new_group(partitions.clone(), new_group);
                 tasks.spawn(stop.clone().run_until_cancelled_owned(lead));
             }
         }
@@ -54,15 +55,15 @@ pub(crate) async fn manage_logs(
     }
 }
 
-/// Takes the next step of a log that this host leads. Returns the new log if the step was a split.
-async fn manage_log(
+/// Takes the next step of a group that this host leads. Returns the new group if the step was a split.
+async fn manage_group(
     partitions: &LocalPartitions,
     group: &Arc<Group>,
     view: &CatalogView,
-) -> Option<u64> {
+) -> Option<GroupId> {
     let users: Vec<&PartitionInfo> = view
         .partitions()
-        .filter(|info| info.log == group.id())
+        .filter(|info| info.group == group.id())
         .collect();
     if group.partitions().is_empty() {
         if users.iter().any(|info| info.founded) {
@@ -70,38 +71,38 @@ async fn manage_log(
         }
         return None;
     }
-    let new_log = users.iter().find(|info| info.is_changing_log())?.next_log;
-    let moves = |number: &u64| {
+    let new_group = users.iter().find_map(|info| info.next_group)?;
+    let moves = |number: &PartitionId| {
         users
             .iter()
-            .any(|info| info.group == *number && info.next_log == new_log)
+            .any(|info| info.id == *number && info.next_group == Some(new_group))
     };
-    let operation = SplitLog {
-        new_log,
+    let operation = SplitGroup {
+        new_group,
         partitions: group.partitions().keys().copied().filter(moves).collect(),
     };
     if operation.partitions.is_empty() || !split(partitions, group, operation).await {
         return None;
     }
-    tracing::info!(log = group.id(), new_log, "split a log");
-    Some(new_log)
+    tracing::info!(log = group.id().0, new_log = new_group.0, "split a log");
+    Some(new_group)
 }
 
 async fn add_partitions(group: &Arc<Group>, users: &[&PartitionInfo]) {
-    let mut numbers: Vec<u64> = users.iter().map(|info| info.group).collect();
+    let mut numbers: Vec<PartitionId> = users.iter().map(|info| info.id).collect();
     numbers.sort_unstable();
-    let operation = SharedOperation::AddPartitions(LogPartitions {
+    let operation = SharedOperation::AddPartitions(GroupPartitions {
         numbers,
         last_split: None,
     });
     let added = run_command(group, operation.into()).await;
     if let Err(problem) = added {
-        tracing::debug!(log = group.id(), %problem, "a new log gets its partitions later");
+        tracing::debug!(log = group.id().0, %problem, "a new log gets its partitions later");
     }
 }
 
-/// Proposes a split. Returns whether the partitions have left the log.
-async fn split(partitions: &LocalPartitions, group: &Arc<Group>, split: SplitLog) -> bool {
+/// Proposes a split. Returns whether the partitions have left the group.
+async fn split(partitions: &LocalPartitions, group: &Arc<Group>, split: SplitGroup) -> bool {
     let moved: Vec<Arc<Partition>> = split
         .partitions
         .iter()
@@ -127,16 +128,16 @@ async fn split(partitions: &LocalPartitions, group: &Arc<Group>, split: SplitLog
         }
     }
     if let Err(problem) = result {
-        tracing::debug!(log = group.id(), %problem, "a log is split later");
+        tracing::debug!(log = group.id().0, %problem, "a log is split later");
     }
     have_left
 }
 
-/// Leads the new log, if its replica on this host gets a majority.
-async fn lead_new_log(partitions: Arc<LocalPartitions>, new_log: u64) {
-    let end = Instant::now() + NEW_LOG_MAX;
+/// Leads the new group, if its replica on this host gets a majority.
+async fn lead_new_group(partitions: Arc<LocalPartitions>, new_group: GroupId) {
+    let end = Instant::now() + NEW_GROUP_MAX;
     while Instant::now() < end {
-        if let Some(group) = partitions.group(new_log) {
+        if let Some(group) = partitions.group(new_group) {
             return group.campaign().await;
         }
         sleep(Duration::from_millis(10)).await;

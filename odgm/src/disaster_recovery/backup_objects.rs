@@ -5,7 +5,7 @@ use std::mem;
 
 use bytes::Bytes;
 use oprc_types::catalog::{STATE_VERSION_FIELD, stored_state_version};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassId, ClassName, ObjectId};
 use oprc_types::limits::{OBJECT_READ_BYTES_MAX, OBJECT_READ_FIELDS_MAX};
 use oprc_types::wire::Field;
 use prost::Message as _;
@@ -17,9 +17,9 @@ use crate::raft::{BackupPiece, Pair, split_key};
 use crate::records::ObjectRecord;
 use crate::storage::state_key::StateKey;
 
-/// Reads the objects of one class from the pieces of a log's state.
+/// Reads the objects of one class from the pieces of a group's state.
 pub struct BackupObjects {
-    class: u64,
+    class: ClassId,
     /// `None` for all objects of the class.
     only: Option<ObjectId>,
     current: Option<OpenPart>,
@@ -59,7 +59,7 @@ impl BackupObjects {
     ///
     /// # Errors
     /// The piece cannot be decoded.
-    pub fn class_number(piece: Bytes, class: &ClassName) -> Result<Option<u64>, OdgmError> {
+    pub fn class_number(piece: Bytes, class: &ClassName) -> Result<Option<ClassId>, OdgmError> {
         for Pair { key, value } in records(piece)? {
             if !matches!(StateKey::parse_record(&key), Some(StateKey::Catalog { .. })) {
                 continue;
@@ -78,7 +78,7 @@ impl BackupObjects {
 
     /// Begins to read a state. `class` is the [number](Self::class_number) of the class. With `only`, all other objects are
     /// skipped.
-    pub fn new(class: u64, only: Option<ObjectId>) -> Self {
+    pub fn new(class: ClassId, only: Option<ObjectId>) -> Self {
         Self {
             class,
             only,
@@ -211,10 +211,10 @@ mod tests {
     use super::*;
     use crate::catalog::records::ClassRecord;
     use crate::records::Head;
-    use crate::storage::key_layout::KeySpace;
+    use crate::storage::key_layout::{KeySpace, StateId};
 
     const SPACE: KeySpace = KeySpace {
-        group: 0,
+        owner: StateId(0),
         generation: 0,
     };
 
@@ -225,7 +225,7 @@ mod tests {
         }
     }
 
-    fn head(class: u64, object: &str, field_generation: u64) -> Pair {
+    fn head(class: ClassId, object: &str, field_generation: u64) -> Pair {
         let head = Head {
             tag: Tag {
                 incarnation: 1,
@@ -237,7 +237,13 @@ mod tests {
         record(&SPACE.head(class, object), head.encode_to_vec())
     }
 
-    fn field(class: u64, object: &str, field_generation: u64, name: &str, bytes: usize) -> Pair {
+    fn field(
+        class: ClassId,
+        object: &str,
+        field_generation: u64,
+        name: &str,
+        bytes: usize,
+    ) -> Pair {
         record(
             &SPACE.field(class, object, field_generation, name),
             vec![7; bytes],
@@ -250,7 +256,8 @@ mod tests {
 
     /// The parts of class 1: object, whether it is the first part, and the names of its fields.
     fn parts(only: Option<&str>, pieces: Vec<Vec<Pair>>) -> Vec<(String, bool, Vec<String>)> {
-        let mut objects = BackupObjects::new(1, only.map(|id| ObjectId::parse(id).unwrap()));
+        let mut objects =
+            BackupObjects::new(ClassId(1), only.map(|id| ObjectId::parse(id).unwrap()));
         let mut parts = Vec::new();
         for records in pieces {
             parts.extend(objects.add(piece(records)).unwrap());
@@ -276,15 +283,15 @@ mod tests {
         let pieces = || {
             vec![
                 vec![
-                    head(1, "a", 5),
-                    field(1, "a", 4, "old", 1),
-                    field(1, "a", 5, "x", 1),
+                    head(ClassId(1), "a", 5),
+                    field(ClassId(1), "a", 4, "old", 1),
+                    field(ClassId(1), "a", 5, "x", 1),
                 ],
                 vec![
-                    field(1, "a", 5, "y", 1),
-                    head(1, "b", 6),
-                    head(2, "a", 5),
-                    field(2, "a", 5, "z", 1),
+                    field(ClassId(1), "a", 5, "y", 1),
+                    head(ClassId(1), "b", 6),
+                    head(ClassId(2), "a", 5),
+                    field(ClassId(2), "a", 5, "z", 1),
                 ],
             ]
         };
@@ -300,10 +307,16 @@ mod tests {
     fn object_that_cannot_be_read_as_a_whole_has_several_parts() {
         let count = |fields: usize, bytes: usize| {
             let name = |number: usize| format!("{number:04}");
-            let fields = (0..fields).map(|number| field(1, "a", 5, &name(number), bytes - 4));
+            let fields =
+                (0..fields).map(|number| field(ClassId(1), "a", 5, &name(number), bytes - 4));
             let parts = parts(
                 None,
-                vec![[head(1, "a", 5)].into_iter().chain(fields).collect()],
+                vec![
+                    [head(ClassId(1), "a", 5)]
+                        .into_iter()
+                        .chain(fields)
+                        .collect(),
+                ],
             );
             let firsts = parts.iter().filter(|(_, is_first, _)| *is_first).count();
             assert_eq!(firsts, 1);
@@ -330,8 +343,8 @@ mod tests {
         });
         let small = ObjectRecord::small(Head::default(), None, &writes).unwrap();
         let records = vec![
-            record(&SPACE.head(1, "a"), small.encoded().to_vec()),
-            field(1, "a", 4, "old", 1),
+            record(&SPACE.head(ClassId(1), "a"), small.encoded().to_vec()),
+            field(ClassId(1), "a", 4, "old", 1),
         ];
         assert_eq!(parts(None, vec![records]), [part("a", &["x", "y"])]);
     }
@@ -340,7 +353,7 @@ mod tests {
     fn class_is_found_by_its_name() {
         let class = ClassRecord {
             name: "Order".into(),
-            id: 7,
+            id: ClassId(7),
             removed: true,
             ..ClassRecord::default()
         };
@@ -394,7 +407,7 @@ mod tests {
                 is_single in any::<bool>(),
             ) {
                 let only = is_single.then(|| ObjectId::parse("a").unwrap());
-                let mut objects = BackupObjects::new(1, only.clone());
+                let mut objects = BackupObjects::new(ClassId(1), only.clone());
                 let mut parts = Vec::new();
                 for piece in pieces {
                     let _ = BackupObjects::class_number(piece.clone(), &ClassName::parse("Order").unwrap());

@@ -3,22 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use oprc_types::catalog::{CatalogView, Node, NodeState, PartitionInfo};
+use oprc_types::catalog::{CATALOG_GROUP, CatalogView, Node, NodeState, PartitionInfo};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::NodeId;
+use oprc_types::id::{GroupId, NodeId, PartitionId};
 
-use crate::catalog::records::{CatalogCommand, KeepHost};
-use crate::catalog::{CATALOG_GROUP, SharedCatalog};
+use crate::catalog::SharedCatalog;
+use crate::catalog::records::{CatalogCommand, KeepHost, KeptPartition};
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 use crate::node::Odgm;
 use crate::raft::{
     GroupContext, become_sole_voter, finish_destroying_replicas, groups_with_entries, last_entry,
-    stored_partitions, take_over_logs, unapplied_changes,
+    stored_partitions, take_over_groups, unapplied_changes,
 };
-use crate::storage::{GroupState, Store, random_id};
+use crate::storage::{ReplicaState, Store, random_id};
 
-/// Numbers of classes, partitions and logs that a recovery skips. The lost hosts may have used some that this host does not know.
+/// Numbers of classes, partitions and groups that a recovery skips. The lost hosts may have used some that this host does not know.
 const SKIPPED_NUMBERS: u64 = 1 << 20;
 
 /// A host that does not run, and that could continue its cluster alone.
@@ -26,7 +26,7 @@ pub struct SurvivingHost {
     context: GroupContext,
     catalog: Arc<CatalogView>,
     /// The partitions whose data it has.
-    stored: BTreeSet<u64>,
+    stored: BTreeSet<PartitionId>,
 }
 
 impl SurvivingHost {
@@ -76,20 +76,20 @@ impl SurvivingHost {
     /// How many of them have no replica on this host, so that their objects are lost.
     pub fn lost_partitions(&self) -> usize {
         self.founded_partitions()
-            .filter(|info| !self.stored.contains(&info.group))
+            .filter(|info| !self.stored.contains(&info.id))
             .count()
     }
 
-    /// The term and the index of the last entry of each log on this host, by the number of the log. Of two replicas, the one with the
+    /// The term and the index of the last entry of each group on this host, by the number of the group. Of two replicas, the one with the
     /// greater pair is newer.
     ///
     /// # Errors
     /// Storage fails.
-    pub fn log_ends(&self) -> Result<BTreeMap<u64, (u64, u64)>, OdgmError> {
+    pub fn log_ends(&self) -> Result<BTreeMap<GroupId, (u64, u64)>, OdgmError> {
         let store = &self.context.store;
         let mut ends = BTreeMap::new();
-        for log in groups_with_entries(store)? {
-            ends.extend(last_entry(store, log)?.map(|last| (log, (last.term, last.index))));
+        for group in groups_with_entries(store)? {
+            ends.extend(last_entry(store, group)?.map(|last| (group, (last.term, last.index))));
         }
         Ok(ends)
     }
@@ -117,11 +117,14 @@ pub(super) async fn continue_alone(
     let cluster = random_id();
     // First, so that hosts with the old data are refused whatever happens next.
     context.store.dir().store_cluster(cluster)?;
-    take_over_logs(context).await?;
+    take_over_groups(context).await?;
+    let claims = context.store.partitions.claims().into_iter();
     let keep = CatalogCommand::KeepHost(KeepHost {
         node: context.node.0,
         cluster,
-        partitions: context.store.partitions.claims(),
+        partitions: claims
+            .map(|(id, group)| KeptPartition { id, group })
+            .collect(),
         restored,
         skipped_numbers: SKIPPED_NUMBERS,
     });
@@ -130,7 +133,7 @@ pub(super) async fn continue_alone(
 
 /// The catalog with all entries of its log.
 fn read_catalog(store: &Store) -> Result<Arc<CatalogView>, OdgmError> {
-    let state = GroupState::open(&store.state, CATALOG_GROUP)?;
+    let state = ReplicaState::open(&store.state, CATALOG_GROUP)?;
     let catalog = SharedCatalog::new();
     catalog.load(state.view().catalog_records()?)?;
     for (position, change) in unapplied_changes(store, &state)? {
@@ -170,10 +173,11 @@ mod tests {
                 let partitions = host.partitions();
                 assert!(partitions > 0);
                 let store = host.context.store.clone();
-                let logs = groups_with_entries(&store).unwrap();
+                let groups = groups_with_entries(&store).unwrap();
                 let recoveries = || -> Vec<u64> {
-                    logs.iter()
-                        .map(|log| store.log.extent(*log).unwrap().vote.unwrap().term >> 32)
+                    groups
+                        .iter()
+                        .map(|group| store.log.extent(*group).unwrap().vote.unwrap().term >> 32)
                         .collect()
                 };
                 let before = recoveries();

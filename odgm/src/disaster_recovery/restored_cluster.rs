@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_types::catalog::{CLUSTER_VERSION, Node};
+use oprc_types::catalog::{CATALOG_GROUP, CLUSTER_VERSION, Node};
+use oprc_types::id::GroupId;
 
 use super::quorum_loss::continue_alone;
-use crate::catalog::{CATALOG_GROUP, SharedCatalog};
+use crate::catalog::SharedCatalog;
 use crate::config::OdgmConfig;
 use crate::error::OdgmError;
 use crate::node::Odgm;
-use crate::raft::{GroupContext, GroupKind, ReplayedLogs, RestoredLog, groups_with_entries};
+use crate::raft::{GroupContext, GroupKind, ReplayedLogs, RestoredGroup, groups_with_entries};
 
 /// A host that does not run, and that gets the states of a backup.
 pub struct RestoredCluster {
@@ -38,35 +39,35 @@ impl RestoredCluster {
         })
     }
 
-    /// Begins to restore the state of a log.
+    /// Begins to restore the state of a group.
     ///
     /// # Errors
     /// Storage fails.
-    pub async fn begin_log(&self, log: u64) -> Result<RestoredLog, OdgmError> {
-        RestoredLog::begin(&self.context, log, self.kind(log), self.age_ms).await
+    pub async fn begin_group(&self, group: GroupId) -> Result<RestoredGroup, OdgmError> {
+        RestoredGroup::begin(&self.context, group, self.kind(group), self.age_ms).await
     }
 
-    /// Continues with the entries of an archive, instead of [`Self::finish`]. The data directory is then only temporary. `logs` may
-    /// name logs that the backup does not have.
+    /// Continues with the entries of an archive, instead of [`Self::finish`]. The data directory is then only temporary. `groups` may
+    /// name groups that the backup does not have.
     ///
     /// The age of the backup must be zero: entries have their original effects only on the original states.
     ///
     /// # Errors
     /// Storage fails.
-    pub fn replay(self, logs: &[u64]) -> Result<ReplayedLogs, OdgmError> {
+    pub fn replay(self, groups: &[GroupId]) -> Result<ReplayedLogs, OdgmError> {
         debug_assert_eq!(self.age_ms, 0);
-        let kinds = logs.iter().map(|log| (*log, self.kind(*log)));
+        let kinds = groups.iter().map(|group| (*group, self.kind(*group)));
         ReplayedLogs::open(self.context.clone(), kinds)
     }
 
-    fn kind(&self, log: u64) -> GroupKind {
-        match log {
+    fn kind(&self, group: GroupId) -> GroupKind {
+        match group {
             CATALOG_GROUP => GroupKind::Catalog(Arc::new(SharedCatalog::new())),
             _ => GroupKind::SharedLog(self.context.store.partitions.clone()),
         }
     }
 
-    /// Makes this host the only one of a new cluster, after all logs have their states.
+    /// Makes this host the only one of a new cluster, after all groups have their states.
     ///
     /// # Errors
     /// Storage fails.

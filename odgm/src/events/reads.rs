@@ -1,11 +1,12 @@
 //! Reads pages of the event log.
 
+use oprc_types::id::ClassId;
 use oprc_types::limits::EVENT_PAGE_BYTES_MAX;
 use oprc_types::wire::{Event, EventPage};
 
 use super::records::EntryEvents;
 use crate::error::OdgmError;
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 use crate::storage::scan::decode;
 
 /// Events that one page examines at most, including those that the filter rejects.
@@ -15,7 +16,7 @@ pub(super) const PAGE_STEPS_MAX: usize = 2_048;
 #[derive(Debug, Clone, Copy)]
 pub struct EventFilter<'a> {
     /// The class of the objects; `None` for all classes.
-    pub class: Option<u64>,
+    pub class: Option<ClassId>,
     /// The beginning of the objects' ids; empty for all objects.
     pub prefix: &'a str,
     /// Select only the object whose id is equal to `prefix`.
@@ -37,7 +38,7 @@ impl EventFilter<'_> {
 /// If old events have left the log, or a recovery may have lost some, the page's `gap` is the number of the last one that is
 /// missing. It begins with the gap then.
 pub(crate) fn read_events(
-    state: &GroupState,
+    state: &ReplicaState,
     filter: EventFilter<'_>,
     after: u64,
 ) -> Result<EventPage, OdgmError> {

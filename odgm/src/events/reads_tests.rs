@@ -4,16 +4,17 @@
 
 use bytes::Bytes;
 use futures::FutureExt as _;
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::wire::{Emitted, Event, FieldAction, ObjectAction, Tag};
 use proptest::prelude::*;
 
 use super::reads::{EventFilter, PAGE_STEPS_MAX, read_events};
 use crate::records::{Change, Commit};
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 use crate::testing::{TestDataDir, applied, apply_after, apply_at, commit};
 
 const ALL: EventFilter<'static> = EventFilter {
-    class: Some(1),
+    class: Some(ClassId(1)),
     prefix: "",
     exact: false,
 };
@@ -34,11 +35,15 @@ fn emit(object: &str, bytes: usize) -> Commit {
 }
 
 /// Reads all pages after a number. Returns the events, and the gaps between them.
-fn read_all(group: &GroupState, filter: EventFilter<'_>, mut after: u64) -> (Vec<Event>, Vec<u64>) {
+fn read_all(
+    state: &ReplicaState,
+    filter: EventFilter<'_>,
+    mut after: u64,
+) -> (Vec<Event>, Vec<u64>) {
     let mut events = Vec::new();
     let mut gaps = Vec::new();
     loop {
-        let page = read_events(group, filter, after).unwrap();
+        let page = read_events(state, filter, after).unwrap();
         assert!(
             page.read_up_to > after || !page.more,
             "each page makes progress"
@@ -52,11 +57,11 @@ fn read_all(group: &GroupState, filter: EventFilter<'_>, mut after: u64) -> (Vec
     }
 }
 
-fn trimmed(group: &GroupState) -> u64 {
-    group
+fn trimmed(state: &ReplicaState) -> u64 {
+    state
         .db()
         .newest()
-        .number(&group.space().event_log_bounds())
+        .number(&state.space().event_log_bounds())
         .unwrap()
 }
 
@@ -71,19 +76,19 @@ fn summary(events: &[Event]) -> Vec<(u64, &str, ObjectAction, u64)> {
 fn each_commit_has_an_event_that_survives_a_crash() {
     use ObjectAction::{Create, Delete, None, Recreate, Replace, Update};
     let dir = TestDataDir::new();
-    let group = dir.group(1);
-    let first = applied(&group, 1, create("a"));
+    let state = dir.state(PartitionId(1));
+    let first = applied(&state, 1, create("a"));
     let merge = commit(
         "a",
         first,
         Change::Merge,
         &[("k", Some("w")), ("n", Some("1")), ("gone", Option::None)],
     );
-    let second = applied(&group, 2, merge);
+    let second = applied(&state, 2, merge);
     let removal = commit("a", second, Change::Merge, &[("n", Option::None)]);
-    let third = applied(&group, 3, removal);
+    let third = applied(&state, 3, removal);
     let fourth = applied(
-        &group,
+        &state,
         4,
         commit(
             "a",
@@ -93,7 +98,7 @@ fn each_commit_has_an_event_that_survives_a_crash() {
         ),
     );
     let fifth = applied(
-        &group,
+        &state,
         5,
         commit("a", fourth, Change::Recreate, &[("k", Some("y"))]),
     );
@@ -102,25 +107,25 @@ fn each_commit_has_an_event_that_survives_a_crash() {
         ..emit("a", 1)
     };
     assert_eq!(
-        applied(&group, 6, emits),
+        applied(&state, 6, emits),
         fifth,
         "a turn that only emits does not change the version"
     );
-    applied(&group, 7, commit("a", fifth, Change::Delete, &[]));
-    applied(&group, 8, emit("never", 1));
+    applied(&state, 7, commit("a", fifth, Change::Delete, &[]));
+    applied(&state, 8, emit("never", 1));
     // a rejected commit and one without an effect have no event
     apply_at(
-        &group,
+        &state,
         9,
         &[commit("a", first, Change::Merge, &[("k", Some("z"))])],
     );
     apply_at(
-        &group,
+        &state,
         10,
         &[commit("never", Tag::default(), Change::Delete, &[])],
     );
-    let check = |group: &GroupState| {
-        let (events, gaps) = read_all(group, ALL, 0);
+    let check = |state: &ReplicaState| {
+        let (events, gaps) = read_all(state, ALL, 0);
         assert_eq!(gaps, [0_u64; 0]);
         assert_eq!(
             summary(&events),
@@ -159,30 +164,30 @@ fn each_commit_has_an_event_that_survives_a_crash() {
         assert!(fields[5..].iter().all(Vec::is_empty));
         assert_eq!((events[5].emitted.len(), events[7].emitted.len()), (1, 1));
     };
-    check(&group);
+    check(&state);
     dir.store
         .state
         .flush_through(dir.store.state.sequence())
         .unwrap();
-    drop(group);
+    drop(state);
     let dir = dir.crash();
-    let group = dir.group(1);
-    super::EventWriter::open(&group).unwrap().publish(&group);
-    check(&group);
+    let state = dir.state(PartitionId(1));
+    super::EventWriter::open(&state).unwrap().publish(&state);
+    check(&state);
 }
 
 #[test]
 fn commits_of_one_entry_see_each_other() {
     use FieldAction::{Create, Delete, Update};
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     let incarnation = 1 << crate::records::INCARNATION_POSITION_BITS;
     let at = |version| Tag {
         incarnation,
         version,
     };
     apply_at(
-        &group,
+        &state,
         1,
         &[
             create("a"),
@@ -195,7 +200,7 @@ fn commits_of_one_entry_see_each_other() {
             ),
         ],
     );
-    let (events, _) = read_all(&group, ALL, 0);
+    let (events, _) = read_all(&state, ALL, 0);
     let fields: Vec<_> = events[1..]
         .iter()
         .flat_map(|event| {
@@ -214,19 +219,19 @@ fn commits_of_one_entry_see_each_other() {
 #[test]
 fn changes_beyond_the_limit_of_an_event_are_only_counted() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     for (index, extra) in [(1, 0), (2, 1)] {
         let keys: Vec<String> = (0..oprc_types::limits::EVENT_CHANGES_MAX + extra)
             .map(|n| format!("k{n:05}"))
             .collect();
         let writes: Vec<_> = keys.iter().map(|key| (&**key, Some("v"))).collect();
         applied(
-            &group,
+            &state,
             index,
             commit(&format!("o{index}"), Tag::default(), Change::Merge, &writes),
         );
     }
-    let (events, _) = read_all(&group, ALL, 0);
+    let (events, _) = read_all(&state, ALL, 0);
     let counts: Vec<_> = events
         .iter()
         .map(|event| (event.changes.len(), event.unlisted))
@@ -237,27 +242,27 @@ fn changes_beyond_the_limit_of_an_event_are_only_counted() {
 #[test]
 fn filter_selects_class_and_objects_across_pages() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     let other = |object: &str| Commit {
-        class: 2,
+        class: ClassId(2),
         ..create(object)
     };
     let commits: Vec<_> = (0..PAGE_STEPS_MAX)
         .map(|n| other(&format!("x{n}")))
         .collect();
-    apply_at(&group, 1, &commits);
+    apply_at(&state, 1, &commits);
     apply_at(
-        &group,
+        &state,
         2,
         &[create("ab"), create("a"), create("b"), other("a")],
     );
-    let page = read_events(&group, ALL, 0).unwrap();
+    let page = read_events(&state, ALL, 0).unwrap();
     assert!(page.items.is_empty() && page.more && page.read_up_to == PAGE_STEPS_MAX as u64);
     let objects = |prefix, exact, after| -> Vec<String> {
         let (events, gaps) = read_all(
-            &group,
+            &state,
             EventFilter {
-                class: Some(1),
+                class: Some(ClassId(1)),
                 prefix,
                 exact,
             },
@@ -270,11 +275,11 @@ fn filter_selects_class_and_objects_across_pages() {
     assert_eq!(objects("a", false, 0), ["ab", "a"]);
     assert_eq!(objects("a", true, 0), ["a"]);
     assert_eq!(objects("", false, PAGE_STEPS_MAX as u64 + 1), ["a", "b"]);
-    let end = *group.event_notify.follow().borrow();
+    let end = *state.event_notify.follow().borrow();
     assert_eq!(objects("", false, end), [""; 0]);
     // a position after the end gives an empty page and does not move
     assert_eq!(
-        read_events(&group, ALL, end + 5).unwrap().read_up_to,
+        read_events(&state, ALL, end + 5).unwrap().read_up_to,
         end + 5
     );
 }
@@ -282,47 +287,47 @@ fn filter_selects_class_and_objects_across_pages() {
 #[test]
 fn deleted_events_are_reported_as_a_gap() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     let large = oprc_types::limits::EMITTED_BYTES_MAX - 1;
     for index in 1..=40 {
-        apply_at(&group, index, &[emit(&format!("o{index}"), large)]);
+        apply_at(&state, index, &[emit(&format!("o{index}"), large)]);
     }
-    let trimmed = trimmed(&group);
+    let trimmed = trimmed(&state);
     assert!(
         trimmed > 0 && (40 - trimmed) * large as u64 <= oprc_types::limits::EVENT_LOG_BYTES_MAX
     );
-    let (events, gaps) = read_all(&group, ALL, 0);
+    let (events, gaps) = read_all(&state, ALL, 0);
     assert_eq!(gaps, [trimmed]);
     let remaining: Vec<u64> = events.iter().map(|event| event.seq).collect();
     assert_eq!(remaining, (trimmed + 1..=40).collect::<Vec<_>>());
     assert_eq!(
-        read_all(&group, ALL, trimmed).1,
+        read_all(&state, ALL, trimmed).1,
         [0_u64; 0],
         "the reader has seen all deleted events"
     );
     // a page has at least one event, however large it is
-    let page = read_events(&group, ALL, trimmed).unwrap();
+    let page = read_events(&state, ALL, trimmed).unwrap();
     assert!(page.more && page.items.len() == 1);
 }
 
 #[test]
 fn waiter_skips_deleted_events_of_other_classes() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
-    let mut waiter = group.event_notify.waiter(1);
+    let state = dir.state(PartitionId(1));
+    let mut waiter = state.event_notify.waiter(ClassId(1));
     let large = oprc_types::limits::EMITTED_BYTES_MAX - 1;
     for index in 1..=40 {
         let other = Commit {
-            class: 2,
+            class: ClassId(2),
             ..emit("o", large)
         };
-        apply_at(&group, index, &[other]);
+        apply_at(&state, index, &[other]);
     }
-    assert!(trimmed(&group) > 0);
+    assert!(trimmed(&state) > 0);
     assert_eq!(waiter.woken().now_or_never(), None);
-    applied(&group, 41, create("a"));
+    applied(&state, 41, create("a"));
     assert_eq!(waiter.woken().now_or_never(), Some(()));
-    let (events, gaps) = read_all(&group, ALL, waiter.skip_to());
+    let (events, gaps) = read_all(&state, ALL, waiter.skip_to());
     assert_eq!(summary(&events), [(41, "a", ObjectAction::Create, 1)]);
     assert_eq!(gaps, [0_u64; 0]);
 }
@@ -330,22 +335,22 @@ fn waiter_skips_deleted_events_of_other_classes() {
 #[test]
 fn reader_of_lost_events_gets_a_gap_and_all_newer_ones() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     for index in 1..=3 {
-        apply_at(&group, index, &[emit("old", 1)]);
+        apply_at(&state, index, &[emit("old", 1)]);
     }
     // The reader has events 4 and 5 too. The recovered partition has lost them.
     let skipped = 1 << 48;
     for index in 4..=9 {
-        apply_after(&group, skipped, index, &[emit("new", 1)]);
+        apply_after(&state, skipped, index, &[emit("new", 1)]);
     }
-    let (events, gaps) = read_all(&group, ALL, 5);
+    let (events, gaps) = read_all(&state, ALL, 5);
     assert_eq!((events.len(), gaps), (6, vec![skipped]));
     assert!(events.iter().all(|event| event.object == "new"));
     // another reader comes from before the recovery
-    let (events, gaps) = read_all(&group, ALL, 1);
+    let (events, gaps) = read_all(&state, ALL, 1);
     assert_eq!((events.len(), gaps), (8, vec![skipped]));
-    assert_eq!(read_all(&group, ALL, skipped + 1).1, [0_u64; 0]);
+    assert_eq!(read_all(&state, ALL, skipped + 1).1, [0_u64; 0]);
 }
 
 proptest! {
@@ -357,14 +362,14 @@ proptest! {
         after in 0_u64..30,
     ) {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
+        let state = dir.state(PartitionId(1));
         let mut all = Vec::new();
         for (index, entry) in (1..).zip(&entries) {
             let commits: Vec<_> = entry
                 .iter()
                 .map(|(class, object)| Commit { class: *class, ..emit(&format!("o{object}"), 1) })
                 .collect();
-            apply_at(&group, index, &commits);
+            apply_at(&state, index, &commits);
             all.extend(entry.iter().copied());
         }
         let expected: Vec<u64> = (1..)
@@ -372,7 +377,7 @@ proptest! {
             .filter(|(seq, (class, object))| *seq > after && *class == 1 && *object == 2)
             .map(|(seq, _)| seq)
             .collect();
-        let (events, gaps) = read_all(&group, EventFilter { class: Some(1), prefix: "o2", exact: true }, after);
+        let (events, gaps) = read_all(&state, EventFilter { class: Some(ClassId(1)), prefix: "o2", exact: true }, after);
         prop_assert_eq!(events.iter().map(|event| event.seq).collect::<Vec<_>>(), expected);
         prop_assert!(gaps.is_empty());
     }

@@ -3,6 +3,7 @@
 //! The events of an entry are stored under the number of the last one, so a search for any of them finds the record. Each has its
 //! class and its length before it, as varints. So a reader that filters by class need not decode the other events.
 
+use oprc_types::id::ClassId;
 use oprc_types::limits::{EVENT_LOG_BYTES_MAX, EVENT_LOG_EVENTS_MAX};
 use prost::encoding::{decode_varint, encode_varint};
 
@@ -16,7 +17,7 @@ const BLOCKS: u64 = 128;
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct StoredEvent {
     /// The number of the object's class.
-    pub(crate) class: u64,
+    pub(crate) class: ClassId,
     /// The encoded [`oprc_types::wire::Event`], without `seq` and `class`.
     pub(crate) encoded: Vec<u8>,
 }
@@ -24,7 +25,7 @@ pub(crate) struct StoredEvent {
 impl StoredEvent {
     /// Adds the event to the record of its entry.
     pub(super) fn append_to(&self, record: &mut Vec<u8>) {
-        encode_varint(self.class, record);
+        encode_varint(self.class.0, record);
         encode_varint(self.encoded.len() as u64, record);
         record.extend_from_slice(&self.encoded);
     }
@@ -35,7 +36,7 @@ pub(super) struct EntryEvents<'r> {
     /// The number of the last event.
     pub(crate) last: u64,
     /// The class and the encoding of each event.
-    pub(super) events: Vec<(u64, &'r [u8])>,
+    pub(super) events: Vec<(ClassId, &'r [u8])>,
 }
 
 impl<'r> EntryEvents<'r> {
@@ -48,7 +49,10 @@ impl<'r> EntryEvents<'r> {
         while !value.is_empty() {
             let class = decode_varint(&mut value).map_err(|_| damaged())?;
             let bytes = decode_varint(&mut value).map_err(|_| damaged())? as usize;
-            events.push((class, value.split_off(..bytes).ok_or_else(damaged)?));
+            events.push((
+                ClassId(class),
+                value.split_off(..bytes).ok_or_else(damaged)?,
+            ));
         }
         Ok(Self { last, events })
     }

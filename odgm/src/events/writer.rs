@@ -1,11 +1,12 @@
 //! Appends the events of log entries to the event log.
 
+use oprc_types::id::ClassId;
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
 use super::records::{Block, BoundsRecord, EntryEvents, StoredEvent};
 use crate::error::OdgmError;
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 
 /// The end of a partition's event log after the last applied entry.
 #[derive(Debug, PartialEq)]
@@ -14,11 +15,11 @@ pub(crate) struct EventWriter {
     /// The events after the last full block. This is not stored, but counted again by [`Self::open`].
     open: Block,
     /// The class of each event since [`Self::publish`].
-    classes: Vec<u64>,
+    classes: Vec<ClassId>,
 }
 
 impl EventWriter {
-    pub(crate) fn open(state: &GroupState) -> Result<Self, OdgmError> {
+    pub(crate) fn open(state: &ReplicaState) -> Result<Self, OdgmError> {
         let (source, space) = (state.db().newest(), state.space());
         let bounds: BoundsRecord = source.get(&space.event_log_bounds())?.unwrap_or_default();
         let mut open = Block::after(bounds.blocks.last().map_or(0, |block| block.last));
@@ -37,7 +38,7 @@ impl EventWriter {
     /// Adds the events of an entry to its batch, with numbers above `numbers_after`.
     pub(crate) fn append<'e>(
         &mut self,
-        state: &GroupState,
+        state: &ReplicaState,
         batch: &mut WriteBatch,
         numbers_after: u64,
         events: impl Iterator<Item = &'e StoredEvent> + Clone,
@@ -65,7 +66,7 @@ impl EventWriter {
     }
 
     /// Lets readers see the appended events once they are stored, and wakes those that wait for one of them.
-    pub(crate) fn publish(&mut self, state: &GroupState) {
+    pub(crate) fn publish(&mut self, state: &ReplicaState) {
         state.event_notify.publish(self.open.last, &self.classes);
         self.classes.clear();
     }
@@ -74,6 +75,7 @@ impl EventWriter {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use oprc_types::id::PartitionId;
     use oprc_types::limits::EVENT_LOG_EVENTS_MAX;
 
     use super::*;
@@ -83,22 +85,22 @@ mod tests {
     fn log_keeps_its_limit_with_one_write_for_most_entries_and_reopens_unchanged() {
         const SKIPPED: u64 = 1 << 48;
         let dir = TestDataDir::new();
-        let group = dir.group(1);
+        let state = dir.state(PartitionId(1));
         let event = StoredEvent {
-            class: 1,
+            class: ClassId(1),
             encoded: Vec::new(),
         };
         let entry = vec![event; 128];
-        let mut writer = EventWriter::open(&group).unwrap();
+        let mut writer = EventWriter::open(&state).unwrap();
         for number in 1..=EVENT_LOG_EVENTS_MAX / 128 + 4 {
             assert_eq!(writer.bounds.trimmed, 0, "skipped numbers are no events");
             let mut batch = WriteBatch::default();
             let after = if number > 1 { SKIPPED } else { 0 };
-            writer.append(&group, &mut batch, after, entry.iter());
+            writer.append(&state, &mut batch, after, entry.iter());
             assert_eq!(batch.len(), if number % 4 == 0 { 2 } else { 1 });
-            group.db().write(batch).unwrap();
-            writer.publish(&group);
-            assert_eq!(writer, EventWriter::open(&group).unwrap());
+            state.db().write(batch).unwrap();
+            writer.publish(&state);
+            assert_eq!(writer, EventWriter::open(&state).unwrap());
         }
         assert_eq!(writer.bounds.trimmed, SKIPPED + 3 * 128);
     }

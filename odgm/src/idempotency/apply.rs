@@ -1,5 +1,6 @@
 //! Stores the outcomes of calls for as long as retries can come. No outcome expires earlier.
 
+use oprc_types::id::ClassId;
 use oprc_types::limits::{KIB, NESTED_CALL_RETENTION_MS};
 use oprc_types::wire::Tag;
 use prost::Message as _;
@@ -21,7 +22,7 @@ const UNCOUNTED_BYTES_MAX: usize = KIB;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Bucket {
     pub(crate) at_ms: u64,
-    pub(crate) class: u64,
+    pub(crate) class: ClassId,
 }
 
 /// A write that stores an outcome, or accounts for the expiry of outcomes.
@@ -29,7 +30,7 @@ pub(crate) struct Bucket {
 pub(crate) enum OutcomeWrite<'a> {
     /// Stores the outcome of a call for retries.
     Store {
-        class: u64,
+        class: ClassId,
         object: &'a str,
         invocation: &'a str,
         outcome: &'a CommitOutcome,
@@ -45,7 +46,7 @@ pub(crate) enum OutcomeWrite<'a> {
 
 impl OutcomeWrite<'_> {
     /// The class whose counters this write changes, and the change.
-    pub(crate) fn usage(&self) -> Option<(u64, ClassUsage)> {
+    pub(crate) fn usage(&self) -> Option<(ClassId, ClassUsage)> {
         match *self {
             Self::AddToBucket(bucket, added) => Some((bucket.class, added)),
             Self::DeleteBucket(bucket, sum) => Some((bucket.class, sum.negated())),

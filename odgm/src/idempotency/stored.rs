@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use oprc_types::id::ClassId;
 use prost::Message as _;
 use prost::encoding::{message, uint64};
 use rocksdb::WriteBatch;
@@ -12,11 +13,11 @@ use crate::records::{ClassUsage, NumberRecord, StoredOutcome, StoredOutcomeRecor
 use crate::storage::key_layout::KeySpace;
 use crate::storage::scan::{ScanSource, decode};
 use crate::storage::state_key::StateKey;
-use crate::storage::{GroupState, PageRange, RecordPage, read_meter};
+use crate::storage::{PageRange, RecordPage, ReplicaState, read_meter};
 
 /// Adds those writes of an entry to its batch that concern outcomes. The earlier entries must be written.
 pub(crate) fn put_outcomes<'w>(
-    state: &GroupState,
+    state: &ReplicaState,
     batch: &mut WriteBatch,
     writes: impl Iterator<Item = &'w OutcomeWrite<'w>>,
 ) -> Result<(), OdgmError> {
@@ -88,8 +89,8 @@ pub struct ListedOutcome {
 
 /// A page of an object's outcomes. Their positions are their invocation ids.
 pub(crate) fn outcome_page(
-    state: &GroupState,
-    class: u64,
+    state: &ReplicaState,
+    class: ClassId,
     object: &str,
     range: PageRange<'_>,
 ) -> Result<RecordPage<ListedOutcome>, OdgmError> {
@@ -118,7 +119,7 @@ pub(crate) fn outcome_page(
     Ok(RecordPage { items, more: false })
 }
 
-impl RetainedOutcomes for GroupState {
+impl RetainedOutcomes for ReplicaState {
     fn outcome_clock_ms(&self) -> Result<u64, OdgmError> {
         let load = || self.db().newest().number(&self.space().retention());
         self.cached
@@ -130,7 +131,10 @@ impl RetainedOutcomes for GroupState {
             return Ok(Vec::new());
         }
         // From the clock on, because the earlier buckets have left tombstones.
-        let after = |time_ms: u64| self.space().outcome_expiry(time_ms.saturating_add(1), 0);
+        let after = |time_ms: u64| {
+            self.space()
+                .outcome_expiry(time_ms.saturating_add(1), ClassId::NONE)
+        };
         let range = after(self.outcome_clock_ms()?)..after(now_ms);
         let due = self.db().newest().range(range);
         due.map(|key, value| match StateKey::parse(key) {

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use oprc_types::id::ClassId;
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
@@ -17,11 +18,11 @@ use crate::records::{
     BuildIndex, ClassIndexes, ClassRevisionRecord, DefineIndexes, INCARNATION_POSITION_BITS,
     IndexChange, IndexOperation, StoredIndex, row_value,
 };
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 
 /// Adds the writes of a change to the batch of its entry, which is at `position` in the log.
 pub(crate) fn put_index_change(
-    state: &GroupState,
+    state: &ReplicaState,
     batch: &mut WriteBatch,
     change: &IndexChange,
     position: u64,
@@ -40,9 +41,9 @@ pub(crate) fn put_index_change(
 }
 
 fn define_indexes(
-    state: &GroupState,
+    state: &ReplicaState,
     batch: &mut WriteBatch,
-    class: u64,
+    class: ClassId,
     define: &DefineIndexes,
     position: u64,
 ) -> Result<(), OdgmError> {
@@ -80,9 +81,9 @@ fn define_indexes(
 }
 
 fn build_index(
-    state: &GroupState,
+    state: &ReplicaState,
     batch: &mut WriteBatch,
-    class: u64,
+    class: ClassId,
     build: &BuildIndex,
 ) -> Result<(), OdgmError> {
     let space = state.space();

@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use oprc_types::catalog::{CLUSTER_VERSION, Index};
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::indexes::parse_condition;
 use oprc_types::limits::{
     COUNT_STEP_MAX, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX, SCAN_BYTES_MAX, SCAN_OBJECTS_MAX,
@@ -25,19 +26,19 @@ fn index(name: &str, fields: &[&str]) -> Index {
 }
 
 /// Applies a change for class 1 as the entry at `position`.
-fn change(group: &GroupState, position: u64, operation: IndexOperation) {
+fn change(state: &ReplicaState, position: u64, operation: IndexOperation) {
     let change = IndexChange {
-        class: 1,
+        class: ClassId(1),
         operation: Some(operation),
     };
     let mut batch = WriteBatch::default();
-    put_index_change(group, &mut batch, &change, position).unwrap();
-    write(group, position, batch);
+    put_index_change(state, &mut batch, &change, position).unwrap();
+    write(state, position, batch);
 }
 
-fn write(group: &GroupState, index: u64, batch: WriteBatch) {
+fn write(state: &ReplicaState, index: u64, batch: WriteBatch) {
     let last_applied = Some(LogIdRecord { term: 1, index });
-    group
+    state
         .write(
             batch,
             &AppliedRecord {
@@ -49,9 +50,9 @@ fn write(group: &GroupState, index: u64, batch: WriteBatch) {
         .unwrap();
 }
 
-fn define(group: &GroupState, position: u64, revision: u64, indexes: &[Index]) {
+fn define(state: &ReplicaState, position: u64, revision: u64, indexes: &[Index]) {
     change(
-        group,
+        state,
         position,
         IndexOperation::Define(DefineIndexes {
             revision,
@@ -60,10 +61,10 @@ fn define(group: &GroupState, position: u64, revision: u64, indexes: &[Index]) {
     );
 }
 
-fn build(group: &GroupState, position: u64, index: u64, objects: &[&str], is_last: bool) {
+fn build(state: &ReplicaState, position: u64, index: u64, objects: &[&str], is_last: bool) {
     let objects = objects.iter().copied().map(str::to_owned).collect();
     change(
-        group,
+        state,
         position,
         IndexOperation::Build(BuildIndex {
             index,
@@ -73,13 +74,13 @@ fn build(group: &GroupState, position: u64, index: u64, objects: &[&str], is_las
     );
 }
 
-fn create(group: &GroupState, position: u64, object: &str, fields: &[(&str, &str)]) -> Tag {
+fn create(state: &ReplicaState, position: u64, object: &str, fields: &[(&str, &str)]) -> Tag {
     let writes: Vec<_> = fields
         .iter()
         .map(|(key, value)| (*key, Some(*value)))
         .collect();
     applied(
-        group,
+        state,
         position,
         commit(object, Tag::default(), Change::Merge, &writes),
     )
@@ -87,7 +88,7 @@ fn create(group: &GroupState, position: u64, object: &str, fields: &[(&str, &str
 
 /// The ids that a query finds, page by page; `None` if the index is not built.
 fn find(
-    group: &GroupState,
+    state: &ReplicaState,
     index: &Index,
     conditions: &[&str],
     is_reversed: bool,
@@ -105,15 +106,15 @@ fn find(
     let mut found = Vec::new();
     let mut last = Bytes::new();
     loop {
-        let (page, more) = QueryReader::snapshot(group, &[])
-            .query(1, &query, PAGE_ITEMS)
+        let (page, more) = QueryReader::snapshot(state, &[])
+            .query(ClassId(1), &query, PAGE_ITEMS)
             .unwrap()?;
         let scan = QueryObjects {
             is_scan: true,
             ..query.clone()
         };
-        let scanned = QueryReader::snapshot(group, &[])
-            .query(1, &scan, PAGE_ITEMS)
+        let scanned = QueryReader::snapshot(state, &[])
+            .query(ClassId(1), &scan, PAGE_ITEMS)
             .unwrap();
         assert_eq!(
             scanned,
@@ -134,12 +135,15 @@ fn find(
 }
 
 /// The number of the first index of class 1, and the number of its rows.
-fn rows(group: &GroupState) -> (u64, usize) {
-    let number = group.indexes(1).unwrap().items[0].number;
+fn rows(state: &ReplicaState) -> (u64, usize) {
+    let number = state.indexes(ClassId(1)).unwrap().items[0].number;
     (
         number,
-        group
-            .keys(&group.space().index_rows_prefix(1, number), usize::MAX)
+        state
+            .keys(
+                &state.space().index_rows_prefix(ClassId(1), number),
+                usize::MAX,
+            )
             .unwrap()
             .len(),
     )
@@ -148,11 +152,11 @@ fn rows(group: &GroupState) -> (u64, usize) {
 #[test]
 fn query_has_the_order_of_its_index() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     let by_status = index("by-status", &["status", "-due"]);
-    define(&group, 1, 1, std::slice::from_ref(&by_status));
-    let (number, _) = rows(&group);
-    build(&group, 2, number, &[], true);
+    define(&state, 1, 1, std::slice::from_ref(&by_status));
+    let (number, _) = rows(&state);
+    build(&state, 2, number, &[], true);
     let objects = [
         ("a", "open", "1"),
         ("b", "done", "5"),
@@ -161,15 +165,15 @@ fn query_has_the_order_of_its_index() {
     ];
     for (position, (object, status, due)) in (3..).zip(objects) {
         create(
-            &group,
+            &state,
             position,
             object,
             &[("status", status), ("due", due)],
         );
     }
-    create(&group, 9, "e", &[]);
+    create(&state, 9, "e", &[]);
     let find = |conditions: &[&str], is_reversed| {
-        find(&group, &by_status, conditions, is_reversed).unwrap()
+        find(&state, &by_status, conditions, is_reversed).unwrap()
     };
     assert_eq!(find(&[], false), ["e", "b", "c", "d", "a"]);
     assert_eq!(find(&[], true), ["a", "d", "c", "b", "e"]);
@@ -184,7 +188,7 @@ fn query_has_the_order_of_its_index() {
         Vec::<String>::new()
     );
     // the check of a single object agrees with the query
-    let reader = Reader::snapshot(&group);
+    let reader = Reader::snapshot(&state);
     for texts in [
         &["status=open"][..],
         &["status=open", "due>=2"],
@@ -197,8 +201,10 @@ fn query_has_the_order_of_its_index() {
             .collect();
         let meets = |id: &&str| {
             let object = id.parse().unwrap();
-            let head = reader.head(1, &object).unwrap().unwrap();
-            reader.meets(1, &object, &head, &conditions).unwrap()
+            let head = reader.head(ClassId(1), &object).unwrap().unwrap();
+            reader
+                .meets(ClassId(1), &object, &head, &conditions)
+                .unwrap()
         };
         let mut found = find(texts, false);
         found.sort();
@@ -215,23 +221,23 @@ fn query_has_the_order_of_its_index() {
 #[test]
 fn query_returns_the_requested_fields_up_to_their_limit() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     let by_x = index("by-x", &["x"]);
-    define(&group, 1, 1, std::slice::from_ref(&by_x));
-    let (number, _) = rows(&group);
-    build(&group, 2, number, &[], true);
+    define(&state, 1, 1, std::slice::from_ref(&by_x));
+    let (number, _) = rows(&state);
+    build(&state, 2, number, &[], true);
     let fits = "v".repeat(QUERY_VALUES_BYTES_MAX - 1);
     let large = "v".repeat(QUERY_VALUES_BYTES_MAX);
-    create(&group, 3, "a", &[("x", "1"), ("y", &fits)]);
-    create(&group, 4, "b", &[("x", "2"), ("y", &large)]);
-    create(&group, 5, "c", &[("z", "3")]);
+    create(&state, 3, "a", &[("x", "1"), ("y", &fits)]);
+    create(&state, 4, "b", &[("x", "2"), ("y", &large)]);
+    create(&state, 5, "c", &[("z", "3")]);
     let mut query = QueryObjects {
         index: by_x,
         ..QueryObjects::default()
     };
     let page = |query: &QueryObjects| {
-        let (page, more) = QueryReader::snapshot(&group, &[])
-            .query(1, query, 10)
+        let (page, more) = QueryReader::snapshot(&state, &[])
+            .query(ClassId(1), query, 10)
             .unwrap()
             .unwrap();
         let found = page.into_iter().map(|found| {
@@ -261,8 +267,8 @@ fn query_returns_the_requested_fields_up_to_their_limit() {
     );
     query.is_reversed = true;
     assert_eq!(page(&query), (vec![object("b", "x", "y")], true));
-    let last = QueryReader::snapshot(&group, &[])
-        .query(1, &query, 1)
+    let last = QueryReader::snapshot(&state, &[])
+        .query(ClassId(1), &query, 1)
         .unwrap();
     assert_eq!(last.unwrap().0[0].omitted_bytes as usize, large.len());
 }
@@ -271,11 +277,13 @@ fn query_returns_the_requested_fields_up_to_their_limit() {
 fn page_of_several_partitions_has_a_limited_size_of_values() {
     let dir = TestDataDir::new();
     let fitting = (PAGE_BYTES_MAX / QUERY_VALUES_BYTES_MAX) as u64;
-    let groups: Vec<_> = (1..=fitting + 1).map(|id| dir.group(id)).collect();
+    let states: Vec<_> = (1..=fitting + 1)
+        .map(|id| dir.state(PartitionId(id)))
+        .collect();
     let value = "v".repeat(QUERY_VALUES_BYTES_MAX);
-    for (number, group) in groups.iter().enumerate() {
-        create(group, 1, &format!("a{number}"), &[("y", &value)]);
-        create(group, 2, &format!("b{number}"), &[("y", &value)]);
+    for (number, state) in states.iter().enumerate() {
+        create(state, 1, &format!("a{number}"), &[("y", &value)]);
+        create(state, 2, &format!("b{number}"), &[("y", &value)]);
     }
     let query = QueryObjects {
         index: index("", &["x"]),
@@ -284,12 +292,12 @@ fn page_of_several_partitions_has_a_limited_size_of_values() {
         ..QueryObjects::default()
     };
     for (partitions, items) in [(2, 2), (fitting, fitting), (fitting + 1, fitting)] {
-        let mut others: Vec<&GroupState> = Vec::new();
-        for group in &groups[1..partitions as usize] {
-            others.push(group);
+        let mut others: Vec<&ReplicaState> = Vec::new();
+        for state in &states[1..partitions as usize] {
+            others.push(state);
         }
-        let reader = QueryReader::snapshot(&groups[0], &others);
-        let (page, more) = reader.query(1, &query, 100).unwrap().unwrap();
+        let reader = QueryReader::snapshot(&states[0], &others);
+        let (page, more) = reader.query(ClassId(1), &query, 100).unwrap().unwrap();
         assert_eq!((page.len() as u64, more), (items, true), "{partitions}");
     }
 }
@@ -297,33 +305,39 @@ fn page_of_several_partitions_has_a_limited_size_of_values() {
 #[test]
 fn count_ends_at_its_limit() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     let by_x = index("by-x", &["x"]);
-    define(&group, 1, 1, std::slice::from_ref(&by_x));
+    define(&state, 1, 1, std::slice::from_ref(&by_x));
     let mut query = QueryObjects {
         index: by_x,
         limit: u32::MAX,
         ..QueryObjects::default()
     };
     assert_eq!(
-        QueryReader::snapshot(&group, &[]).count(1, &query).unwrap(),
+        QueryReader::snapshot(&state, &[])
+            .count(ClassId(1), &query)
+            .unwrap(),
         None,
         "it is not built"
     );
-    let (number, _) = rows(&group);
-    build(&group, 2, number, &[], true);
+    let (number, _) = rows(&state);
+    build(&state, 2, number, &[], true);
     let mut batch = WriteBatch::default();
     for object in 0..COUNT_STEP_MAX {
         let object = format!("o{object:05}");
         batch.put(
-            row_key(group.space().index_rows_prefix(1, number), &[], &object),
+            row_key(
+                state.space().index_rows_prefix(ClassId(1), number),
+                &[],
+                &object,
+            ),
             &object,
         );
     }
-    write(&group, 3, batch);
+    write(&state, 3, batch);
     let count = |query: &QueryObjects| {
-        QueryReader::snapshot(&group, &[])
-            .count(1, query)
+        QueryReader::snapshot(&state, &[])
+            .count(ClassId(1), query)
             .unwrap()
             .unwrap()
     };
@@ -331,10 +345,14 @@ fn count_ends_at_its_limit() {
     assert_eq!(count(&query), (step, Bytes::new()));
     let mut batch = WriteBatch::default();
     batch.put(
-        row_key(group.space().index_rows_prefix(1, number), &[], "p"),
+        row_key(
+            state.space().index_rows_prefix(ClassId(1), number),
+            &[],
+            "p",
+        ),
         "p",
     );
-    write(&group, 4, batch);
+    write(&state, 4, batch);
     for is_reversed in [false, true] {
         query = QueryObjects {
             is_reversed,
@@ -349,15 +367,15 @@ fn count_ends_at_its_limit() {
 }
 
 /// The number of objects that a scan by the field `x` finds; `None` beyond its limits.
-fn scanned(group: &GroupState) -> Option<u64> {
+fn scanned(state: &ReplicaState) -> Option<u64> {
     let query = QueryObjects {
         index: index("", &["x"]),
         is_scan: true,
         limit: u32::MAX,
         ..QueryObjects::default()
     };
-    QueryReader::snapshot(group, &[])
-        .count(1, &query)
+    QueryReader::snapshot(state, &[])
+        .count(ClassId(1), &query)
         .unwrap()
         .map(|(count, _)| count)
 }
@@ -365,113 +383,119 @@ fn scanned(group: &GroupState) -> Option<u64> {
 #[test]
 fn scan_reads_a_limited_number_of_objects() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     let limit = SCAN_OBJECTS_MAX as u64;
     for position in 1..=limit {
-        create(&group, position, &format!("o{position}"), &[]);
+        create(&state, position, &format!("o{position}"), &[]);
     }
-    assert_eq!(scanned(&group), Some(limit));
-    create(&group, limit + 1, "p", &[]);
-    assert_eq!(scanned(&group), None);
+    assert_eq!(scanned(&state), Some(limit));
+    create(&state, limit + 1, "p", &[]);
+    assert_eq!(scanned(&state), None);
 }
 
 #[test]
 fn scan_reads_a_limited_size_of_values() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     let half = "v".repeat(SCAN_BYTES_MAX / 2);
-    create(&group, 1, "a", &[("x", &half), ("y", "is not compared")]);
-    create(&group, 2, "b", &[("x", &half)]);
-    assert_eq!(scanned(&group), Some(2));
-    create(&group, 3, "c", &[("x", "1")]);
-    assert_eq!(scanned(&group), None);
+    create(&state, 1, "a", &[("x", &half), ("y", "is not compared")]);
+    create(&state, 2, "b", &[("x", &half)]);
+    assert_eq!(scanned(&state), Some(2));
+    create(&state, 3, "c", &[("x", "1")]);
+    assert_eq!(scanned(&state), None);
 }
 
 #[test]
 fn index_of_existing_objects_is_built_in_steps() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
-    let a = create(&group, 1, "a", &[("x", "1")]);
-    let b = create(&group, 2, "b", &[("x", "2")]);
-    let c = create(&group, 3, "c", &[("x", "3")]);
+    let state = dir.state(PartitionId(1));
+    let a = create(&state, 1, "a", &[("x", "1")]);
+    let b = create(&state, 2, "b", &[("x", "2")]);
+    let c = create(&state, 3, "c", &[("x", "3")]);
     let by_x = index("by-x", &["x"]);
-    define(&group, 4, 1, std::slice::from_ref(&by_x));
-    let (number, _) = rows(&group);
-    build(&group, 5, number, &["a"], false);
-    assert_eq!(find(&group, &by_x, &[], false), None, "it is not built");
+    define(&state, 4, 1, std::slice::from_ref(&by_x));
+    let (number, _) = rows(&state);
+    build(&state, 5, number, &["a"], false);
+    assert_eq!(find(&state, &by_x, &[], false), None, "it is not built");
     // Commits between two steps, on both sides of the position.
     applied(
-        &group,
+        &state,
         6,
         commit("a", a, Change::Merge, &[("x", Some("9"))]),
     );
-    applied(&group, 7, commit("b", b, Change::Delete, &[]));
+    applied(&state, 7, commit("b", b, Change::Delete, &[]));
     applied(
-        &group,
+        &state,
         8,
         commit("c", c, Change::Merge, &[("x", Some("4"))]),
     );
-    create(&group, 9, "d", &[("x", "5")]);
+    create(&state, 9, "d", &[("x", "5")]);
     // Another leader repeats the first step.
-    build(&group, 10, number, &["a", "b", "c"], false);
-    build(&group, 11, number, &["d"], true);
-    assert_eq!(find(&group, &by_x, &[], false).unwrap(), ["c", "d", "a"]);
-    assert_eq!(rows(&group), (number, 3));
+    build(&state, 10, number, &["a", "b", "c"], false);
+    build(&state, 11, number, &["d"], true);
+    assert_eq!(find(&state, &by_x, &[], false).unwrap(), ["c", "d", "a"]);
+    assert_eq!(rows(&state), (number, 3));
 }
 
 #[test]
 fn changed_index_is_replaced_and_others_are_kept() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
-    create(&group, 1, "a", &[("x", "1"), ("y", "1")]);
+    let state = dir.state(PartitionId(1));
+    create(&state, 1, "a", &[("x", "1"), ("y", "1")]);
     let by_x = index("by-x", &["x"]);
     let by_y = index("by-y", &["y"]);
-    define(&group, 2, 5, &[by_x.clone(), by_y.clone()]);
-    let before = group.indexes(1).unwrap();
+    define(&state, 2, 5, &[by_x.clone(), by_y.clone()]);
+    let before = state.indexes(ClassId(1)).unwrap();
     for (position, index) in (3..).zip(&before.items) {
-        build(&group, position, index.number, &["a"], true);
+        build(&state, position, index.number, &["a"], true);
     }
-    define(&group, 5, 4, &[]);
+    define(&state, 5, 4, &[]);
     assert_eq!(
-        group.indexes(1).unwrap().items.len(),
+        state.indexes(ClassId(1)).unwrap().items.len(),
         2,
         "the entry is of an older revision"
     );
-    define(&group, 6, 6, &[by_y.clone(), index("by-x", &["-x"])]);
-    let after = group.indexes(1).unwrap();
+    define(&state, 6, 6, &[by_y.clone(), index("by-x", &["-x"])]);
+    let after = state.indexes(ClassId(1)).unwrap();
     assert_eq!(after.items[0].number, before.items[1].number);
     assert!(after.items[0].is_built && !after.items[1].is_built);
     let all_rows = || {
-        group
-            .keys(&group.space().class_index_rows_prefix(1), usize::MAX)
+        state
+            .keys(
+                &state.space().class_index_rows_prefix(ClassId(1)),
+                usize::MAX,
+            )
             .unwrap()
             .len()
     };
-    assert_eq!((find(&group, &by_x, &[], false), all_rows()), (None, 1));
-    assert_eq!(find(&group, &by_y, &[], false).unwrap(), ["a"]);
+    assert_eq!((find(&state, &by_x, &[], false), all_rows()), (None, 1));
+    assert_eq!(find(&state, &by_y, &[], false).unwrap(), ["a"]);
 
     let mut batch = WriteBatch::default();
     crate::purge::put_purge(
-        &group,
+        &state,
         &mut batch,
         &PurgeClass {
-            class: 1,
+            class: ClassId(1),
             revision: 9,
             ..PurgeClass::default()
         },
     )
     .unwrap();
-    write(&group, 7, batch);
-    define(&group, 8, 6, &[by_y]);
-    assert_eq!((group.indexes(1).unwrap().items.len(), all_rows()), (0, 0));
+    write(&state, 7, batch);
+    define(&state, 8, 6, &[by_y]);
+    assert_eq!(
+        (state.indexes(ClassId(1)).unwrap().items.len(), all_rows()),
+        (0, 0)
+    );
 }
 
 /// Otherwise replicas would decide on a commit by what they happen to have cached.
 #[test]
 fn definition_raises_the_revision_also_if_it_was_cached() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
-    assert_eq!(group.class_revision(1).unwrap(), 0);
-    define(&group, 1, 7, &[index("by-status", &["status"])]);
-    assert_eq!(group.class_revision(1).unwrap(), 7);
+    let state = dir.state(PartitionId(1));
+    assert_eq!(state.class_revision(ClassId(1)).unwrap(), 0);
+    define(&state, 1, 7, &[index("by-status", &["status"])]);
+    assert_eq!(state.class_revision(ClassId(1)).unwrap(), 7);
 }

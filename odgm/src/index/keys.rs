@@ -206,7 +206,7 @@ pub(super) fn field_of(condition: &Condition) -> IndexField<'_> {
 
 /// All keys that begin with `prefix`.
 fn all_with(prefix: Vec<u8>) -> Range<Vec<u8>> {
-    // There is an end, because keys begin with the number of a group.
+    // There is an end, because keys begin with the number of a partition.
     prefix.clone()..prefix_end(prefix).unwrap_or_default()
 }
 

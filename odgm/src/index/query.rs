@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use oprc_types::id::ObjectId;
+use oprc_types::id::{ClassId, ObjectId, PartitionId};
 use oprc_types::limits::{COUNT_STEP_MAX, PAGE_BYTES_MAX, QUERY_VALUES_BYTES_MAX};
 use oprc_types::wire::{Condition, Field, ObjectEntry, QueryMatch, QueryObjects};
 
@@ -15,7 +15,7 @@ use super::query_rows::RowMerge;
 use crate::error::OdgmError;
 use crate::objects::reader::Reader;
 use crate::records::{Head, parse_row_value};
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 use crate::storage::database_snapshot::DatabaseSnapshot;
 
 /// Answers queries from one snapshot of some partitions; see [`crate::Partition::query_reader`]. Drop it soon: deleted data
@@ -29,7 +29,7 @@ pub struct QueryReader {
 
 impl QueryReader {
     /// Reads the current state of these partitions at all calls.
-    pub(crate) fn snapshot(first: &GroupState, others: &[&GroupState]) -> Self {
+    pub(crate) fn snapshot(first: &ReplicaState, others: &[&ReplicaState]) -> Self {
         // the generations first: see `Reader::snapshot`
         let mut spaces = vec![first.space()];
         spaces.extend(others.iter().map(|state| state.space()));
@@ -51,10 +51,10 @@ impl QueryReader {
     }
 
     /// Whether it reads the partition with this number.
-    pub fn includes(&self, group: u64) -> bool {
+    pub fn includes(&self, partition: PartitionId) -> bool {
         self.partitions
             .iter()
-            .any(|reader| reader.space().group == group)
+            .any(|reader| reader.space().partition() == partition)
     }
 
     /// Returns a page of the objects that a query finds, and whether more follow. `None` if a partition does
@@ -65,7 +65,7 @@ impl QueryReader {
     /// The database cannot be read.
     pub fn query(
         &self,
-        class: u64,
+        class: ClassId,
         query: &QueryObjects,
         items: usize,
     ) -> Result<Option<(Vec<QueryMatch>, bool)>, OdgmError> {
@@ -127,7 +127,7 @@ impl QueryReader {
     /// The database cannot be read.
     pub fn count(
         &self,
-        class: u64,
+        class: ClassId,
         query: &QueryObjects,
     ) -> Result<Option<(u64, Bytes)>, OdgmError> {
         let Some(mut rows) = RowMerge::open(&self.partitions, class, query)? else {
@@ -163,7 +163,7 @@ impl Reader {
     fn add_fields(
         &self,
         found: &mut QueryMatch,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         head: &Head,
         keys: &[String],
@@ -201,7 +201,7 @@ impl Reader {
     /// The database cannot be read.
     pub fn meets(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         head: &Head,
         conditions: &[Condition],

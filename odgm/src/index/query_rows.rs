@@ -8,7 +8,7 @@ use std::collections::binary_heap::PeekMut;
 use std::collections::{BinaryHeap, VecDeque};
 use std::ops::Range;
 
-use oprc_types::id::ObjectId;
+use oprc_types::id::{ClassId, ObjectId};
 use oprc_types::limits::{SCAN_BYTES_MAX, SCAN_OBJECTS_MAX};
 use oprc_types::wire::{ObjectEntry, QueryObjects};
 
@@ -64,7 +64,7 @@ impl<'r> RowMerge<'r> {
     /// the limits.
     pub(super) fn open(
         readers: &'r [Reader],
-        class: u64,
+        class: ClassId,
         query: &QueryObjects,
     ) -> Result<Option<Self>, OdgmError> {
         let mut ranges = Vec::with_capacity(readers.len());
@@ -145,7 +145,7 @@ impl PartitionRows<'_> {
 
 impl Reader {
     /// The head of an object that has a row.
-    pub(super) fn head_of_row(&self, class: u64, object: &ObjectId) -> Result<Head, OdgmError> {
+    pub(super) fn head_of_row(&self, class: ClassId, object: &ObjectId) -> Result<Head, OdgmError> {
         self.head(class, object)?
             .ok_or_else(|| OdgmError::corrupt("an index row", "its object does not exist"))
     }
@@ -153,7 +153,7 @@ impl Reader {
     /// The rows that a query finds in its index. `None` if the partition does not have the whole index.
     fn index_rows(
         &self,
-        class: u64,
+        class: ClassId,
         query: &QueryObjects,
     ) -> Result<Option<Vec<PartitionRows<'_>>>, OdgmError> {
         let space = self.space();
@@ -179,7 +179,7 @@ impl Reader {
     /// [`SCAN_OBJECTS_MAX`] or [`SCAN_BYTES_MAX`].
     fn scan_rows(
         &self,
-        class: u64,
+        class: ClassId,
         query: &QueryObjects,
     ) -> Result<Option<PartitionRows<'_>>, OdgmError> {
         // Scans have threads of their own, so large objects do not end them.

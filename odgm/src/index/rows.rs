@@ -1,5 +1,6 @@
 //! The rows of indexes: they change with the objects, in the same commit. So an index is never behind.
 
+use oprc_types::id::ClassId;
 use oprc_types::wire::{FieldWrite, Tag};
 use rocksdb::WriteBatch;
 
@@ -19,7 +20,7 @@ pub(super) const ROW_OVERHEAD_BYTES: usize = 256;
 #[derive(Debug, Clone, Copy)]
 pub struct ObjectWrite<'a> {
     /// The number of the object's class.
-    pub class: u64,
+    pub class: ClassId,
     /// The object's id.
     pub object: &'a str,
     /// See [`crate::Commit::base`].
@@ -33,7 +34,7 @@ pub struct ObjectWrite<'a> {
 /// Moves an object in an index, from the row with the `old` values to the one with the `new` values.
 #[derive(Debug, PartialEq)]
 pub(crate) struct RowWrite<'a> {
-    pub(crate) class: u64,
+    pub(crate) class: ClassId,
     pub(crate) index: u64,
     pub(crate) object: &'a str,
     pub(crate) old: Option<Vec<u8>>,

@@ -6,6 +6,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use oprc_types::catalog::Index;
+use oprc_types::id::ClassId;
 use oprc_types::limits::INDEXED_VALUE_BYTES_MAX;
 use oprc_types::wire::Tag;
 use proptest::prelude::*;
@@ -65,13 +66,13 @@ struct RecordedReads<'m> {
 }
 
 impl CommittedState for RecordedReads<'_> {
-    fn object(&self, class: u64, object: &str) -> Result<Option<ObjectRecord>, OdgmError> {
+    fn object(&self, class: ClassId, object: &str) -> Result<Option<ObjectRecord>, OdgmError> {
         self.model.object(class, object)
     }
 
     fn read_field<R>(
         &self,
-        class: u64,
+        class: ClassId,
         object: &str,
         generation: u64,
         key: &str,
@@ -81,17 +82,17 @@ impl CommittedState for RecordedReads<'_> {
         self.model.read_field(class, object, generation, key, read)
     }
 
-    fn indexes(&self, class: u64) -> Result<Arc<ClassIndexes>, OdgmError> {
+    fn indexes(&self, class: ClassId) -> Result<Arc<ClassIndexes>, OdgmError> {
         self.model.indexes(class)
     }
 
-    fn class_revision(&self, class: u64) -> Result<u64, OdgmError> {
+    fn class_revision(&self, class: ClassId) -> Result<u64, OdgmError> {
         self.model.class_revision(class)
     }
 
     fn stored_outcome(
         &self,
-        class: u64,
+        class: ClassId,
         object: &str,
         invocation: &str,
     ) -> Result<Option<StoredOutcome>, OdgmError> {
@@ -188,7 +189,7 @@ fn rows_have_the_version_only_of_a_small_object_without_times() {
 fn commit_reads_each_field_once_for_all_indexes() {
     let mut model = with_document(100);
     let write = commit("a", model.tag("a"), Change::Merge, &[("t", Some("1"))]);
-    let head = model.head(1, "a").unwrap();
+    let head = model.head(ClassId(1), "a").unwrap();
     let state = RecordedReads {
         model: &model,
         keys: RefCell::default(),
@@ -204,7 +205,7 @@ fn work_of_a_commit_includes_the_fields_that_it_does_not_write() {
     const ROWS: usize = 16 * (ROW_OVERHEAD_BYTES + "d#/a0d#/bd#/ct".len());
     let work = |model: &Model, commit: Commit| {
         let write = ObjectWrite {
-            class: 1,
+            class: ClassId(1),
             object: "a",
             base: commit.base,
             change: commit.change(),

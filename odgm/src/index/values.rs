@@ -2,6 +2,7 @@
 //! field is read once, and each JSON pointer is followed once.
 
 use oprc_types::catalog::Index;
+use oprc_types::id::ClassId;
 use oprc_types::indexes::IndexField;
 use oprc_types::limits::INDEXED_VALUE_BYTES_MAX;
 
@@ -54,7 +55,7 @@ impl<'i> IndexValues<'i> {
     pub(super) fn read(
         &mut self,
         state: &impl CommittedState,
-        class: u64,
+        class: ClassId,
         object: &str,
         head: Head,
     ) -> Result<(), OdgmError> {
@@ -70,7 +71,7 @@ impl<'i> IndexValues<'i> {
     pub(crate) fn stored_bytes(
         &self,
         state: &impl CommittedState,
-        class: u64,
+        class: ClassId,
         object: &str,
         head: Head,
     ) -> Result<usize, OdgmError> {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use oprc_types::catalog::{Class, ClassList, Index};
 use oprc_types::error::Problem;
+use oprc_types::id::ClassId;
 use oprc_types::wire::ObjectEntry;
 
 use crate::catalog::SharedCatalog;
@@ -19,7 +20,7 @@ use crate::index::IndexValues;
 use crate::objects::CommittedState as _;
 use crate::partition::handle::Partition;
 use crate::records::{BuildIndex, DefineIndexes, IndexChange, IndexOperation, StoredIndex};
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 
 /// Objects that one entry adds to an index. Commits wait for a few milliseconds while it is applied.
 const OBJECTS_PER_ENTRY: usize = 256;
@@ -45,10 +46,10 @@ enum Step {
 pub(crate) async fn maintain_indexes(partition: &Partition, catalog: &SharedCatalog) {
     let mut views = catalog.watch();
     let mut known = ClassList::default();
-    let mut pending: BTreeMap<u64, (Arc<Class>, Step)> = BTreeMap::new();
+    let mut pending: BTreeMap<ClassId, (Arc<Class>, Step)> = BTreeMap::new();
     loop {
         let view = views.borrow_and_update().clone();
-        if let Some(grid) = view.grid_of(partition.group()) {
+        if let Some(grid) = view.grid_of(partition.id()) {
             let changed = view.classes.changes_since(&known).new;
             for class in changed.into_iter().filter(|class| class.grid == grid.name) {
                 let step = match pending.get(&class.id) {
@@ -65,7 +66,7 @@ pub(crate) async fn maintain_indexes(partition: &Partition, catalog: &SharedCata
             match take_step(partition, class, step).await {
                 Ok(()) => has_advanced = true,
                 Err(problem) => {
-                    tracing::debug!(group = partition.group(), class = class.id, %problem, "indexes are built later");
+                    tracing::debug!(group = partition.id().0, class = class.id.0, %problem, "indexes are built later");
                 }
             }
             tokio::task::yield_now().await; // A step without an entry does not wait for anything.
@@ -112,11 +113,11 @@ async fn take_step(partition: &Partition, class: &Class, step: &mut Step) -> Res
 /// Lists the objects that the next entry adds to an index.
 async fn next_objects(
     partition: &Partition,
-    class: u64,
+    class: ClassId,
     index: StoredIndex,
 ) -> Result<BuildIndex, OdgmError> {
     let reader = partition.reader();
-    let search = move |state: &GroupState| -> Result<BuildIndex, OdgmError> {
+    let search = move |state: &ReplicaState| -> Result<BuildIndex, OdgmError> {
         let (found, more) = reader.objects(class, "", &index.built_through, OBJECTS_PER_ENTRY)?;
         let found_all = found.len();
         let objects = first_objects(found, |object| {
@@ -151,8 +152,8 @@ fn first_objects(
 
 /// Size of the values that an index reads of an object.
 fn value_bytes(
-    state: &GroupState,
-    class: u64,
+    state: &ReplicaState,
+    class: ClassId,
     object: &str,
     index: &Index,
 ) -> Result<usize, OdgmError> {

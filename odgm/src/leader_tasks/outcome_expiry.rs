@@ -44,7 +44,7 @@ async fn propose_time(partition: &Partition, now_ms: u64) -> bool {
     };
     let entry = SharedOperation::Commits(SharedCommits {
         partitions: vec![PartitionCommits {
-            partition: partition.group(),
+            partition: partition.id(),
             batch,
         }],
         cross_partition: Vec::new(),

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use oprc_types::error::Problem;
+use oprc_types::id::ClassId;
 use oprc_types::limits::MIB;
 use oprc_types::wire::JobKind;
 
@@ -48,7 +49,7 @@ pub(crate) async fn purge_classes(partition: &Partition, catalog: &SharedCatalog
         if purges > 0
             && let Err(problem) = purge_all(partition, catalog, searched[0] != purges).await
         {
-            tracing::debug!(group = partition.group(), %problem, "a purge continues later");
+            tracing::debug!(group = partition.id().0, %problem, "a purge continues later");
             pause = RETRY;
         } else {
             searched = [searched[1], purges];
@@ -85,7 +86,7 @@ async fn purge_all(
 /// Proposes the entries of a purge for classes that the catalog lacks at `revision`.
 async fn delete_classes(
     partition: &Partition,
-    classes: &BTreeSet<u64>,
+    classes: &BTreeSet<ClassId>,
     revision: u64,
 ) -> Result<(), Problem> {
     let state = partition.state();
@@ -127,7 +128,7 @@ async fn delete_classes(
             ..step(class)
         };
         partition.purge(last).await?;
-        tracing::info!(group = partition.group(), class, "purged a class");
+        tracing::info!(group = partition.id().0, class = class.0, "purged a class");
     }
     Ok(())
 }
@@ -165,7 +166,7 @@ async fn delete_dead_letters(
 }
 
 /// Cancels the tasks of a purged class, or makes its workflows due. Their delivery then deletes them.
-async fn end_jobs(partition: &Partition, class: u64, kind: JobKind) -> Result<(), Problem> {
+async fn end_jobs(partition: &Partition, class: ClassId, kind: JobKind) -> Result<(), Problem> {
     let mut after = Vec::new();
     loop {
         let range = PageRange {

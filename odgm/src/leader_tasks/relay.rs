@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 use oprc_telemetry::failpoint::failpoint;
 use oprc_types::catalog::PartitionInfo;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::NodeId;
+use oprc_types::id::{NodeId, PartitionId};
 use oprc_types::wire::{Deliver, Delivered};
 use tokio::time::{Instant, sleep};
 
@@ -46,25 +46,28 @@ pub(crate) struct RelayContext {
 pub(crate) async fn relay_messages(context: &RelayContext, partition: &Partition) {
     let mut relays = FuturesUnordered::new();
     let mut active = BTreeSet::new();
-    // The hosts that have answered the last delivery to each group. The next relay begins there, and needs no probe.
+    // The hosts that have answered the last delivery to each partition. The next relay begins there, and needs no probe.
     let mut leaders = BTreeMap::new();
     loop {
-        let groups = match partition.messages().outbox_receivers() {
-            Ok(groups) => groups,
+        let partitions = match partition.messages().outbox_receivers() {
+            Ok(partitions) => partitions,
             Err(error) => {
-                tracing::warn!(group = partition.group(), %error, "cannot read the outbox");
+                tracing::warn!(group = partition.id().0, %error, "cannot read the outbox");
                 sleep(PAUSE_MAX).await;
                 Vec::new()
             }
         };
-        for to_group in groups.into_iter().filter(|group| active.insert(*group)) {
+        for to_partition in partitions
+            .into_iter()
+            .filter(|partition_id| active.insert(*partition_id))
+        {
             // A request to a dead host could take all of `DELIVER_MS`.
             let is_alive = |host: &NodeId| context.peers.others().contains(host);
-            let leader = leaders.remove(&to_group).filter(is_alive);
+            let leader = leaders.remove(&to_partition).filter(is_alive);
             let relay = OutboxRelay {
                 context,
                 partition,
-                to_group,
+                to_partition,
                 leader,
                 has_reply: leader.is_some(),
                 guesses: 0,
@@ -72,21 +75,21 @@ pub(crate) async fn relay_messages(context: &RelayContext, partition: &Partition
             relays.push(relay.run());
         }
         tokio::select! {
-            Some((to_group, leader)) = relays.next(), if !relays.is_empty() => {
-                active.remove(&to_group);
-                leaders.extend(leader.map(|leader| (to_group, leader)));
+            Some((to_partition, leader)) = relays.next(), if !relays.is_empty() => {
+                active.remove(&to_partition);
+                leaders.extend(leader.map(|leader| (to_partition, leader)));
             }
             () = partition.state().message_notify().outbox.notified() => {}
         }
     }
 }
 
-/// Delivers the messages for one group.
+/// Delivers the messages for one partition.
 struct OutboxRelay<'p> {
     context: &'p RelayContext,
     partition: &'p Partition,
-    to_group: u64,
-    /// The leader of the group, if it is known.
+    to_partition: PartitionId,
+    /// The leader of the partition, if it is known.
     leader: Option<NodeId>,
     /// Whether the last request to `leader` has succeeded.
     has_reply: bool,
@@ -95,15 +98,15 @@ struct OutboxRelay<'p> {
 }
 
 impl OutboxRelay<'_> {
-    /// Returns the group when its outbox is empty, with its leader if that has answered the last request.
-    async fn run(mut self) -> (u64, Option<NodeId>) {
+    /// Returns the partition when its outbox is empty, with its leader if that has answered the last request.
+    async fn run(mut self) -> (PartitionId, Option<NodeId>) {
         let mut pause = PAUSE_MIN;
         loop {
             match self.deliver_all(&mut pause).await {
-                Ok(()) => return (self.to_group, self.leader.filter(|_| self.has_reply)),
+                Ok(()) => return (self.to_partition, self.leader.filter(|_| self.has_reply)),
                 Err(problem) => {
-                    let from = self.partition.group();
-                    tracing::debug!(from, to = self.to_group, %problem, "messages are delayed");
+                    let from = self.partition.id();
+                    tracing::debug!(from = from.0, to = self.to_partition.0, %problem, "messages are delayed");
                     sleep(pause).await;
                     pause = (pause * 2).min(PAUSE_MAX);
                 }
@@ -113,27 +116,27 @@ impl OutboxRelay<'_> {
 
     /// Delivers all messages, batch by batch. While a batch is delivered, the previous one is deleted.
     async fn deliver_all(&mut self, pause: &mut Duration) -> Result<(), Problem> {
-        let (partition, to_group) = (self.partition, self.to_group);
+        let (partition, to_partition) = (self.partition, self.to_partition);
         let stored = partition.messages();
-        let mut accepted = stored.outbox(to_group)?.trimmed;
+        let mut accepted = stored.outbox(to_partition)?.trimmed;
         let mut trimmed = accepted;
         loop {
-            let Some(numbers) = stored.outbox(to_group)?.next_range(accepted) else {
-                return trim(partition, to_group, &mut trimmed, accepted).await;
+            let Some(numbers) = stored.outbox(to_partition)?.next_range(accepted) else {
+                return trim(partition, to_partition, &mut trimmed, accepted).await;
             };
             if *numbers.start() > accepted + 1 {
                 // A recovery has skipped the numbers in between. The receiver passes over them as if their messages were deleted.
-                trim(partition, to_group, &mut trimmed, accepted).await?;
+                trim(partition, to_partition, &mut trimmed, accepted).await?;
                 accepted = numbers.start() - 1;
                 trimmed = accepted;
             }
             let messages =
-                stored.outbox_messages(to_group, numbers.take(BATCH_ITEMS), BATCH_BYTES)?;
+                stored.outbox_messages(to_partition, numbers.take(BATCH_ITEMS), BATCH_BYTES)?;
             failpoint("before-deliver");
             let before = accepted;
             let deliver = Deliver {
-                from_group: self.partition.group(),
-                to_group: self.to_group,
+                from_partition: self.partition.id(),
+                to_partition: self.to_partition,
                 first_number: before + 1,
                 messages,
                 trimmed,
@@ -141,7 +144,7 @@ impl OutboxRelay<'_> {
 
             let (high_water_mark, trim_result) = tokio::join!(
                 self.deliver(deliver),
-                trim(partition, to_group, &mut trimmed, before)
+                trim(partition, to_partition, &mut trimmed, before)
             );
             trim_result?;
             // Below `trimmed`, the receiver has lost messages that it had accepted.
@@ -153,16 +156,16 @@ impl OutboxRelay<'_> {
         }
     }
 
-    /// Delivers a batch to the leader of the receiving group. Returns the group's high-water mark.
+    /// Delivers a batch to the leader of the receiving partition. Returns the partition's high-water mark.
     async fn deliver(&mut self, deliver: Deliver) -> Result<u64, Problem> {
-        let receiver = self.context.partitions.get(self.to_group);
+        let receiver = self.context.partitions.get(self.to_partition);
         if receiver.is_some_and(|partition| partition.leader_term().is_ok()) {
             return accept_delivery(&self.context.partitions, deliver)
                 .await
                 .map(|delivered| delivered.high_water_mark);
         }
         let view = self.context.catalog.view();
-        let Some(info) = view.partition(self.to_group) else {
+        let Some(info) = view.partition(self.to_partition) else {
             return self.take_back(&deliver).await;
         };
         let Some(host) = self.leader.or_else(|| self.next_holder(info)) else {
@@ -199,7 +202,7 @@ impl OutboxRelay<'_> {
         }
     }
 
-    /// Another host that holds the group, and so should know its leader. Another one each time.
+    /// Another host that holds the partition, and so should know its leader. Another one each time.
     fn next_holder(&mut self, info: &PartitionInfo) -> Option<NodeId> {
         let peers = &self.context.peers;
         let holders = info.replica_hosts().filter(|host| *host != peers.me());
@@ -207,14 +210,14 @@ impl OutboxRelay<'_> {
         in_turn(holders.collect(), &peers.others(), self.guesses - 1)
     }
 
-    /// Moves the messages to this partition's own delivery queues, because the receiving group was deleted
-    /// with its class. They become dead letters there. If the catalog merely does not know the group yet, the
+    /// Moves the messages to this partition's own delivery queues, because the receiving partition was deleted
+    /// with its class. They become dead letters there. If the catalog merely does not know the partition yet, the
     /// messages wait.
     async fn take_back(&self, deliver: &Deliver) -> Result<u64, Problem> {
         if !self
             .context
             .catalog
-            .with(|state| state.is_group_deleted(self.to_group))
+            .with(|state| state.is_partition_deleted(self.to_partition))
         {
             return Err(Problem::new(
                 Code::Unavailable,
@@ -223,7 +226,7 @@ impl OutboxRelay<'_> {
         }
         let through = deliver.first_number + deliver.messages.len() as u64 - 1;
         let take_back = MessageOperation::ReturnOutbox(TrimOutbox {
-            to_group: self.to_group,
+            to_partition: self.to_partition,
             through,
         });
         self.partition.change_messages(take_back).await?;
@@ -240,19 +243,19 @@ fn in_turn(mut hosts: Vec<NodeId>, linked: &[NodeId], turn: usize) -> Option<Nod
 /// Deletes the messages up to number `through` from an outbox. `trimmed` is the number of the last deleted one.
 async fn trim(
     partition: &Partition,
-    to_group: u64,
+    to_partition: PartitionId,
     trimmed: &mut u64,
     through: u64,
 ) -> Result<(), Problem> {
     while *trimmed < through {
-        let outbox = partition.messages().outbox(to_group)?;
+        let outbox = partition.messages().outbox(to_partition)?;
         let Some(step) = outbox.numbers(through).take(TRIM_MAX).last() else {
             // The receiver has accepted messages that a recovery has lost here.
             *trimmed = through;
             return Ok(());
         };
         let trim = MessageOperation::TrimOutbox(TrimOutbox {
-            to_group,
+            to_partition,
             through: step,
         });
         partition.change_messages(trim).await?;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use oprc_types::catalog::{CatalogView, Class, ClassList, Schedule};
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::PartitionId;
 use oprc_types::limits::SCHEDULE_RUNS_WAITING_MAX;
 use oprc_types::schedules::{ScheduleDecision, Timetable, decide};
 use oprc_types::wire::PayloadForm;
@@ -54,7 +55,7 @@ pub(crate) async fn run_schedules(partition: &Partition, catalog: &SharedCatalog
         let changes = view.classes.changes_since(&known);
         agenda.retain(|planned| changes.old.iter().all(|old| old.id != planned.class.id));
         for class in changes.new {
-            agenda.extend(plan(partition.group(), &view, class));
+            agenda.extend(plan(partition.id(), &view, class));
         }
         known = view.classes.clone();
 
@@ -82,13 +83,13 @@ pub(crate) async fn run_schedules(partition: &Partition, catalog: &SharedCatalog
     }
 }
 
-/// The schedules of a class that the partition `group` runs. All are due, because their next times are not known yet.
-fn plan(group: u64, view: &CatalogView, class: &Arc<Class>) -> Vec<Planned> {
+/// The schedules of a class that `partition` runs. All are due, because their next times are not known yet.
+fn plan(partition: PartitionId, view: &CatalogView, class: &Arc<Class>) -> Vec<Planned> {
     let mut planned = Vec::new();
     let schedules = &class.settings.schedules;
     for (schedule, &start_ms) in schedules.iter().zip(&class.schedule_starts_ms) {
         let owner = view.locate_schedule(class, schedule);
-        if owner.is_none_or(|owner| owner.group != group) {
+        if owner.is_none_or(|owner| owner.id != partition) {
             continue;
         }
         match Timetable::of(schedule) {
@@ -114,7 +115,7 @@ pub(crate) fn has_due_schedule(
     partition: &Partition,
     view: &CatalogView,
 ) -> Result<bool, OdgmError> {
-    let plan = |class| plan(partition.group(), view, class);
+    let plan = |class| plan(partition.id(), view, class);
     for planned in view.classes.iter().flat_map(plan) {
         if !matches!(planned.decision(partition)?, ScheduleDecision::Wait(_)) {
             return Ok(true);
@@ -137,9 +138,7 @@ impl Planned {
 
     /// What to do about the times after the last decided one.
     fn decision(&self, partition: &Partition) -> Result<ScheduleDecision, OdgmError> {
-        let key = keys::SCHEDULE
-            .number(self.class.id)
-            .raw(&self.schedule.name);
+        let key = keys::SCHEDULE.class(self.class.id).raw(&self.schedule.name);
         let decided_ms = partition.messages().number(&key)?.max(self.start_ms);
         let (missed, now_ms) = (self.schedule.missed(), partition.now_ms());
         Ok(decide(&self.timetable, missed, decided_ms, now_ms))

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use oprc_types::catalog::CATALOG_PARTITION;
+use oprc_types::id::PartitionId;
 use oprc_types::wire::Leadership;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use crate::catalog::CATALOG_GROUP;
 use crate::partition::handle::Partition;
 
 /// A leadership may be published a moment before its partition can be found. The search is repeated after
@@ -20,27 +21,27 @@ const RETRY: Duration = Duration::from_millis(50);
 /// ends. Returns after `stop`, when all tasks are dropped.
 pub(crate) async fn while_leading<F: Future<Output = ()> + Send + 'static>(
     mut leadership: watch::Receiver<Vec<Leadership>>,
-    find_partition: impl Fn(u64) -> Option<Arc<Partition>>,
+    find_partition: impl Fn(PartitionId) -> Option<Arc<Partition>>,
     task: impl Fn(Arc<Partition>, u64) -> F,
     stop: CancellationToken,
 ) {
     let tasks = TaskTracker::new();
-    // By group and term.
-    let mut running: BTreeMap<(u64, u64), DropGuard> = BTreeMap::new();
+    // By partition and term.
+    let mut running: BTreeMap<(PartitionId, u64), DropGuard> = BTreeMap::new();
     loop {
-        let led: BTreeSet<(u64, u64)> = leadership
+        let led: BTreeSet<(PartitionId, u64)> = leadership
             .borrow_and_update()
             .iter()
-            .filter(|lead| lead.group != CATALOG_GROUP)
-            .map(|lead| (lead.group, lead.term))
+            .filter(|lead| lead.partition != CATALOG_PARTITION)
+            .map(|lead| (lead.partition, lead.term))
             .collect();
         running.retain(|key, _| led.contains(key));
         let mut is_missing = false;
-        for (group, term) in led {
-            if running.contains_key(&(group, term)) {
+        for (partition_id, term) in led {
+            if running.contains_key(&(partition_id, term)) {
                 continue;
             }
-            let Some(partition) = find_partition(group) else {
+            let Some(partition) = find_partition(partition_id) else {
                 is_missing = true;
                 continue;
             };
@@ -50,7 +51,7 @@ pub(crate) async fn while_leading<F: Future<Output = ()> + Send + 'static>(
                     .clone()
                     .run_until_cancelled_owned(task(partition, term)),
             );
-            running.insert((group, term), token.drop_guard());
+            running.insert((partition_id, term), token.drop_guard());
         }
         tokio::select! {
             changed = leadership.changed() => if changed.is_err() { break },

@@ -12,7 +12,7 @@ use crate::error::OdgmError;
 use crate::messaging::Messages;
 use crate::partition::handle::Partition;
 use crate::records::{FireTimers, MessageOperation, ReadyKey};
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 
 /// Timers that one entry fires.
 const TIMERS_PER_ENTRY: u32 = 256;
@@ -44,7 +44,7 @@ impl TimerSearch {
     /// The time of the first timer, or a time after `now_ms` that no timer is before. `None` if there is no timer.
     async fn next_due_ms(
         &mut self,
-        state: &Arc<GroupState>,
+        state: &Arc<ReplicaState>,
         now_ms: u64,
     ) -> Result<Option<u64>, OdgmError> {
         let lookahead_ms = (2 * now_ms.saturating_sub(self.searched_ms)).max(LOOKAHEAD_MIN_MS);
@@ -71,7 +71,7 @@ pub(crate) async fn fire_timers(partition: &Partition) {
         let pause = match fire_due(partition, &mut search).await {
             Ok(pause) => pause,
             Err(error) => {
-                tracing::warn!(group = partition.group(), %error, "cannot read the timers");
+                tracing::warn!(group = partition.id().0, %error, "cannot read the timers");
                 Some(RETRY_PAUSE)
             }
         };
@@ -113,7 +113,7 @@ async fn fire_due(
             Ok(Some(Duration::ZERO))
         }
         Err(problem) => {
-            tracing::debug!(group = partition.group(), %problem, "timers are delayed");
+            tracing::debug!(group = partition.id().0, %problem, "timers are delayed");
             Ok(Some(RETRY_PAUSE))
         }
     }
@@ -122,6 +122,8 @@ async fn fire_due(
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use oprc_types::id::{ClassId, PartitionId};
+
     use super::*;
     use crate::messaging::{apply_command, cancel_timer, send};
     use crate::records::{Message, MessageCommand, OutgoingMessage};
@@ -131,9 +133,9 @@ mod tests {
     #[tokio::test]
     async fn timers_of_an_entry_that_was_pending_are_fired_although_they_need_two_entries() {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
+        let state = dir.state(PartitionId(1));
         let set_timers = |index, now_ms, due: &[u64]| {
-            message_entry(&group, index, now_ms, |messages| {
+            message_entry(&state, index, now_ms, |messages| {
                 for due_ms in due {
                     let message = Message {
                         class: "R".into(),
@@ -142,11 +144,11 @@ mod tests {
                     };
                     let timer = OutgoingMessage {
                         message,
-                        to_group: 1,
+                        to_partition: PartitionId(1),
                         due_ms: *due_ms,
                         key: None,
                     };
-                    send(messages, 1, &timer).unwrap();
+                    send(messages, ClassId(1), &timer).unwrap();
                 }
             });
         };
@@ -160,32 +162,32 @@ mod tests {
                 now_ms: 200,
                 operation,
             };
-            message_entry(&group, index, 200, |messages| {
+            message_entry(&state, index, 200, |messages| {
                 apply_command(messages, &command, 1).unwrap();
             });
         };
         set_timers(1, 100, &[150]);
         let mut search = TimerSearch::default();
-        assert_eq!(search.next_due_ms(&group, 200).await.unwrap(), Some(150));
+        assert_eq!(search.next_due_ms(&state, 200).await.unwrap(), Some(150));
         set_timers(2, 140, &[141, 142]);
         for (index, next_ms) in [(3, 142), (4, 150)] {
             fire_one(index, search.from_ms);
-            let found = search.next_due_ms(&group, 200).await.unwrap();
+            let found = search.next_due_ms(&state, 200).await.unwrap();
             assert_eq!(found, Some(next_ms));
         }
     }
 
     /// Sets a timer `count` times at the time 100. Each replaces the one before.
-    fn replace_timer(group: &GroupState, index: u64, due_ms: u64, count: usize) {
+    fn replace_timer(state: &ReplicaState, index: u64, due_ms: u64, count: usize) {
         let timer = OutgoingMessage {
-            to_group: 1,
+            to_partition: PartitionId(1),
             due_ms,
             key: Some("only".into()),
             ..OutgoingMessage::default()
         };
-        message_entry(group, index, 100, |messages| {
+        message_entry(state, index, 100, |messages| {
             for _ in 0..count {
-                send(messages, 1, &timer).unwrap();
+                send(messages, ClassId(1), &timer).unwrap();
             }
         });
     }
@@ -193,19 +195,19 @@ mod tests {
     #[tokio::test]
     async fn frequent_searches_do_not_step_over_deleted_timers_in_the_future() {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
-        replace_timer(&group, 1, 1_000, 100);
+        let state = dir.state(PartitionId(1));
+        replace_timer(&state, 1, 1_000, 100);
         let mut search = TimerSearch {
             from_ms: 0,
             searched_ms: 900,
         };
         let before = bytes_read();
         for now_ms in 900..=1_000 - LOOKAHEAD_MIN_MS {
-            let next_ms = search.next_due_ms(&group, now_ms).await.unwrap();
+            let next_ms = search.next_due_ms(&state, now_ms).await.unwrap();
             assert_eq!(next_ms, Some(now_ms + LOOKAHEAD_MIN_MS));
         }
         assert_eq!(bytes_read(), before);
-        let next_ms = search.next_due_ms(&group, 1_001 - LOOKAHEAD_MIN_MS).await;
+        let next_ms = search.next_due_ms(&state, 1_001 - LOOKAHEAD_MIN_MS).await;
         assert_eq!(next_ms.unwrap(), Some(1_000));
         assert!(bytes_read() > before);
     }
@@ -213,18 +215,18 @@ mod tests {
     #[tokio::test]
     async fn searches_pass_deleted_timers_in_the_past_once_and_end_without_timers() {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
-        replace_timer(&group, 1, 150, 100);
-        message_entry(&group, 2, 200, |messages| {
+        let state = dir.state(PartitionId(1));
+        replace_timer(&state, 1, 150, 100);
+        message_entry(&state, 2, 200, |messages| {
             messages.now_ms().unwrap();
             assert!(cancel_timer(messages, 1, "", "only").unwrap());
         });
         let mut search = TimerSearch::default();
-        let mut next_ms = search.next_due_ms(&group, 200).await.unwrap();
+        let mut next_ms = search.next_due_ms(&state, 200).await.unwrap();
         let before = bytes_read();
         while let Some(now_ms) = next_ms {
             assert!(now_ms < 3 * LOOKAHEAD_MAX_MS);
-            next_ms = search.next_due_ms(&group, now_ms).await.unwrap();
+            next_ms = search.next_due_ms(&state, now_ms).await.unwrap();
         }
         assert_eq!(bytes_read(), before);
     }
@@ -232,14 +234,14 @@ mod tests {
     #[tokio::test]
     async fn long_search_leaves_the_thread_of_the_runtime() {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
-        replace_timer(&group, 1, 150, 20_000);
+        let state = dir.state(PartitionId(1));
+        replace_timer(&state, 1, 150, 20_000);
         let before = bytes_read();
         let mut search = TimerSearch::default();
-        assert_eq!(search.next_due_ms(&group, 200).await.unwrap(), Some(150));
+        assert_eq!(search.next_due_ms(&state, 200).await.unwrap(), Some(150));
         let by_this_thread = bytes_read() - before;
         assert_eq!(
-            Messages(&group)
+            Messages(&state)
                 .first_timer(ReadyKey::first_at(0)..ReadyKey::END)
                 .unwrap()
                 .map(|key| key.at_ms),

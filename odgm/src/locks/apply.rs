@@ -1,5 +1,7 @@
 //! Decides whether the locks of a partition permit a commit, and how the commit changes them.
 
+use oprc_types::id::ClassId;
+
 use super::object_locks::{LOCK_BYTES_MAX, LOCKS_MAX, ObjectLocks};
 use crate::error::OdgmError;
 use crate::records::{Change, Commit, LockChange, LockHeader, ObjectLock, Rejection};
@@ -10,7 +12,7 @@ const RESERVE_DIVISOR: u64 = 64;
 /// Replaces the lock of an object. `None` stands for no lock.
 #[derive(Debug, PartialEq)]
 pub(crate) struct LockWrite<'a> {
-    pub(crate) class: u64,
+    pub(crate) class: ClassId,
     pub(crate) object: &'a str,
     pub(crate) before: Option<ObjectLock>,
     pub(crate) after: Option<ObjectLock>,
@@ -90,7 +92,7 @@ fn leaves_object(commit: &Commit) -> bool {
 }
 
 /// Whether a class may begin another lock. A lock that began may still grow: its turn must be finished.
-fn has_room(state: &impl ObjectLocks, class: u64) -> bool {
+fn has_room(state: &impl ObjectLocks, class: ClassId) -> bool {
     let all = state.lock_totals(None);
     let own = state.lock_totals(Some(class));
     is_in_quota(own.turns, all.turns, LOCKS_MAX)

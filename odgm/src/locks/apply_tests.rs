@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
+use oprc_types::id::ClassId;
 use oprc_types::wire::Tag;
 
 use super::object_locks::{LOCK_BYTES_MAX, LOCKS_MAX};
@@ -331,7 +332,7 @@ fn insert_lock(model: &mut Model, bytes: u64) {
     );
 }
 
-fn begin_in(class: u64, object: &str) -> Commit {
+fn begin_in(class: ClassId, object: &str) -> Commit {
     Commit {
         class,
         object: object.into(),
@@ -344,7 +345,14 @@ fn class_at_its_share_begins_no_hold_and_others_do() {
     let mut model = Model::default();
     insert_lock(&mut model, LOCK_BYTES_MAX / 2 - 1);
     // The second commit sees the lock of the first one.
-    let replies = model.apply(&[begin_in(1, "a"), begin_in(1, "b"), begin_in(2, "a")], 1);
+    let replies = model.apply(
+        &[
+            begin_in(ClassId(1), "a"),
+            begin_in(ClassId(1), "b"),
+            begin_in(ClassId(2), "a"),
+        ],
+        1,
+    );
     assert!(
         matches!(replies[0], CommitReply::Committed(_)),
         "{replies:?}"
@@ -370,7 +378,7 @@ fn class_at_its_share_begins_no_hold_and_others_do() {
         ));
     }
     assert!(matches!(
-        model.apply(&[begin_in(1, "b")], 1)[..],
+        model.apply(&[begin_in(ClassId(1), "b")], 1)[..],
         [CommitReply::Committed(_)]
     ));
 }
@@ -381,7 +389,14 @@ fn number_of_object_locks_of_a_class_is_limited() {
     for n in 1..LOCKS_MAX / 2 {
         model.held.insert((1, n.to_string()), ObjectLock::default());
     }
-    let replies = model.apply(&[begin_in(1, "a"), begin_in(1, "b"), begin_in(2, "a")], 1);
+    let replies = model.apply(
+        &[
+            begin_in(ClassId(1), "a"),
+            begin_in(ClassId(1), "b"),
+            begin_in(ClassId(2), "a"),
+        ],
+        1,
+    );
     assert!(
         matches!(replies[0], CommitReply::Committed(_)),
         "{replies:?}"
@@ -396,7 +411,11 @@ fn number_of_object_locks_of_a_class_is_limited() {
 /// The objects of a transaction in one partition are held by commits that take effect together.
 #[test]
 fn commits_of_a_part_begin_all_their_holds_or_none() {
-    let commits = [begin_in(2, "a"), begin_in(1, "b"), begin_in(2, "c")];
+    let commits = [
+        begin_in(ClassId(2), "a"),
+        begin_in(ClassId(1), "b"),
+        begin_in(ClassId(2), "c"),
+    ];
     let mut model = Model::default();
     insert_lock(&mut model, LOCK_BYTES_MAX / 2);
     let replies = [model.apply_together(&commits, 1)];

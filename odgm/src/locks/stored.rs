@@ -1,5 +1,6 @@
-//! The durable turns of a group in the state database.
+//! The durable turns of a partition in the state database.
 
+use oprc_types::id::ClassId;
 use oprc_types::limits::PAGE_BYTES_MAX;
 use prost::Message as _;
 use rocksdb::WriteBatch;
@@ -9,21 +10,21 @@ use super::object_locks::ObjectLocks;
 use crate::error::OdgmError;
 use crate::records::{LockHeader, LockTotals, ObjectLock, ReadyKey};
 use crate::storage::scan::decode;
-use crate::storage::{GroupState, lock_id};
+use crate::storage::{ReplicaState, lock_id};
 
 /// An object that a turn holds.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LockedObject {
     /// The number of its class.
-    pub class: u64,
+    pub class: ClassId,
     /// Its id.
     pub object: String,
     /// The turn.
     pub held: ObjectLock,
 }
 
-impl ObjectLocks for GroupState {
-    fn object_lock(&self, class: u64, object: &str) -> Result<Option<ObjectLock>, OdgmError> {
+impl ObjectLocks for ReplicaState {
+    fn object_lock(&self, class: ClassId, object: &str) -> Result<Option<ObjectLock>, OdgmError> {
         // The lookup of an absent key can read the block of another turn.
         if !self.holds.has_object(class, object) {
             return Ok(None);
@@ -32,7 +33,7 @@ impl ObjectLocks for GroupState {
         self.db.newest().get(&key)
     }
 
-    fn lock_header(&self, class: u64, object: &str) -> Option<LockHeader> {
+    fn lock_header(&self, class: ClassId, object: &str) -> Option<LockHeader> {
         self.holds.header(class, object)
     }
 
@@ -40,15 +41,15 @@ impl ObjectLocks for GroupState {
         self.holds.has_message(key)
     }
 
-    fn lock_totals(&self, class: Option<u64>) -> LockTotals {
+    fn lock_totals(&self, class: Option<ClassId>) -> LockTotals {
         self.holds.totals(class)
     }
 }
 
 /// Up to `limit` locked objects of a class after the object `after`, and whether more follow.
 pub(crate) fn lock_page(
-    state: &GroupState,
-    class: u64,
+    state: &ReplicaState,
+    class: ClassId,
     after: &str,
     limit: usize,
 ) -> Result<(Vec<LockedObject>, bool), OdgmError> {
@@ -65,7 +66,7 @@ pub(crate) fn lock_page(
 }
 
 /// Adds the change of a lock to the batch of its entry. The inputs of a turn are deleted with its lock.
-pub(crate) fn put_lock(state: &GroupState, batch: &mut WriteBatch, write: &LockWrite<'_>) {
+pub(crate) fn put_lock(state: &ReplicaState, batch: &mut WriteBatch, write: &LockWrite<'_>) {
     let LockWrite { class, object, .. } = *write;
     let space = state.space();
     let inputs_key = |number: u32| space.turn_inputs(class, object, number.into());
@@ -85,6 +86,7 @@ pub(crate) fn put_lock(state: &GroupState, batch: &mut WriteBatch, write: &LockW
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use oprc_types::id::PartitionId;
     use oprc_types::wire::Tag;
 
     use super::*;
@@ -95,8 +97,8 @@ mod tests {
     #[test]
     fn totals_and_locked_objects_are_the_same_after_a_restart() {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
-        for (index, class) in (1..).zip([1, 2, 3]) {
+        let state = dir.state(PartitionId(1));
+        for (index, class) in (1..).zip([1, 2, 3].map(ClassId)) {
             let hold = LockChange::Begin(BeginLock {
                 id: index,
                 turn: "turn".into(),
@@ -104,7 +106,7 @@ mod tests {
             });
             let unchanged = commit("a", Tag::default(), Change::Keep, &[]);
             applied(
-                &group,
+                &state,
                 index,
                 Commit {
                     class,
@@ -113,19 +115,20 @@ mod tests {
                 },
             );
         }
-        let totals = |group: &GroupState| [1, 2, 4].map(|class| group.lock_totals(Some(class)));
-        assert_eq!(totals(&group).map(|totals| totals.turns), [1, 1, 0]);
-        let restarted = dir.group(1);
-        assert_eq!(totals(&restarted), totals(&group));
-        let ids = [1, 2, 3].map(|class| (class, "a".to_owned()));
-        assert_eq!(group.holds.objects(None, 9), ids);
+        let totals =
+            |state: &ReplicaState| [1, 2, 4].map(|class| state.lock_totals(Some(ClassId(class))));
+        assert_eq!(totals(&state).map(|totals| totals.turns), [1, 1, 0]);
+        let restarted = dir.state(PartitionId(1));
+        assert_eq!(totals(&restarted), totals(&state));
+        let ids = [1, 2, 3].map(|class| (ClassId(class), "a".to_owned()));
+        assert_eq!(state.holds.objects(None, 9), ids);
         assert_eq!(restarted.holds.objects(None, 9), ids);
     }
 
     #[test]
     fn fence_and_timers_do_not_read_the_object_lock() {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
+        let replica = dir.state(PartitionId(1));
         let with_lock = |hold| Commit {
             hold,
             ..commit("a", Tag::default(), Change::Keep, &[])
@@ -135,20 +138,23 @@ mod tests {
             turn: "turn".into(),
             ..BeginLock::default()
         });
-        applied(&group, 1, with_lock(Some(begin)));
-        let stored = group.object_lock(1, "a").unwrap().unwrap();
-        for state in [&group, &dir.group(1)] {
-            assert_eq!(state.lock_header(1, "a"), Some(LockHeader::of(&stored)));
+        applied(&replica, 1, with_lock(Some(begin)));
+        let stored = replica.object_lock(ClassId(1), "a").unwrap().unwrap();
+        for state in [&replica, &dir.state(PartitionId(1))] {
+            assert_eq!(
+                state.lock_header(ClassId(1), "a"),
+                Some(LockHeader::of(&stored))
+            );
         }
         // From now on, each read of the record fails.
         let mut batch = WriteBatch::default();
-        batch.put(group.space().object_lock(1, "a"), [0xff]);
-        group.db().write(batch).unwrap();
-        assert!(group.object_lock(1, "a").is_err());
-        assert!(group.is_object_locked(1, "a").unwrap());
-        assert!(!group.is_object_locked(1, "b").unwrap());
+        batch.put(replica.space().object_lock(ClassId(1), "a"), [0xff]);
+        replica.db().write(batch).unwrap();
+        assert!(replica.object_lock(ClassId(1), "a").is_err());
+        assert!(replica.is_object_locked(ClassId(1), "a").unwrap());
+        assert!(!replica.is_object_locked(ClassId(1), "b").unwrap());
         let commits = [None, Some(LockChange::End(2))].map(with_lock);
-        let replies = apply_at(&group, 2, &commits);
+        let replies = apply_at(&replica, 2, &commits);
         assert!(
             matches!(
                 replies[..],
@@ -164,7 +170,7 @@ mod tests {
     #[test]
     fn page_of_object_locks_ends_at_its_size_and_stays_in_its_class() {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
+        let state = dir.state(PartitionId(1));
         for (id, (class, object)) in (1..).zip([(1, "a"), (1, "b"), (1, "c"), (2, "a")]) {
             let hold = Some(LockChange::Begin(BeginLock {
                 id,
@@ -173,7 +179,7 @@ mod tests {
             }));
             let unchanged = commit(object, Tag::default(), Change::Keep, &[]);
             applied(
-                &group,
+                &state,
                 id,
                 Commit {
                     class,
@@ -184,7 +190,7 @@ mod tests {
         }
         let ids = |page: &[LockedObject]| page.iter().map(|held| held.held.id).collect::<Vec<_>>();
         let of_class = |class, after| {
-            let (page, more) = lock_page(&group, class, after, 9).unwrap();
+            let (page, more) = lock_page(&state, class, after, 9).unwrap();
             (ids(&page), more)
         };
         assert_eq!(of_class(1, ""), (vec![1, 2], true));

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+use oprc_types::id::{ClassId, PartitionId};
+
 use super::reads::ReadyEntry;
 use super::{apply_command, send, settle};
 use crate::messaging::Messages;
@@ -9,13 +11,13 @@ use crate::records::{
     FireTimers, Message, MessageCommand, MessageOperation, MessageReply, OutgoingMessage, ReadyKey,
     SettleAction, SettleMessage, TrimOutbox,
 };
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 use crate::testing::{TestDataDir, message_entry};
 
-const GROUP: u64 = 5;
+const PARTITION: PartitionId = PartitionId(5);
 const SENDERS: usize = 100;
 
-fn outgoing(n: usize, to_group: u64, due_ms: u64) -> OutgoingMessage {
+fn outgoing(n: usize, to_partition: PartitionId, due_ms: u64) -> OutgoingMessage {
     let message = Message {
         from_class: "S".into(),
         from_object: format!("s{}", n % SENDERS),
@@ -28,7 +30,7 @@ fn outgoing(n: usize, to_group: u64, due_ms: u64) -> OutgoingMessage {
     };
     OutgoingMessage {
         message,
-        to_group,
+        to_partition,
         due_ms,
         key: None,
     }
@@ -45,29 +47,34 @@ fn number(message: &Message) -> usize {
 /// in pages.
 fn backlog(messages: usize) {
     let dir = TestDataDir::new();
-    let group = dir.group(GROUP);
+    let state = dir.state(PARTITION);
     let mut index = 0;
     for first in (0..messages).step_by(1_000) {
         index += 1;
-        message_entry(&group, index, 1, |transaction| {
+        message_entry(&state, index, 1, |transaction| {
             for n in first..first + 1_000 {
-                send(transaction, 1, &outgoing(n, 6, 0)).unwrap();
-                send(transaction, 1, &outgoing(n, GROUP, 1_000 + n as u64)).unwrap();
+                send(transaction, ClassId(1), &outgoing(n, PartitionId(6), 0)).unwrap();
+                send(
+                    transaction,
+                    ClassId(1),
+                    &outgoing(n, PARTITION, 1_000 + n as u64),
+                )
+                .unwrap();
             }
         });
     }
-    drain_outbox(&group, messages, &mut index);
-    fire_timers(&group, messages, &mut index);
-    run_ready(&group, messages, &mut index);
+    drain_outbox(&state, messages, &mut index);
+    fire_timers(&state, messages, &mut index);
+    run_ready(&state, messages, &mut index);
 }
 
-fn drain_outbox(group: &GroupState, messages: usize, index: &mut u64) {
-    assert_eq!(Messages(group).outbox_receivers().unwrap(), [6]);
+fn drain_outbox(state: &ReplicaState, messages: usize, index: &mut u64) {
+    assert_eq!(Messages(state).outbox_receivers().unwrap(), [6]);
     let mut delivered = 0;
     loop {
-        let batch = Messages(group)
+        let batch = Messages(state)
             .outbox_messages(
-                6,
+                PartitionId(6),
                 (delivered as u64 + 1..=messages as u64).take(512),
                 64 * 1024,
             )
@@ -88,7 +95,7 @@ fn drain_outbox(group: &GroupState, messages: usize, index: &mut u64) {
         }
         *index += 1;
         let trim = MessageOperation::TrimOutbox(TrimOutbox {
-            to_group: 6,
+            to_partition: PartitionId(6),
             through: delivered as u64,
         });
         let trim = MessageCommand {
@@ -96,20 +103,20 @@ fn drain_outbox(group: &GroupState, messages: usize, index: &mut u64) {
             now_ms: 1,
             operation: Some(trim),
         };
-        message_entry(group, *index, 1, |transaction| {
+        message_entry(state, *index, 1, |transaction| {
             apply_command(transaction, &trim, 1).unwrap();
         });
     }
     assert_eq!(
-        (delivered, Messages(group).outbox_receivers().unwrap().len()),
+        (delivered, Messages(state).outbox_receivers().unwrap().len()),
         (messages, 0)
     );
 }
 
-fn fire_timers(group: &GroupState, messages: usize, index: &mut u64) {
+fn fire_timers(state: &ReplicaState, messages: usize, index: &mut u64) {
     let mut fired = 0;
     let mut from_ms = 0;
-    while let Some(due) = Messages(group)
+    while let Some(due) = Messages(state)
         .first_timer(ReadyKey::first_at(from_ms)..ReadyKey::END)
         .unwrap()
         .map(|key| key.at_ms)
@@ -124,7 +131,7 @@ fn fire_timers(group: &GroupState, messages: usize, index: &mut u64) {
                 limit: 256,
             })),
         };
-        message_entry(group, *index, now_ms, |transaction| {
+        message_entry(state, *index, now_ms, |transaction| {
             match apply_command(transaction, &fire, 1).unwrap() {
                 MessageReply::Done(count) if (1..=256).contains(&count) => fired += count as usize,
                 other => panic!("{other:?}"),
@@ -135,21 +142,21 @@ fn fire_timers(group: &GroupState, messages: usize, index: &mut u64) {
     assert_eq!(fired, messages);
 }
 
-fn run_ready(group: &GroupState, messages: usize, index: &mut u64) {
+fn run_ready(state: &ReplicaState, messages: usize, index: &mut u64) {
     let mut last = vec![None; SENDERS];
     let mut run = 0;
     let mut from = ReadyKey::default();
     loop {
-        let entries = Messages(group)
+        let entries = Messages(state)
             .ready_entries(from..ReadyKey::END, 65)
             .unwrap();
         assert!(entries.len() <= 65);
         let Some(first) = entries.first() else { break };
         from = first.key;
         *index += 1;
-        message_entry(group, *index, 0, |transaction| {
+        message_entry(state, *index, 0, |transaction| {
             for ReadyEntry { key, .. } in entries {
-                let message = Messages(group).ready_message(key).unwrap().unwrap().message;
+                let message = Messages(state).ready_message(key).unwrap().unwrap().message;
                 let n = number(&message);
                 assert!(
                     last[n % SENDERS].is_none_or(|before| before < n),
@@ -190,13 +197,17 @@ fn memory_does_not_grow_with_a_backlog_of_a_million_messages() {
 #[test]
 fn batch_of_an_outbox_ends_with_the_message_that_reaches_its_size() {
     let dir = TestDataDir::new();
-    let group = dir.group(GROUP);
-    message_entry(&group, 1, 1, |transaction| {
+    let state = dir.state(PARTITION);
+    message_entry(&state, 1, 1, |transaction| {
         for n in 0..5 {
-            send(transaction, 1, &outgoing(n, 6, 0)).unwrap();
+            send(transaction, ClassId(1), &outgoing(n, PartitionId(6), 0)).unwrap();
         }
     });
-    let batch = |bytes| Messages(&group).outbox_messages(6, 1..=5, bytes).unwrap();
+    let batch = |bytes| {
+        Messages(&state)
+            .outbox_messages(PartitionId(6), 1..=5, bytes)
+            .unwrap()
+    };
     let first = batch(1)[0].len();
     assert_eq!(
         [first, first + 1, usize::MAX].map(|bytes| batch(bytes).len()),

@@ -1,10 +1,10 @@
-//! The keys of a partition's messages, and of its clock. They follow `group, generation, 0` in the state
+//! The keys of a partition's messages, and of its clock. They follow `partition, generation, 0` in the state
 //! database (see `storage/key_layout.rs`). They are on disks: assigned bytes never change.
 //!
 //! | key | value |
 //! | --- | --- |
 //! | `04` | the clock: the latest time that a leader has proposed, in milliseconds since the Unix epoch |
-//! | `07, to group, number` | a message in the outbox |
+//! | `07, to partition, number` | a message in the outbox |
 //! | `08 00, due time, index, nth` | a timer |
 //! | `08 01, class, object, name` | the key of the timer with this name |
 //! | `08 02, queue` | number of timers whose messages will enter this queue |
@@ -18,8 +18,8 @@
 //! | `09 04, class number, object` | number and size of the asynchronous calls that wait for the object |
 //! | `09 05, class number, kind, object, name` | a task or a workflow |
 //! | `09 06, workflow, position` | an entry in the journal of a workflow |
-//! | `0a 00, to group` | bounds of the outbox for this group |
-//! | `0a 01, from group` | high-water mark: number of the last message accepted from this group |
+//! | `0a 00, to partition` | bounds of the outbox for this partition |
+//! | `0a 01, from partition` | high-water mark: number of the last message accepted from this partition |
 //! | `0b, class, index, nth` | a dead letter |
 //!
 //! Single bytes are hexadecimal. Other numbers are big-endian `u64`, `nth` is `u32`. A *queue* is named by
@@ -28,7 +28,7 @@
 //! sender is the invocation id, so that such calls run in parallel. The queue of a task or of a waiting workflow also has the id of
 //! its message.
 
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassId, ClassName, PartitionId};
 use oprc_types::wire::JobKind;
 
 use crate::error::OdgmError;
@@ -69,6 +69,16 @@ pub(crate) trait KeyParts: Into<Vec<u8>> {
         self.raw(number.to_be_bytes())
     }
 
+    /// Appends the id of a class.
+    fn class(self, class: ClassId) -> Vec<u8> {
+        self.number(class.0)
+    }
+
+    /// Appends the id of a partition.
+    fn partition(self, partition: PartitionId) -> Vec<u8> {
+        self.number(partition.0)
+    }
+
     /// Appends a text that other parts can follow; nothing for `None`.
     fn text<'t>(self, text: impl Into<Option<&'t str>>) -> Vec<u8> {
         let mut key = self.into();
@@ -100,19 +110,19 @@ impl From<Kind> for Vec<u8> {
     }
 }
 
-/// A message in the outbox for `to_group`.
-pub(super) fn outbox_message(to_group: u64, number: u64) -> Vec<u8> {
-    OUTBOX_MESSAGE.number(to_group).number(number)
+/// A message in the outbox for `to_partition`.
+pub(super) fn outbox_message(to_partition: PartitionId, number: u64) -> Vec<u8> {
+    OUTBOX_MESSAGE.partition(to_partition).number(number)
 }
 
 /// The entry that finds a timer by its name.
-pub(crate) fn timer_name(class: u64, object: &str, name: &str) -> Vec<u8> {
-    TIMER_NAME.number(class).text(object).raw(name)
+pub(crate) fn timer_name(class: ClassId, object: &str, name: &str) -> Vec<u8> {
+    TIMER_NAME.class(class).text(object).raw(name)
 }
 
 /// Number and size of an object's timers.
-pub(crate) fn timer_totals(class: u64, object: &str) -> Vec<u8> {
-    TIMER_TOTALS.number(class).raw(object)
+pub(crate) fn timer_totals(class: ClassId, object: &str) -> Vec<u8> {
+    TIMER_TOTALS.class(class).raw(object)
 }
 
 /// The name of the delivery queue that a message enters. Its messages run in order.
@@ -135,13 +145,13 @@ pub(super) fn queued_message(queue: &[u8], number: u64) -> Vec<u8> {
 }
 
 /// The entry that finds an asynchronous call by its invocation id.
-pub(crate) fn invocation(class: u64, object: &str, invocation: &str) -> Vec<u8> {
-    INVOCATION.number(class).text(object).raw(invocation)
+pub(crate) fn invocation(class: ClassId, object: &str, invocation: &str) -> Vec<u8> {
+    INVOCATION.class(class).text(object).raw(invocation)
 }
 
 /// The prefix of the tasks or workflows of a class.
-pub(crate) fn jobs(class: u64, kind: JobKind) -> Vec<u8> {
-    JOB.number(class).raw([kind as u8])
+pub(crate) fn jobs(class: ClassId, kind: JobKind) -> Vec<u8> {
+    JOB.class(class).raw([kind as u8])
 }
 
 /// A task or a workflow.
@@ -209,13 +219,13 @@ mod tests {
     fn assigned_bytes_never_change() {
         assert_eq!(CLOCK.0, [4]);
         assert_eq!(
-            outbox_message(1, 2),
+            outbox_message(PartitionId(1), 2),
             [7, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2]
         );
-        assert_eq!(&timer_name(1, "o", "k")[..2], [8, 1]);
+        assert_eq!(&timer_name(ClassId(1), "o", "k")[..2], [8, 1]);
         assert_eq!(TIMER.0, [8, 0]);
         assert_eq!(
-            SCHEDULE.number(1).raw("s"),
+            SCHEDULE.class(ClassId(1)).raw("s"),
             [8, 5, 0, 0, 0, 0, 0, 0, 0, 1, b's']
         );
         assert_eq!(READY_MESSAGE.0, [9, 1]);

@@ -1,4 +1,4 @@
-//! How many messages a group stores, for metrics. Records are counted when asked for, up to a bound; no
+//! How many messages a partition stores, for metrics. Records are counted when asked for, up to a bound; no
 //! counter is kept.
 
 use oprc_types::limits::MIB;
@@ -29,7 +29,7 @@ pub(crate) struct QueueDepths {
 }
 
 impl QueueDepths {
-    /// The numbers of two groups together.
+    /// The numbers of two partitions together.
     pub(crate) fn plus(self, other: Self) -> Self {
         Self {
             inbox: self.inbox + other.inbox,
@@ -45,7 +45,7 @@ impl QueueDepths {
         self.inbox + self.timers + self.dead
     }
 
-    /// Counts the messages of a group. `limit` bounds the inbox, the timers and the dead letters, each on its own.
+    /// Counts the messages of a partition. `limit` bounds the inbox, the timers and the dead letters, each on its own.
     pub(crate) fn count(stored: Messages<'_>, limit: u64, now_ms: u64) -> Result<Self, OdgmError> {
         let scan = |kind: keys::Kind| stored.prefix(kind.0).uncached();
         let count = |kind| {
@@ -90,14 +90,16 @@ impl QueueDepths {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use oprc_types::id::{ClassId, PartitionId};
+
     use super::*;
     use crate::messaging::{send, settle};
     use crate::records::{Message, OutgoingMessage, ReadyKey, SettleAction, SettleMessage};
     use crate::testing::{TestDataDir, message_entry};
 
-    const GROUP: u64 = 5;
+    const PARTITION: PartitionId = PartitionId(5);
 
-    fn outgoing(to_group: u64, object: &str, due_ms: u64) -> OutgoingMessage {
+    fn outgoing(to_partition: PartitionId, object: &str, due_ms: u64) -> OutgoingMessage {
         let message = Message {
             from_class: "S".into(),
             from_object: "s".into(),
@@ -108,7 +110,7 @@ mod tests {
         };
         OutgoingMessage {
             message,
-            to_group,
+            to_partition,
             due_ms,
             key: None,
         }
@@ -117,27 +119,27 @@ mod tests {
     #[test]
     fn messages_are_counted_by_kind_up_to_the_bound() {
         let dir = TestDataDir::new();
-        let group = dir.group(GROUP);
+        let state = dir.state(PARTITION);
         assert_eq!(
-            QueueDepths::count(Messages(&group), 9, 2_000).unwrap(),
+            QueueDepths::count(Messages(&state), 9, 2_000).unwrap(),
             QueueDepths::default()
         );
-        message_entry(&group, 1, 1_000, |messages| {
+        message_entry(&state, 1, 1_000, |messages| {
             for _ in 0..3 {
-                send(messages, 1, &outgoing(GROUP, "r", 0)).unwrap();
+                send(messages, ClassId(1), &outgoing(PARTITION, "r", 0)).unwrap();
             }
             for _ in 0..4 {
-                send(messages, 1, &outgoing(6, "r", 0)).unwrap();
+                send(messages, ClassId(1), &outgoing(PartitionId(6), "r", 0)).unwrap();
             }
             for _ in 0..5 {
-                send(messages, 1, &outgoing(GROUP, "later", 9_000)).unwrap();
+                send(messages, ClassId(1), &outgoing(PARTITION, "later", 9_000)).unwrap();
             }
         });
-        let first = Messages(&group)
+        let first = Messages(&state)
             .ready_entries(ReadyKey::default()..ReadyKey::END, 1)
             .unwrap()[0]
             .key;
-        let all = QueueDepths::count(Messages(&group), 9, 2_000).unwrap();
+        let all = QueueDepths::count(Messages(&state), 9, 2_000).unwrap();
         assert_eq!(
             all,
             QueueDepths {
@@ -148,7 +150,7 @@ mod tests {
                 dead: 0
             }
         );
-        message_entry(&group, 2, 2_000, |messages| {
+        message_entry(&state, 2, 2_000, |messages| {
             let settlement = SettleMessage {
                 key: first,
                 action: SettleAction::Dead as i32,
@@ -156,9 +158,9 @@ mod tests {
             };
             settle(messages, &settlement).unwrap();
         });
-        let after = QueueDepths::count(Messages(&group), 9, 2_000).unwrap();
+        let after = QueueDepths::count(Messages(&state), 9, 2_000).unwrap();
         assert_eq!((after.inbox, after.dead, after.counted()), (2, 1, 8));
-        let bounded = QueueDepths::count(Messages(&group), 2, 2_000).unwrap();
+        let bounded = QueueDepths::count(Messages(&state), 2, 2_000).unwrap();
         assert_eq!(
             (bounded.inbox, bounded.timers, bounded.outbox),
             (2, 2, 4),
@@ -174,16 +176,16 @@ mod tests {
     #[test]
     fn count_of_large_messages_ends_at_their_size() {
         let dir = TestDataDir::new();
-        let group = dir.group(GROUP);
-        let mut large = outgoing(GROUP, "r", 9_000);
+        let state = dir.state(PARTITION);
+        let mut large = outgoing(PARTITION, "r", 9_000);
         large.message.payload = vec![0; COUNTED_BYTES_MAX / 2 - 100].into();
-        message_entry(&group, 1, 1_000, |messages| {
+        message_entry(&state, 1, 1_000, |messages| {
             for outgoing in [&large; 3] {
-                send(messages, 1, outgoing).unwrap();
+                send(messages, ClassId(1), outgoing).unwrap();
             }
         });
         assert_eq!(
-            QueueDepths::count(Messages(&group), 9, 2_000)
+            QueueDepths::count(Messages(&state), 9, 2_000)
                 .unwrap()
                 .timers,
             2

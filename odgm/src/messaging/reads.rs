@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassId, ClassName, PartitionId};
 use oprc_types::wire::JobKind;
 use rocksdb::WriteBatch;
 
@@ -16,7 +16,7 @@ use crate::records::{
     PendingInvocation, ReadyKey, ReadyRecord, TimerRecord,
 };
 use crate::storage::scan::decode;
-use crate::storage::{GroupState, PageRange, RecordPage, Wakeups, scan};
+use crate::storage::{PageRange, RecordPage, ReplicaState, Wakeups, scan};
 
 /// A message that may be run.
 #[derive(Debug, Clone, PartialEq)]
@@ -58,12 +58,12 @@ pub struct NamedTimer {
 pub(crate) struct TimerEntry {
     pub(crate) key: ReadyKey,
     /// The number of the sender's class.
-    pub(crate) class: u64,
+    pub(crate) class: ClassId,
 }
 
 /// The stored messages of a partition. Reads see the newest state, and fail only if the database cannot be read.
 #[derive(Clone, Copy)]
-pub struct Messages<'s>(pub(crate) &'s GroupState);
+pub struct Messages<'s>(pub(crate) &'s ReplicaState);
 
 impl<'s> Messages<'s> {
     /// The key in the database for one of [`keys`].
@@ -120,24 +120,24 @@ impl<'s> Messages<'s> {
         self.number(keys::CLOCK.0)
     }
 
-    /// The groups that there are undelivered messages for.
-    pub(crate) fn outbox_receivers(self) -> Result<Vec<u64>, OdgmError> {
+    /// The partitions that there are undelivered messages for.
+    pub(crate) fn outbox_receivers(self) -> Result<Vec<PartitionId>, OdgmError> {
         let receivers = self.prefix(keys::OUTBOX.0).map(|mut key, value| {
-            let group = u64::from_be_bytes(keys::take_last(&mut key)?);
-            Ok((decode::<OutboxRecord>(value)?.depth() > 0).then_some(group))
+            let partition = PartitionId(u64::from_be_bytes(keys::take_last(&mut key)?));
+            Ok((decode::<OutboxRecord>(value)?.depth() > 0).then_some(partition))
         });
         receivers.filter_map(Result::transpose).collect()
     }
 
-    /// The numbers of the messages for the group `to`.
-    pub(crate) fn outbox(self, to: u64) -> Result<OutboxRecord, OdgmError> {
-        Ok(self.get(&keys::OUTBOX.number(to))?.unwrap_or_default())
+    /// The numbers of the messages for the partition `to`.
+    pub(crate) fn outbox(self, to: PartitionId) -> Result<OutboxRecord, OdgmError> {
+        Ok(self.get(&keys::OUTBOX.partition(to))?.unwrap_or_default())
     }
 
-    /// The encoded messages for the group `to` with these numbers, but no more after their size has reached `bytes`.
+    /// The encoded messages for the partition `to` with these numbers, but no more after their size has reached `bytes`.
     pub(crate) fn outbox_messages(
         self,
-        to: u64,
+        to: PartitionId,
         numbers: impl Iterator<Item = u64>,
         bytes: usize,
     ) -> Result<Vec<Bytes>, OdgmError> {
@@ -238,7 +238,7 @@ impl<'s> Messages<'s> {
     /// An accepted call that has no outcome yet. `object` is empty for a function.
     pub fn pending_invocation(
         self,
-        class: u64,
+        class: ClassId,
         object: &str,
         invocation: &str,
     ) -> Result<Option<PendingInvocation>, OdgmError> {
@@ -253,7 +253,7 @@ impl<'s> Messages<'s> {
     /// A page of the unfinished tasks or workflows of a class or of one of its objects, ordered by object and name.
     pub fn jobs(
         self,
-        class: u64,
+        class: ClassId,
         kind: JobKind,
         object: Option<&str>,
         range: PageRange<'_>,
@@ -292,7 +292,7 @@ impl<'s> Messages<'s> {
     /// ends when the size of their messages has reached `bytes`.
     pub fn timers(
         self,
-        class: u64,
+        class: ClassId,
         object: &str,
         after: &str,
         items: usize,
@@ -312,7 +312,7 @@ impl<'s> Messages<'s> {
                 return Ok((timers, true));
             }
             let timer = match self.get(&keys::TIMER.at(at))? {
-                None => self.get(&keys::PARKED_TIMER.number(class).text(object).at(at))?,
+                None => self.get(&keys::PARKED_TIMER.class(class).text(object).at(at))?,
                 waiting => waiting,
             };
             // Otherwise it has fired since its name was read.
@@ -354,7 +354,7 @@ impl<'s> Messages<'s> {
     }
 }
 
-impl MessageStore for GroupState {
+impl MessageStore for ReplicaState {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, OdgmError> {
         let key = Messages(self).stored_key(key);
         let value = self.db.newest().get_bytes(&key)?;
@@ -372,7 +372,7 @@ impl MessageStore for GroupState {
         Ok(stored.copy(stored.range(keys.start, keys.end), 1)?.pop())
     }
 
-    fn is_object_locked(&self, class: u64, object: &str) -> Result<bool, OdgmError> {
+    fn is_object_locked(&self, class: ClassId, object: &str) -> Result<bool, OdgmError> {
         Ok(self.holds.has_object(class, object))
     }
 }
@@ -400,7 +400,7 @@ mod tests {
         };
         OutgoingMessage {
             message,
-            to_group: 1,
+            to_partition: PartitionId(1),
             due_ms,
             key: key.map(str::to_owned),
         }
@@ -409,18 +409,25 @@ mod tests {
     #[test]
     fn timers_that_delete_the_object_or_a_field_are_not_listed() {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
-        message_entry(&group, 1, 1_000, |messages| {
-            send(messages, 1, &OutgoingMessage::expiry("C", "o", 1, 7_000)).unwrap();
+        let state = dir.state(PartitionId(1));
+        message_entry(&state, 1, 1_000, |messages| {
+            send(
+                messages,
+                ClassId(1),
+                &OutgoingMessage::expiry("C", "o", PartitionId(1), 7_000),
+            )
+            .unwrap();
             send(
                 messages,
                 1,
-                &OutgoingMessage::field_expiry("C", "o", 1, "k", 8_000),
+                &OutgoingMessage::field_expiry("C", "o", PartitionId(1), "k", 8_000),
             )
             .unwrap();
-            send(messages, 1, &outgoing("o", 9_000, Some("k"))).unwrap();
+            send(messages, ClassId(1), &outgoing("o", 9_000, Some("k"))).unwrap();
         });
-        let (timers, _) = Messages(&group).timers(1, "o", "", 9, usize::MAX).unwrap();
+        let (timers, _) = Messages(&state)
+            .timers(ClassId(1), "o", "", 9, usize::MAX)
+            .unwrap();
         assert_eq!(
             timers
                 .iter()
@@ -428,10 +435,10 @@ mod tests {
                 .collect::<Vec<_>>(),
             ["k"]
         );
-        let reader = Reader::newest(group.clone());
+        let reader = Reader::newest(state.clone());
         let due_ms = |name: &str| {
             reader
-                .timer_due_ms(1, &ObjectId::parse("o").unwrap(), name)
+                .timer_due_ms(ClassId(1), &ObjectId::parse("o").unwrap(), name)
                 .unwrap()
         };
         assert_eq!(
@@ -443,20 +450,20 @@ mod tests {
     #[test]
     fn senders_of_waiting_messages_are_counted() {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
-        message_entry(&group, 1, 1_000, |messages| {
+        let state = dir.state(PartitionId(1));
+        message_entry(&state, 1, 1_000, |messages| {
             for (from, due_ms) in [("a", 0), ("a", 0), ("b", 0), ("c", 9_000)] {
-                send(messages, 1, &outgoing(from, due_ms, None)).unwrap();
+                send(messages, ClassId(1), &outgoing(from, due_ms, None)).unwrap();
             }
         });
         assert_eq!(
-            Messages(&group).waiting_senders("C", "o", 9).unwrap(),
+            Messages(&state).waiting_senders("C", "o", 9).unwrap(),
             2,
             "one timer is not due"
         );
-        assert_eq!(Messages(&group).waiting_senders("C", "o", 1).unwrap(), 1);
+        assert_eq!(Messages(&state).waiting_senders("C", "o", 1).unwrap(), 1);
         assert_eq!(
-            Messages(&group).waiting_senders("C", "other", 9).unwrap(),
+            Messages(&state).waiting_senders("C", "other", 9).unwrap(),
             0
         );
     }
@@ -464,15 +471,15 @@ mod tests {
     #[test]
     fn page_of_an_objects_timers_ends_at_its_number_or_size() {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
-        message_entry(&group, 1, 1_000, |messages| {
+        let state = dir.state(PartitionId(1));
+        message_entry(&state, 1, 1_000, |messages| {
             for name in ["a", "b", "c"] {
-                send(messages, 1, &outgoing("o", 9_000, Some(name))).unwrap();
+                send(messages, ClassId(1), &outgoing("o", 9_000, Some(name))).unwrap();
             }
         });
         let page = |after, limit, bytes| {
-            let (timers, more) = Messages(&group)
-                .timers(1, "o", after, limit, bytes)
+            let (timers, more) = Messages(&state)
+                .timers(ClassId(1), "o", after, limit, bytes)
                 .unwrap();
             (timers.len(), more)
         };

@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use oprc_telemetry::metrics::{Encoder, OVERFLOW};
 use oprc_types::catalog::CatalogView;
+use oprc_types::id::PartitionId;
 
 use crate::partition::handle::Partition;
 use crate::raft::Group;
 
-/// Partitions with series of their own: those with the lowest group numbers.
+/// Partitions with series of their own: those with the lowest ids.
 const PARTITIONS_MAX: usize = 256;
 /// Grids with series of their own: the first ones by name.
 const GRIDS_MAX: usize = 256;
@@ -51,7 +52,7 @@ pub(super) fn encode_groups(groups: &[Arc<Group>], encoder: &mut Encoder<'_>) ->
     )
 }
 
-/// The series of the partitions on this host. `G` is the Raft group of a partition.
+/// The series of the partitions on this host. `G` is the Raft group that a partition uses.
 struct Series<'a, G> {
     /// By the label of their grid.
     grids: BTreeMap<&'a str, Vec<G>>,
@@ -60,17 +61,17 @@ struct Series<'a, G> {
 }
 
 /// Labels the partitions of this host, which are given by their numbers.
-fn series<'a, G: Copy>(view: &'a CatalogView, local: &BTreeMap<u64, G>) -> Series<'a, G> {
+fn series<'a, G: Copy>(view: &'a CatalogView, local: &BTreeMap<PartitionId, G>) -> Series<'a, G> {
     let mut grids: BTreeMap<&str, Vec<G>> = BTreeMap::new();
     let mut named = BTreeMap::new();
     for (nth, grid) in view.grids.iter().enumerate() {
         for (index, info) in grid.partitions.iter().enumerate() {
-            let Some(&group) = local.get(&info.group) else {
+            let Some(&group) = local.get(&info.id) else {
                 continue;
             };
             if nth < GRIDS_MAX {
                 grids.entry(&grid.name).or_default().push(group);
-                named.insert(info.group, (grid.name.as_str(), index.to_string(), group));
+                named.insert(info.id, (grid.name.as_str(), index.to_string(), group));
             } else {
                 // Indexes of several grids under one name would be ambiguous.
                 grids.entry(OVERFLOW).or_default().push(group);
@@ -96,7 +97,7 @@ pub(super) fn encode_grids(
     local: &[Arc<Partition>],
     encoder: &mut Encoder<'_>,
 ) -> fmt::Result {
-    let local = local.iter().map(|one| (one.group(), &**one.raft()));
+    let local = local.iter().map(|one| (one.id(), &**one.raft()));
     let Series { grids, partitions } = series(view, &local.collect());
     let roles = grids.iter().flat_map(|(name, groups)| {
         let led = groups.iter().filter(|group| group.is_leader()).count();

@@ -2,16 +2,17 @@
 
 use super::*;
 use oprc_types::catalog::{Grid, PartitionInfo};
+use oprc_types::id::PartitionId;
 
-fn grid(name: String, groups: impl Iterator<Item = u64>) -> Grid {
-    let partition = |group| PartitionInfo {
-        group,
+fn grid(name: String, partitions: impl Iterator<Item = u64>) -> Grid {
+    let partition = |id| PartitionInfo {
+        id: PartitionId(id),
         ..PartitionInfo::default()
     };
     Grid {
         name,
         replicas: 1,
-        partitions: groups.map(partition).collect(),
+        partitions: partitions.map(partition).collect(),
     }
 }
 
@@ -22,8 +23,9 @@ fn number_of_partitions_with_own_series_is_limited() {
             grids: vec![grid("g".into(), 1..=count)],
             ..CatalogView::default()
         };
-        let groups: BTreeMap<u64, u64> = (1..=count).map(|id| (id, id)).collect();
-        let grids = series(&view, &groups);
+        let partitions: BTreeMap<PartitionId, u64> =
+            (1..=count).map(|id| (PartitionId(id), id)).collect();
+        let grids = series(&view, &partitions);
         assert_eq!(grids.partitions.len(), PARTITIONS_MAX);
         assert_eq!(grids.grids["g"].len() as u64, count);
     }
@@ -40,8 +42,10 @@ fn grids_past_the_limit_are_combined() {
         grids,
         ..CatalogView::default()
     };
-    let groups: BTreeMap<u64, u64> = (1..=GRIDS_MAX as u64 + 2).map(|id| (id, id)).collect();
-    let grids = series(&view, &groups);
+    let partitions: BTreeMap<PartitionId, u64> = (1..=GRIDS_MAX as u64 + 2)
+        .map(|id| (PartitionId(id), id))
+        .collect();
+    let grids = series(&view, &partitions);
     assert_eq!(grids.grids.len(), GRIDS_MAX + 1);
     assert_eq!(grids.grids[OVERFLOW].len(), 2);
     assert!(grids.partitions.iter().all(|(grid, ..)| *grid != OVERFLOW));

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use oprc_types::id::ClassId;
 use oprc_types::wire::{FieldWrite, Tag};
 use rocksdb::WriteBatch;
 
@@ -14,7 +15,7 @@ use crate::storage::key_layout::KeySpace;
 /// An object of the entry that is being applied.
 #[derive(Debug, PartialEq)]
 pub(crate) struct EntryObject<'a> {
-    pub(crate) class: u64,
+    pub(crate) class: ClassId,
     pub(crate) id: &'a str,
     /// The object before the entry.
     stored: Option<ObjectRecord>,
@@ -25,7 +26,7 @@ pub(crate) struct EntryObject<'a> {
 }
 
 impl<'a> EntryObject<'a> {
-    pub(crate) fn new(class: u64, id: &'a str, stored: Option<ObjectRecord>) -> Self {
+    pub(crate) fn new(class: ClassId, id: &'a str, stored: Option<ObjectRecord>) -> Self {
         Self {
             class,
             id,

@@ -5,7 +5,7 @@
 //! key begins with a control character, so no guest or client can name it, and it sorts before all fields.
 
 use bytes::Bytes;
-use oprc_types::id::ObjectId;
+use oprc_types::id::{ClassId, ObjectId};
 use oprc_types::wire::{Field, FieldWrite};
 
 use super::field_range::FieldRange;
@@ -45,7 +45,7 @@ impl Reader {
     /// When a field expires. `None` if it has no time.
     pub fn field_time(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         head: &Head,
         key: &str,
@@ -63,7 +63,7 @@ impl Reader {
     /// Whether the time of a field is over at `now_ms`.
     pub fn is_expired(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         head: &Head,
         key: &str,
@@ -77,7 +77,7 @@ impl Reader {
     /// The keys of all fields that have a time, with that time.
     pub fn field_times(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         head: &Head,
     ) -> Result<Vec<(String, u64)>, OdgmError> {
@@ -93,7 +93,7 @@ impl Reader {
     /// Like [`Self::field`], but `None` if the field has expired at `now_ms`.
     pub fn live_field(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         head: &Head,
         key: &str,
@@ -108,7 +108,7 @@ impl Reader {
     /// Like [`Self::fields`], without those that have expired at `now_ms`. The page is empty only if no more follow.
     pub fn live_fields(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         head: &Head,
         range: FieldRange<'_>,
@@ -122,7 +122,7 @@ impl Reader {
     /// further pages until one has a field or is the last.
     pub fn live_page<E: From<OdgmError>>(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         head: &Head,
         after: &str,

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::OdgmError;
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 use crate::storage::dense_deletions::SKIPPED_KEYS_MAX;
 use crate::storage::key_encoding::prefix_end;
 use crate::storage::read_meter::{bytes_read, read_within};
@@ -25,13 +25,13 @@ const BATCH_RECORDS: usize = 2_000;
 const BATCH_BYTES: u64 = 16 * MIB_U64;
 /// From this number on, the fields of an object are deleted as one range. Many small ranges would slow down all reads.
 const RANGE_FIELDS_MIN: usize = 5 * SKIPPED_KEYS_MAX as usize;
-/// Delay before a group without garbage is searched again, so that a busy partition's garbage is collected in few rounds.
+/// Delay before a state without garbage is searched again, so that a busy partition's garbage is collected in few rounds.
 const DELAY: Duration = Duration::from_millis(100);
 
-/// Runs until `stop` is cancelled. Searches all groups at the start, and after each notification of `garbage`.
+/// Runs until `stop` is cancelled. Searches all states at the start, and after each notification of `garbage`.
 pub(crate) async fn run(
     garbage: Arc<Notify>,
-    groups: impl Fn() -> Vec<Arc<GroupState>>,
+    states: impl Fn() -> Vec<Arc<ReplicaState>>,
     stop: CancellationToken,
 ) {
     let rounds = async move {
@@ -40,7 +40,7 @@ pub(crate) async fn run(
         loop {
             let searches_all = unfinished.is_empty() || searched.elapsed() >= DELAY;
             if searches_all {
-                unfinished = groups();
+                unfinished = states();
             }
             unfinished = run_round(unfinished).await;
             if searches_all {
@@ -55,13 +55,13 @@ pub(crate) async fn run(
     stop.run_until_cancelled(rounds).await;
 }
 
-/// Collects in each group once. Returns those that may have more garbage.
-async fn run_round(groups: Vec<Arc<GroupState>>) -> Vec<Arc<GroupState>> {
+/// Collects in each state once. Returns those that may have more garbage.
+async fn run_round(states: Vec<Arc<ReplicaState>>) -> Vec<Arc<ReplicaState>> {
     let mut unfinished = Vec::new();
-    for group in groups {
-        let state = group.clone();
-        match oprc_system::spawn_blocking(move || collect(&state)).await {
-            Ok(Ok(true)) => unfinished.push(group),
+    for state in states {
+        let cloned = state.clone();
+        match oprc_system::spawn_blocking(move || collect(&cloned)).await {
+            Ok(Ok(true)) => unfinished.push(state),
             Ok(Ok(false)) => {}
             Ok(Err(error)) => tracing::warn!(%error, "could not collect garbage"),
             Err(error) => tracing::warn!(%error, "the garbage collector has panicked"),
@@ -70,11 +70,11 @@ async fn run_round(groups: Vec<Arc<GroupState>>) -> Vec<Arc<GroupState>> {
     unfinished
 }
 
-/// Deletes the replaced generations of a group, and one batch of orphans. Returns whether more may be left. Blocks.
-fn collect(group: &GroupState) -> Result<bool, OdgmError> {
-    group.delete_replaced_generations()?;
-    let db = &*group.db;
-    let mut markers = db.newest().prefix(group.space().orphans_prefix());
+/// Deletes the replaced generations of a state, and one batch of orphans. Returns whether more may be left. Blocks.
+fn collect(state: &ReplicaState) -> Result<bool, OdgmError> {
+    state.delete_replaced_generations()?;
+    let db = &*state.db;
+    let mut markers = db.newest().prefix(state.space().orphans_prefix());
     let mut batch = WriteBatch::default();
     let bytes_before = bytes_read();
     let mut is_full = false;

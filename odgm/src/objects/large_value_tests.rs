@@ -4,12 +4,12 @@
 
 use oprc_types::limits::{KIB, MIB};
 
-use crate::storage::key_layout::KeySpace;
+use crate::storage::key_layout::{KeySpace, StateId};
 use crate::storage::state_db::StateDb;
 use crate::testing::TestDataDir;
 
 const SPACE: KeySpace = KeySpace {
-    group: 1,
+    owner: StateId(1),
     generation: 1,
 };
 const PAIRS: u8 = 8;

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::wire::Tag;
 
 use super::reader::Reader;
@@ -29,10 +30,14 @@ fn increment(object: &str, base: Tag) -> Commit {
 #[test]
 fn read_is_one_get_and_then_none() {
     let dir = TestDataDir::new();
-    applied(&dir.group(1), 1, increment("a", Tag::default()));
-    let restarted = dir.group(1);
+    applied(
+        &dir.state(PartitionId(1)),
+        1,
+        increment("a", Tag::default()),
+    );
+    let restarted = dir.state(PartitionId(1));
     let read = || {
-        let reader = Reader::object_snapshot(&restarted, 1, &id("a")).unwrap();
+        let reader = Reader::object_snapshot(&restarted, ClassId(1), &id("a")).unwrap();
         assert_eq!(fields(&reader, "a"), pairs(&[("value", "1000")]));
         let snapshots = dir
             .store
@@ -50,9 +55,9 @@ fn increment_is_about_three_puts_and_no_delete() {
     /// The record of events, the applied index, and at most the clock.
     const PUTS_OF_ENTRY: u64 = 3;
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     let mut tags = [(1, "a"), (2, "b"), (3, "c")]
-        .map(|(index, object)| applied(&group, index, increment(object, Tag::default())));
+        .map(|(index, object)| applied(&state, index, increment(object, Tag::default())));
     for index in 4..50 {
         // The first object changes twice.
         let commits = [(0, "a"), (1, "b"), (2, "c"), (0, "a")].map(|(nth, object)| {
@@ -60,7 +65,7 @@ fn increment_is_about_three_puts_and_no_delete() {
             tags[nth].version += 1;
             commit
         });
-        let [puts, deletes, gets] = operations(&dir, || apply_at(&group, index, &commits));
+        let [puts, deletes, gets] = operations(&dir, || apply_at(&state, index, &commits));
         let objects_and_outcomes = 3 + 4;
         assert!(
             (1..=PUTS_OF_ENTRY).contains(&(puts - objects_and_outcomes)),
@@ -75,15 +80,15 @@ fn increment_is_about_three_puts_and_no_delete() {
 #[test]
 fn small_object_leaves_no_garbage() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     let mut tag = Tag::default();
     for (index, change) in (1..).zip([Change::Merge, Change::Replace, Change::Delete]) {
-        tag = applied(&group, index, commit("a", tag, change, &[("x", Some("1"))]));
+        tag = applied(&state, index, commit("a", tag, change, &[("x", Some("1"))]));
     }
     for prefix in [
-        group.space().class_prefix(1),
-        group.space().orphans_prefix(),
+        state.space().class_prefix(ClassId(1)),
+        state.space().orphans_prefix(),
     ] {
-        assert_eq!(group.db().newest().prefix(prefix).keys().count(), 0);
+        assert_eq!(state.db().newest().prefix(prefix).keys().count(), 0);
     }
 }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use oprc_types::id::{FieldKey, ObjectId};
+use oprc_types::id::{ClassId, FieldKey, ObjectId};
 use oprc_types::limits::MIB;
 use oprc_types::wire::{Field, ObjectEntry};
 use prost::Message as _;
@@ -21,7 +21,7 @@ use crate::storage::key_layout::KeySpace;
 use crate::storage::read_meter::LOOKUP_BYTES;
 use crate::storage::scan::ScanSource;
 use crate::storage::state_key::StateKey;
-use crate::storage::{GroupState, read_meter};
+use crate::storage::{ReplicaState, read_meter};
 
 /// Fields that a listing of objects steps over before it seeks to the next object. A step is cheap and most
 /// objects are small. A seek costs a search, but some objects have millions of fields.
@@ -42,12 +42,12 @@ const AFTER_HIDDEN_RECORDS: &str = "\u{2}";
 pub struct Reader {
     source: Source,
     /// The class, id and record of an object that was read once, and is not read again.
-    pinned: Option<(u64, ObjectId, Option<ObjectRecord>)>,
+    pinned: Option<(ClassId, ObjectId, Option<ObjectRecord>)>,
 }
 
 #[derive(Clone)]
 enum Source {
-    Newest(Arc<GroupState>),
+    Newest(Arc<ReplicaState>),
     Snapshot {
         snapshot: Arc<DatabaseSnapshot>,
         space: KeySpace,
@@ -61,16 +61,16 @@ impl Reader {
     }
 
     /// Reads the newest state at each call.
-    pub(crate) fn newest(group: Arc<GroupState>) -> Self {
-        Self::new(Source::Newest(group))
+    pub(crate) fn newest(state: Arc<ReplicaState>) -> Self {
+        Self::new(Source::Newest(state))
     }
 
     /// Reads the current state at all calls.
-    pub(crate) fn snapshot(group: &GroupState) -> Self {
+    pub(crate) fn snapshot(state: &ReplicaState) -> Self {
         // The generation must be read first. If another one is activated in between, the snapshot still
         // contains this one.
-        let space = group.space();
-        Self::in_snapshot(Arc::new(DatabaseSnapshot::take(group.db())), space)
+        let space = state.space();
+        Self::in_snapshot(Arc::new(DatabaseSnapshot::take(state.db())), space)
     }
 
     /// Reads one generation in a snapshot, which was taken after the generation was read.
@@ -80,21 +80,21 @@ impl Reader {
 
     /// Reads the current state of an object at all calls. Only a large object needs a snapshot of the database for that.
     pub(crate) fn object_snapshot(
-        group: &Arc<GroupState>,
-        class: u64,
+        state: &Arc<ReplicaState>,
+        class: ClassId,
         object: &ObjectId,
     ) -> Result<Self, OdgmError> {
-        let reader = Self::newest(group.clone()).pin(class, object)?;
+        let reader = Self::newest(state.clone()).pin(class, object)?;
         match &reader.pinned {
             Some((.., Some(record))) if !record.is_small() => {
-                Self::snapshot(group).pin(class, object)
+                Self::snapshot(state).pin(class, object)
             }
             _ => Ok(reader),
         }
     }
 
     /// Reads the record of an object now, so that its head and, if it is small, its fields need no further reads.
-    pub(crate) fn pin(mut self, class: u64, object: &ObjectId) -> Result<Self, OdgmError> {
+    pub(crate) fn pin(mut self, class: ClassId, object: &ObjectId) -> Result<Self, OdgmError> {
         self.pinned = Some((class, object.clone(), self.object(class, object)?));
         Ok(self)
     }
@@ -103,18 +103,18 @@ impl Reader {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub fn head(&self, class: u64, object: &ObjectId) -> Result<Option<Head>, OdgmError> {
+    pub fn head(&self, class: ClassId, object: &ObjectId) -> Result<Option<Head>, OdgmError> {
         Ok(self.object(class, object)?.map(|record| record.head))
     }
 
-    fn object(&self, class: u64, object: &ObjectId) -> Result<Option<ObjectRecord>, OdgmError> {
+    fn object(&self, class: ClassId, object: &ObjectId) -> Result<Option<ObjectRecord>, OdgmError> {
         let load = || {
             let stored = self.get(&self.space().head(class, object.as_str()))?;
             stored.as_deref().map(ObjectRecord::decode).transpose()
         };
         match (&self.pinned, &self.source) {
             (Some((of, id, record)), _) if (*of, id) == (class, object) => Ok(record.clone()),
-            (_, Source::Newest(group)) => group.cached.object(class, object.as_str(), load),
+            (_, Source::Newest(state)) => state.cached.object(class, object.as_str(), load),
             (_, Source::Snapshot { .. }) => load(),
         }
     }
@@ -123,7 +123,7 @@ impl Reader {
     /// commit in flight made the object large.
     pub(super) fn small(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         head: &Head,
     ) -> Result<Option<ObjectRecord>, OdgmError> {
@@ -140,7 +140,7 @@ impl Reader {
     /// The database cannot be read.
     pub fn stored_outcome(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         invocation: &str,
     ) -> Result<Option<StoredOutcome>, OdgmError> {
@@ -156,7 +156,7 @@ impl Reader {
     /// The database cannot be read.
     pub fn field(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         head: &Head,
         key: &FieldKey,
@@ -167,7 +167,7 @@ impl Reader {
     /// As [`Self::field`], for a key that may be invalid: no object has it.
     pub(crate) fn value(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         head: &Head,
         key: &str,
@@ -188,7 +188,12 @@ impl Reader {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub fn has_timer(&self, class: u64, object: &ObjectId, name: &str) -> Result<bool, OdgmError> {
+    pub fn has_timer(
+        &self,
+        class: ClassId,
+        object: &ObjectId,
+        name: &str,
+    ) -> Result<bool, OdgmError> {
         Ok(self.timer_due_ms(class, object, name)?.is_some())
     }
 
@@ -198,7 +203,7 @@ impl Reader {
     /// The database cannot be read.
     pub fn timer_due_ms(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         name: &str,
     ) -> Result<Option<u64>, OdgmError> {
@@ -211,7 +216,7 @@ impl Reader {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub fn timer_totals(&self, class: u64, object: &str) -> Result<TimerTotals, OdgmError> {
+    pub fn timer_totals(&self, class: ClassId, object: &str) -> Result<TimerTotals, OdgmError> {
         let key = message_keys::timer_totals(class, object);
         let totals = self.scan_source().get(&self.space().message_record(&key))?;
         Ok(totals.unwrap_or_default())
@@ -223,7 +228,7 @@ impl Reader {
     /// The database cannot be read.
     pub fn fields(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         head: &Head,
         range: FieldRange<'_>,
@@ -235,7 +240,7 @@ impl Reader {
     /// Like [`Self::fields`], with the hidden records before the fields.
     pub(crate) fn records(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         head: &Head,
         range: FieldRange<'_>,
@@ -272,7 +277,7 @@ impl Reader {
     /// The database cannot be read.
     pub fn objects(
         &self,
-        class: u64,
+        class: ClassId,
         prefix: &str,
         after: &str,
         items: usize,
@@ -283,7 +288,7 @@ impl Reader {
     /// As [`Self::objects`]. The page ends early after values of more than `bytes_max`.
     pub(crate) fn objects_within(
         &self,
-        class: u64,
+        class: ClassId,
         prefix: &str,
         after: &str,
         items: usize,
@@ -331,7 +336,7 @@ impl Reader {
 
     pub(crate) fn space(&self) -> KeySpace {
         match &self.source {
-            Source::Newest(group) => group.space(),
+            Source::Newest(state) => state.space(),
             Source::Snapshot { space, .. } => *space,
         }
     }
@@ -345,14 +350,14 @@ impl Reader {
 
     pub(crate) fn scan_source(&self) -> ScanSource<'_> {
         match &self.source {
-            Source::Newest(group) => group.db().newest(),
+            Source::Newest(state) => state.db().newest(),
             Source::Snapshot { snapshot, .. } => snapshot.source(),
         }
     }
 }
 
 /// A key after all records of an object and before those of the next one.
-fn end_of_object(space: KeySpace, class: u64, object: &str) -> Vec<u8> {
+fn end_of_object(space: KeySpace, class: ClassId, object: &str) -> Vec<u8> {
     let mut key = space.object_prefix(class, object);
     key.push(u8::MAX);
     key

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-use oprc_types::id::FieldKey;
+use oprc_types::id::{ClassId, FieldKey, PartitionId};
 use oprc_types::wire::Tag;
 
 use super::field_range::FieldRange;
@@ -13,32 +13,32 @@ use crate::testing::{TestDataDir, applied, commit, fields as all_fields, id, pai
 /// Readers of an object while it is small, and after a hidden record has made it large. The head is from before that, like the
 /// one of a turn that builds on a commit in flight.
 fn readers_with(dir: &TestDataDir, fields: &[(&str, &str)]) -> ([Reader; 2], Head) {
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     let writes: Vec<_> = fields
         .iter()
         .map(|(key, value)| (*key, Some(*value)))
         .collect();
     applied(
-        &group,
+        &state,
         1,
         commit("a", Tag::default(), Change::Merge, &writes),
     );
     // the next objects on both sides, whose fields must never appear
     applied(
-        &group,
+        &state,
         2,
         commit("a.", Tag::default(), Change::Merge, &[("k1", Some("no"))]),
     );
     applied(
-        &group,
+        &state,
         3,
         commit("Z", Tag::default(), Change::Merge, &[("k1", Some("no"))]),
     );
-    let readers = [Reader::snapshot(&group), Reader::newest(group.clone())];
-    let head = readers[0].head(1, &id("a")).unwrap().unwrap();
+    let readers = [Reader::snapshot(&state), Reader::newest(state.clone())];
+    let head = readers[0].head(ClassId(1), &id("a")).unwrap().unwrap();
     let large = "v".repeat(crate::records::SMALL_BYTES_MAX);
     applied(
-        &group,
+        &state,
         4,
         commit("a", head.tag, Change::Merge, &[("\u{1}pad", Some(&large))]),
     );
@@ -61,7 +61,7 @@ fn page(
     };
     let [cached, stored] = readers
         .each_ref()
-        .map(|reader| reader.fields(1, &id("a"), head, range).unwrap());
+        .map(|reader| reader.fields(ClassId(1), &id("a"), head, range).unwrap());
     assert_eq!(cached, stored);
     let (fields, more) = stored;
     (fields.into_iter().map(|field| field.key).collect(), more)
@@ -149,25 +149,25 @@ fn only_existing_fields_are_read() {
     for reader in readers {
         let field = |key| {
             reader
-                .field(1, &id("a"), &head, &FieldKey::parse(key).unwrap())
+                .field(ClassId(1), &id("a"), &head, &FieldKey::parse(key).unwrap())
                 .unwrap()
         };
         assert_eq!(field("k1").as_deref(), Some(b"one".as_slice()));
         assert_eq!(field("k"), None);
-        assert_eq!(reader.head(1, &id("b")).unwrap(), None);
-        assert_eq!(reader.head(2, &id("a")).unwrap(), None);
+        assert_eq!(reader.head(ClassId(1), &id("b")).unwrap(), None);
+        assert_eq!(reader.head(ClassId(2), &id("a")).unwrap(), None);
     }
 }
 
 fn objects(reader: &Reader, prefix: &str, after: &str, items: usize) -> (Vec<String>, bool) {
-    let (objects, more) = reader.objects(1, prefix, after, items).unwrap();
+    let (objects, more) = reader.objects(ClassId(1), prefix, after, items).unwrap();
     (objects.into_iter().map(|object| object.id).collect(), more)
 }
 
 #[test]
 fn page_of_objects_is_bounded_by_items() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     // with many fields, which the listing must seek past, and without fields
     let many: Vec<_> = (0..50).map(|n| format!("k{n}")).collect();
     let many: Vec<_> = many.iter().map(|key| (key.as_str(), Some("1"))).collect();
@@ -175,12 +175,12 @@ fn page_of_objects_is_bounded_by_items() {
         (1..).zip([("a", &many[..]), ("ab", &[]), ("b", &many), ("c", &[])])
     {
         applied(
-            &group,
+            &state,
             index,
             commit(object, Tag::default(), Change::Merge, writes),
         );
     }
-    let reader = Reader::newest(group.clone());
+    let reader = Reader::newest(state.clone());
     assert_eq!(
         objects(&reader, "", "", 4),
         (vec!["a".into(), "ab".into(), "b".into(), "c".into()], false)
@@ -202,8 +202,8 @@ fn page_of_objects_is_bounded_by_items() {
     assert_eq!(objects(&reader, "d", "", 3), (vec![], false));
 
     // a deleted object is not listed, although its fields are not garbage-collected yet
-    let head = reader.head(1, &id("b")).unwrap().unwrap();
-    applied(&group, 9, commit("b", head.tag, Change::Delete, &[]));
+    let head = reader.head(ClassId(1), &id("b")).unwrap().unwrap();
+    applied(&state, 9, commit("b", head.tag, Change::Delete, &[]));
     assert_eq!(
         objects(&reader, "", "", 2),
         (vec!["a".into(), "ab".into()], true)
@@ -214,14 +214,14 @@ fn page_of_objects_is_bounded_by_items() {
 #[test]
 fn page_of_large_objects_ends_early() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     let value = "v".repeat(oprc_types::limits::MIB);
     let writes = ["1", "2", "3", "4", "5"].map(|key| (key, Some(value.as_str())));
     for (index, object) in (1..).zip(["a", "b", "c"]) {
         let commit = commit(object, Tag::default(), Change::Merge, &writes);
-        applied(&group, index, commit);
+        applied(&state, index, commit);
     }
-    let reader = Reader::newest(group);
+    let reader = Reader::newest(state);
     assert_eq!(
         objects(&reader, "", "", 9),
         (vec!["a".into(), "b".into()], true)
@@ -232,20 +232,20 @@ fn page_of_large_objects_ends_early() {
 #[test]
 fn snapshot_does_not_see_later_commits() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     let tag = applied(
-        &group,
+        &state,
         1,
         commit("a", Tag::default(), Change::Merge, &[("x", Some("1"))]),
     );
-    let snapshot = Reader::snapshot(&group);
-    let newest = Reader::newest(group.clone());
+    let snapshot = Reader::snapshot(&state);
+    let newest = Reader::newest(state.clone());
     applied(
-        &group,
+        &state,
         2,
         commit("a", tag, Change::Replace, &[("y", Some("2"))]),
     );
-    applied(&group, 3, commit("b", Tag::default(), Change::Merge, &[]));
+    applied(&state, 3, commit("b", Tag::default(), Change::Merge, &[]));
     assert_eq!(all_fields(&snapshot, "a"), pairs(&[("x", "1")]));
     assert_eq!(all_fields(&newest, "a"), pairs(&[("y", "2")]));
     assert_eq!(objects(&snapshot, "", "", 9).0, ["a"]);

@@ -19,7 +19,7 @@ pub(crate) async fn accept_delivery(
     deliver: Deliver,
 ) -> Result<Delivered, Problem> {
     let partition = partitions
-        .get(deliver.to_group)
+        .get(deliver.to_partition)
         .ok_or_else(|| not_leader(None))?;
     let messages = deliver
         .messages
@@ -34,7 +34,7 @@ pub(crate) async fn accept_delivery(
     })?;
     failpoint("before-take");
     let batch = AcceptMessages {
-        from_group: deliver.from_group,
+        from_partition: deliver.from_partition,
         first: deliver.first_number,
         messages,
         trimmed: deliver.trimmed,

@@ -19,6 +19,7 @@ use std::time::Instant;
 
 use oprc_types::catalog::ClassLimits;
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::ClassId;
 use oprc_types::limits::{BACKLOG_DEFAULT, MIB_U64, OUTCOMES_DEFAULT};
 use oprc_types::wire::{ClassStorage, Quota, StorageLimit};
 
@@ -47,7 +48,7 @@ const MESSAGE_BYTES_FACTOR: u64 = 2;
 const RETRY_AFTER_MS: u64 = 5_000;
 
 /// What a class stores on this host, with its limits.
-pub(crate) fn class_storage(db: &StateDb, catalog: &SharedCatalog, class: u64) -> ClassStorage {
+pub(crate) fn class_storage(db: &StateDb, catalog: &SharedCatalog, class: ClassId) -> ClassStorage {
     with_limits(
         db.usage.of(class),
         &catalog.limits_of(class),
@@ -85,7 +86,7 @@ impl Partition {
             checked => checked?,
         }
         // The decision of a transaction, and a message that is settled without a turn, have no class.
-        if commit.class != 0 {
+        if commit.class != ClassId::NONE {
             let storage = self.storage_of(commit.class);
             for limit in storage.reached() {
                 if self.is_refused(commit, limit, &storage)? {
@@ -97,7 +98,7 @@ impl Partition {
     }
 
     /// Checks an asynchronous call of a class. It counts for all limits, because its outcome cannot be refused later.
-    pub(crate) fn admit_call(&self, class: u64) -> Result<(), Problem> {
+    pub(crate) fn admit_call(&self, class: ClassId) -> Result<(), Problem> {
         self.check_space()?;
         let storage = self.storage_of(class);
         match storage.reached().next() {
@@ -110,7 +111,7 @@ impl Partition {
     ///
     /// # Errors
     /// `disk-full`
-    pub(crate) fn check_class_space(&self, class: u64) -> Result<(), Problem> {
+    pub(crate) fn check_class_space(&self, class: ClassId) -> Result<(), Problem> {
         self.check_space()?;
         let storage = self.storage_of(class);
         if storage.bytes.is_reached() {
@@ -119,7 +120,7 @@ impl Partition {
         Ok(())
     }
 
-    pub(crate) fn storage_of(&self, class: u64) -> ClassStorage {
+    pub(crate) fn storage_of(&self, class: ClassId) -> ClassStorage {
         class_storage(self.state().db(), &self.log.catalog, class)
     }
 
@@ -210,7 +211,7 @@ impl Partition {
     }
 
     /// The size of the message of a turn. `None` if there is none, or it counts for another class.
-    fn freed_bytes(&self, class: u64, key: Option<ReadyKey>) -> Result<Option<u64>, OdgmError> {
+    fn freed_bytes(&self, class: ClassId, key: Option<ReadyKey>) -> Result<Option<u64>, OdgmError> {
         let Some(key) = key else {
             return Ok(None);
         };
@@ -221,7 +222,7 @@ impl Partition {
         Ok(own.map(|ready| ready.message.bytes() as u64))
     }
 
-    fn refusal(&self, class: u64, limit: StorageLimit, storage: &ClassStorage) -> Problem {
+    fn refusal(&self, class: ClassId, limit: StorageLimit, storage: &ClassStorage) -> Problem {
         self.state().db().counters.refused.increment();
         let name = self
             .log

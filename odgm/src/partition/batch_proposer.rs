@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use oprc_types::error::Problem;
+use oprc_types::id::PartitionId;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -45,7 +46,7 @@ const STOP_MAX: Duration = Duration::from_secs(8);
 /// Commits that take effect together, and their caller. Most callers have only one.
 pub(super) struct Submission {
     /// Each with its partition; at most [`ENTRY_COMMITS_MAX`]. The caller gets the reply of the first one.
-    pub(super) commits: Vec<(u64, Commit)>,
+    pub(super) commits: Vec<(PartitionId, Commit)>,
     /// Counted towards the size of its entry.
     pub(super) bytes: usize,
     /// Its part of the bytes that its class may have in flight.

@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use oprc_types::id::ClassId;
 use oprc_types::limits::{IN_FLIGHT_KIB_DEFAULT, KIB};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -17,14 +18,14 @@ const PERMITS: u64 = 1 << 20;
 
 /// A semaphore for each class that has large commits in flight.
 #[derive(Default)]
-pub(super) struct BytesInFlight(Mutex<HashMap<u64, Arc<Semaphore>>>);
+pub(super) struct BytesInFlight(Mutex<HashMap<ClassId, Arc<Semaphore>>>);
 
 impl BytesInFlight {
     /// Waits until a commit fits into the limit of its class, in order of arrival. A commit above the limit waits until it is the
     /// only one. `limit_kib` is 0 for the default.
     pub(crate) async fn acquire(
         &self,
-        class: u64,
+        class: ClassId,
         bytes: usize,
         limit_kib: u64,
     ) -> Option<OwnedSemaphorePermit> {
@@ -37,7 +38,7 @@ impl BytesInFlight {
         self.of(class).acquire_many_owned(permits as u32).await.ok() // The semaphore is never closed.
     }
 
-    fn of(&self, class: u64) -> Arc<Semaphore> {
+    fn of(&self, class: ClassId) -> Arc<Semaphore> {
         let mut classes = self.0.lock();
         // Each permit and each waiting commit has a reference.
         classes.retain(|other, semaphore| *other == class || Arc::strong_count(semaphore) > 1);

@@ -9,7 +9,7 @@ use crate::index::rows::{ObjectWrite, index_work};
 use crate::locks::ObjectLocks as _;
 use crate::objects::CommittedState as _;
 use crate::records::{Change, Commit, LockChange};
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 
 /// Counted for each message that a commit sends or timer that it cancels: each replica changes several records for it.
 const MESSAGE_OVERHEAD_BYTES: usize = 512;
@@ -17,7 +17,7 @@ const MESSAGE_OVERHEAD_BYTES: usize = 512;
 const ITEM_OVERHEAD_BYTES: usize = 256;
 
 /// The work of a commit to the partition with this state.
-pub(super) fn work_bytes(state: &GroupState, commit: &Commit) -> Result<usize, OdgmError> {
+pub(super) fn work_bytes(state: &ReplicaState, commit: &Commit) -> Result<usize, OdgmError> {
     // The log has the id of the object once, but the database may have it in the key of each field.
     let mut bytes = (1 + commit.writes.len() + commit.emitted.len()) * ITEM_OVERHEAD_BYTES
         + commit.writes.len() * commit.object.len()
@@ -38,7 +38,10 @@ pub(super) fn work_bytes(state: &GroupState, commit: &Commit) -> Result<usize, O
 }
 
 /// The work for the indexes of an object.
-pub(super) fn index_bytes(state: &GroupState, write: ObjectWrite<'_>) -> Result<usize, OdgmError> {
+pub(super) fn index_bytes(
+    state: &ReplicaState,
+    write: ObjectWrite<'_>,
+) -> Result<usize, OdgmError> {
     if write.change == Change::Keep {
         return Ok(0);
     }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use oprc_types::id::PartitionId;
 use oprc_types::wire::Tag;
 
 use super::*;
@@ -12,7 +13,7 @@ use crate::{BeginLock, NewInputs};
 fn commit_counts_with_the_object_lock_of_its_object() {
     const BYTES: usize = 5_000;
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     let with_lock = |hold| Commit {
         hold,
         ..commit("o", Tag::default(), Change::Keep, &[])
@@ -22,8 +23,8 @@ fn commit_counts_with_the_object_lock_of_its_object() {
         turn: vec![0; BYTES].into(),
         ..BeginLock::default()
     };
-    applied(&group, 1, with_lock(Some(LockChange::Begin(begin))));
-    let work = |hold| work_bytes(&group, &with_lock(hold)).unwrap();
+    applied(&state, 1, with_lock(Some(LockChange::Begin(begin))));
+    let work = |hold| work_bytes(&state, &with_lock(hold)).unwrap();
     let inputs = LockChange::AddInputs(NewInputs::default());
     assert_eq!(work(Some(inputs)), work(None) + BYTES);
 }

@@ -1,5 +1,7 @@
 //! Arranges the commits of one entry by partition. Commits to the same partition keep their order. Pure.
 
+use oprc_types::id::PartitionId;
+
 use crate::records::{
     Commit, CommitBatch, CommitPart, CrossPartitionCommit, PartitionCommits, SharedCommits,
 };
@@ -23,7 +25,7 @@ impl EntryBuilder {
     }
 
     /// Adds the commits of one caller, each with its partition. They take effect together.
-    pub(super) fn add(&mut self, commits: Vec<(u64, Commit)>) {
+    pub(super) fn add(&mut self, commits: Vec<(PartitionId, Commit)>) {
         let is_single = commits.len() == 1;
         let mut parts: Vec<CommitPart> = Vec::new();
         for (partition, commit) in commits {
@@ -41,7 +43,7 @@ impl EntryBuilder {
         self.commits.cross_partition.push(together);
     }
 
-    fn push(&mut self, partition: u64, commit: Commit) -> CommitPart {
+    fn push(&mut self, partition: PartitionId, commit: Commit) -> CommitPart {
         let partitions = &mut self.commits.partitions;
         let known = partitions
             .iter()

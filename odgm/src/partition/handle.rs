@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use oprc_types::error::{Execution, Problem};
-use oprc_types::id::ObjectId;
+use oprc_types::id::{ClassId, ObjectId, PartitionId};
 use oprc_types::wire::{Consistency, EventPage, ReplicaStatus};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{SemaphorePermit, watch};
@@ -21,18 +21,18 @@ use crate::index::query::QueryReader;
 use crate::load_statistics::GuestWork;
 use crate::objects::reader::Reader;
 use crate::raft::{AwakeGuard, Group, LeaderStatus};
-use crate::storage::{EventWaiter, GroupState};
+use crate::storage::{EventWaiter, ReplicaState};
 
 /// One partition's replica on this host. It accepts commits while it leads, and reads at any time.
 pub struct Partition {
-    number: u64,
-    state: Arc<GroupState>,
+    id: PartitionId,
+    state: Arc<ReplicaState>,
     pub(crate) log: Arc<LocalLog>,
     leader: Arc<RwLock<LeaderStatus>>,
     /// Whether the catalog has recorded that the group is founded. Until then, the catalog may replace the
     /// group by another one, so it must not serve requests.
     is_serving: watch::Sender<bool>,
-    /// This host may have proposed that the partition moves to another log, which may then have another leader.
+    /// This host may have proposed that the partition moves to another group, which may then have another leader.
     is_leaving: AtomicBool,
     guest_work: Mutex<GuestWork>,
     /// Ends [`Self::follow`].
@@ -41,10 +41,10 @@ pub struct Partition {
 }
 
 impl Partition {
-    /// Creates a partition that uses a log. The caller must run [`Self::follow`].
-    pub(crate) fn new(number: u64, state: Arc<GroupState>, log: Arc<LocalLog>) -> Self {
+    /// Creates a partition that uses a group. The caller must run [`Self::follow`].
+    pub(crate) fn new(id: PartitionId, state: Arc<ReplicaState>, log: Arc<LocalLog>) -> Self {
         Self {
-            number,
+            id,
             state,
             log,
             leader: Arc::default(),
@@ -56,36 +56,36 @@ impl Partition {
         }
     }
 
-    /// Keeps [`Self::leader_term`] and `leadership` up to date until the group stops, or the partition has left the log.
+    /// Keeps [`Self::leader_term`] and `leadership` up to date until the group stops, or the partition has left the group.
     pub(crate) fn follow(
         &self,
         leadership: Arc<HostLeaderships>,
     ) -> impl Future<Output = ()> + Send + use<> {
         leadership.follow(
-            self.number,
-            self.log.group.watch_leader().of_partition(self.number),
+            self.id,
+            self.log.group.watch_leader().of_partition(self.id),
             self.leader.clone(),
             self.is_serving.subscribe(),
             self.left.clone(),
         )
     }
 
-    /// Ends [`Self::follow`], because the partition has moved to another log.
-    pub(super) fn leave_log(&self) {
+    /// Ends [`Self::follow`], because the partition has moved to another group.
+    pub(super) fn leave_group(&self) {
         self.left.cancel();
     }
 
-    /// Serves no more requests, because the partition is about to move to another log. With `false`, serves again, because
+    /// Serves no more requests, because the partition is about to move to another group. With `false`, serves again, because
     /// the partition certainly stays.
     pub(crate) fn set_leaving(&self, is_leaving: bool) {
         self.is_leaving.store(is_leaving, Ordering::SeqCst);
     }
 
-    pub(crate) fn state(&self) -> &Arc<GroupState> {
+    pub(crate) fn state(&self) -> &Arc<ReplicaState> {
         &self.state
     }
 
-    /// Counts a run of guest code for an object of this partition. Logs with much of that are split.
+    /// Counts a run of guest code for an object of this partition. Groups with much of that are split.
     pub fn count_guest_run(&self, processor_time: Duration) {
         let mut work = self.guest_work.lock();
         work.runs = work.runs.saturating_add(1);
@@ -97,9 +97,9 @@ impl Partition {
         std::mem::take(&mut self.guest_work.lock())
     }
 
-    /// The partition's number.
-    pub fn group(&self) -> u64 {
-        self.number
+    /// The partition's id.
+    pub fn id(&self) -> PartitionId {
+        self.id
     }
 
     /// The term in which this host leads the partition, as far as it knows. This is cheap: it checks neither
@@ -110,7 +110,7 @@ impl Partition {
     pub fn leader_term(&self) -> Result<u64, Problem> {
         self.log.poison.check().map_err(not_run)?;
         let leader = *self.leader.read();
-        // After `leader`: if another host has proposed the split, the entry was applied here before this host could lead the log.
+        // After `leader`: if another host has proposed the split, the entry was applied here before this host could lead the group.
         if self.has_left() || self.is_leaving.load(Ordering::SeqCst) {
             return Err(not_leader(None));
         }
@@ -120,9 +120,9 @@ impl Partition {
             .ok_or_else(|| not_leader(leader.leader))
     }
 
-    /// Whether the partition has moved to another log.
+    /// Whether the partition has moved to another group.
     fn has_left(&self) -> bool {
-        !self.log.group.partitions().contains_key(&self.number)
+        !self.log.group.partitions().contains_key(&self.id)
     }
 
     /// Like [`Self::leader_term`], but fails if the leader cannot commit at the moment.
@@ -203,15 +203,15 @@ impl Partition {
         Reader::snapshot(&self.state)
     }
 
-    /// Returns a reader of one snapshot of this partition, and of those `others` that share its log. Call it after
+    /// Returns a reader of one snapshot of this partition, and of those `others` that share its group. Call it after
     /// [`Self::confirm_leadership`] with the same consistency, which then holds for all partitions of the reader.
     pub fn query_reader(&self, others: &[Arc<Self>], consistency: Consistency) -> QueryReader {
-        // A partition that this host still serves after the confirmation had no other log, and so no other leader, before it.
+        // A partition that this host still serves after the confirmation had no other group, and so no other leader, before it.
         let is_confirmed = |other: &Self| match consistency {
             Consistency::Stale => !other.has_left(),
             Consistency::Lease | Consistency::Linearizable => other.leader_term().is_ok(),
         };
-        let states: Vec<&GroupState> = others
+        let states: Vec<&ReplicaState> = others
             .iter()
             .filter(|other| Arc::ptr_eq(&self.log, &other.log) && is_confirmed(other))
             .map(|other| &*other.state)
@@ -224,7 +224,7 @@ impl Partition {
     ///
     /// # Errors
     /// The database cannot be read.
-    pub fn object_snapshot(&self, class: u64, object: &ObjectId) -> Result<Reader, OdgmError> {
+    pub fn object_snapshot(&self, class: ClassId, object: &ObjectId) -> Result<Reader, OdgmError> {
         Reader::object_snapshot(&self.state, class, object)
     }
 
@@ -257,7 +257,7 @@ impl Partition {
 
     /// Begins to wait for the next event of `class`. Call this before [`Self::read_events`], so that no event
     /// falls between the two. Unlike with [`Self::follow_events`], events of other classes cost the reader nothing.
-    pub fn event_waiter(&self, class: u64) -> EventWaiter<'_> {
+    pub fn event_waiter(&self, class: ClassId) -> EventWaiter<'_> {
         self.state.event_notify.waiter(class)
     }
 
@@ -273,10 +273,9 @@ impl Partition {
     /// The term, leader, log position, commits and size of this replica.
     pub fn status(&self) -> ReplicaStatus {
         ReplicaStatus {
-            group: self.number,
             commits_per_minute: self.state.commit_rate().per_minute(),
             size_bytes: self.state.size_bytes(),
-            ..self.log.group.status()
+            ..self.log.group.status().of_partition(self.id)
         }
     }
 
@@ -286,7 +285,7 @@ impl Partition {
             .send_if_modified(|is_serving| !std::mem::replace(is_serving, true));
     }
 
-    /// The Raft group of the partition's log.
+    /// The Raft group that the partition uses.
     pub(crate) fn raft(&self) -> &Arc<Group> {
         &self.log.group
     }

@@ -1,9 +1,9 @@
-//! Collects which groups this host leads.
+//! Collects which partitions this host leads.
 
 use std::sync::Arc;
 
 use oprc_telemetry::metrics::Counter;
-use oprc_types::id::NodeId;
+use oprc_types::id::{NodeId, PartitionId};
 use oprc_types::wire::Leadership;
 use parking_lot::RwLock;
 use tokio::sync::{Notify, watch};
@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::raft::{LeaderStatus, LeaderWatch};
 
-/// The groups that this host leads.
+/// The partitions that this host leads.
 pub(crate) struct HostLeaderships {
     node: NodeId,
     leads: watch::Sender<Vec<Leadership>>,
@@ -30,15 +30,15 @@ impl HostLeaderships {
         }
     }
 
-    /// Sets the term in which this host leads `group`; `None` if it does not.
-    fn set(&self, group: u64, term: Option<u64>) {
+    /// Sets the term in which this host leads `partition`; `None` if it does not.
+    fn set(&self, partition: PartitionId, term: Option<u64>) {
         let entry = term.map(|term| Leadership {
-            group,
+            partition,
             term,
             node: self.node.0,
         });
         self.leads.send_if_modified(|leads| {
-            let position = leads.binary_search_by_key(&group, |lead| lead.group);
+            let position = leads.binary_search_by_key(&partition, |lead| lead.partition);
             match (position, entry) {
                 (Ok(at), Some(entry)) if leads[at] == entry => return false,
                 (Ok(at), Some(entry)) => leads[at] = entry,
@@ -50,11 +50,11 @@ impl HostLeaderships {
         });
     }
 
-    /// Follows one group or partition until its Raft group stops or `stop` is cancelled, and copies its status to
+    /// Follows the catalog or a partition until its Raft group stops or `stop` is cancelled, and copies its status to
     /// `status`. It is published as led only while `is_serving` is true.
     pub(crate) async fn follow(
         self: Arc<Self>,
-        group: u64,
+        partition: PartitionId,
         mut leader: LeaderWatch,
         status: Arc<RwLock<LeaderStatus>>,
         mut is_serving: watch::Receiver<bool>,
@@ -64,7 +64,7 @@ impl HostLeaderships {
             let now = leader.status();
             let may_publish = *is_serving.borrow_and_update();
             let before = std::mem::replace(&mut *status.write(), now);
-            self.set(group, now.leading_term.filter(|_| may_publish));
+            self.set(partition, now.leading_term.filter(|_| may_publish));
             if before.leading_term != now.leading_term {
                 self.changed.notify_one();
             }
@@ -75,13 +75,13 @@ impl HostLeaderships {
             }
         }
         *status.write() = LeaderStatus::default();
-        self.set(group, None);
+        self.set(partition, None);
     }
 
-    /// Follows a log until it stops: counts the changes of its leader, and notifies [`Self::changed`].
+    /// Follows a group until it stops: counts the changes of its leader, and notifies [`Self::changed`].
     ///
-    /// [`Self::follow`] is not enough for that. A new shared log gets its partitions only after its leader has reported to the catalog.
-    pub(crate) async fn follow_log(self: Arc<Self>, mut leader: LeaderWatch) {
+    /// [`Self::follow`] is not enough for that. A new group gets its partitions only after its leader has reported to the catalog.
+    pub(crate) async fn follow_group(self: Arc<Self>, mut leader: LeaderWatch) {
         let mut before = LeaderStatus::default();
         loop {
             let now = leader.status();
@@ -108,7 +108,7 @@ impl HostLeaderships {
         self.changed.clone()
     }
 
-    /// Follows the groups that this host leads, in order of their numbers.
+    /// Follows the partitions that this host leads, in order of their numbers.
     pub(crate) fn watch(&self) -> watch::Receiver<Vec<Leadership>> {
         self.leads.subscribe()
     }
@@ -119,21 +119,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn led_groups_are_listed_once_and_in_order() {
+    fn led_partitions_are_listed_once_and_in_order() {
         let leadership = HostLeaderships::new(NodeId(9));
-        for (group, term) in [
+        for (partition, term) in [
             (2, Some(1)),
             (1, Some(1)),
             (2, Some(3)),
             (5, None),
             (1, None),
         ] {
-            leadership.set(group, term);
+            leadership.set(partition, term);
         }
         assert_eq!(
             *leadership.watch().borrow(),
             vec![Leadership {
-                group: 2,
+                partition: PartitionId(2),
                 term: 3,
                 node: 9
             }]

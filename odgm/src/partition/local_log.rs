@@ -1,4 +1,4 @@
-//! A log on this host with its proposer. One or more partitions use it.
+//! The log of a Raft group on this host, with its proposer. One or more partitions use it.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! The logs and partitions on this host. They are started and stopped as the catalog demands, and the data of a
-//! stopped log is deleted when no host can need it.
+//! The groups and partitions on this host. They are started and stopped as the catalog demands, and the data of a
+//! stopped group is deleted when no host can need it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use oprc_types::catalog::{CatalogView, PartitionInfo};
+use oprc_types::catalog::{CATALOG_GROUP, CatalogView, PartitionInfo};
 use oprc_types::error::Code;
-use oprc_types::id::NodeId;
+use oprc_types::id::{GroupId, NodeId, PartitionId};
 use oprc_types::wire::LeaveGroup;
 use parking_lot::RwLock;
 use tokio::sync::{Mutex, Notify};
@@ -21,7 +21,7 @@ use tokio_util::task::TaskTracker;
 use super::handle::Partition;
 use super::leadership::HostLeaderships;
 use super::local_log::LocalLog;
-use crate::catalog::{CATALOG_GROUP, SharedCatalog};
+use crate::catalog::SharedCatalog;
 use crate::error::OdgmError;
 use crate::peers::PeerClient;
 use crate::raft::{Group, GroupContext, GroupKind, delete_tombstone, destroy_replica, is_stored};
@@ -36,10 +36,10 @@ pub(crate) struct LocalPartitions {
     context: GroupContext,
     catalog: Arc<SharedCatalog>,
     catalog_group: Arc<Group>,
-    running: RwLock<BTreeMap<u64, Arc<Partition>>>,
+    running: RwLock<BTreeMap<PartitionId, Arc<Partition>>>,
     /// The running logs of these partitions.
-    logs: RwLock<BTreeMap<u64, Arc<LocalLog>>>,
-    /// Notified when a log has other partitions than before, or when the data of one was deleted.
+    logs: RwLock<BTreeMap<GroupId, Arc<LocalLog>>>,
+    /// Notified when a group has other partitions than before, or when the data of one was deleted.
     changed: Arc<Notify>,
     leadership: Arc<HostLeaderships>,
     tasks: TaskTracker,
@@ -55,16 +55,16 @@ struct StoppedGroups {
     /// would start all partitions again.
     is_closed: bool,
     /// Groups whose data is on this host but which do not run. The number changes with each stop.
-    leftovers: BTreeMap<u64, u64>,
+    leftovers: BTreeMap<GroupId, u64>,
     stops: u64,
     /// The tasks that follow the leaders of running partitions.
-    followers: BTreeMap<u64, JoinHandle<()>>,
+    followers: BTreeMap<PartitionId, JoinHandle<()>>,
 }
 
 impl StoppedGroups {
-    fn add_leftover(&mut self, log: u64) {
+    fn add_leftover(&mut self, group: GroupId) {
         self.stops += 1;
-        self.leftovers.insert(log, self.stops);
+        self.leftovers.insert(group, self.stops);
     }
 }
 
@@ -79,9 +79,7 @@ impl LocalPartitions {
         tasks: TaskTracker,
     ) -> Result<Self, OdgmError> {
         let store = &context.store;
-        let mut stored: BTreeSet<u64> = store.state.groups()?.into_iter().collect();
-        stored.retain(|group| !store.partitions.contains(*group));
-        stored.extend(store.log.groups()?);
+        let mut stored = store.groups()?;
         stored.remove(&CATALOG_GROUP);
         let mut leftovers = BTreeMap::new();
         for group in stored {
@@ -108,7 +106,7 @@ impl LocalPartitions {
     }
 
     /// The running partition with this number.
-    pub(crate) fn get(&self, partition: u64) -> Option<Arc<Partition>> {
+    pub(crate) fn get(&self, partition: PartitionId) -> Option<Arc<Partition>> {
         self.running.read().get(&partition).cloned()
     }
 
@@ -117,12 +115,12 @@ impl LocalPartitions {
         self.running.read().values().cloned().collect()
     }
 
-    /// The running Raft group of a log.
-    pub(crate) fn group(&self, log: u64) -> Option<Arc<Group>> {
+    /// The running Raft group with this id.
+    pub(crate) fn group(&self, group: GroupId) -> Option<Arc<Group>> {
         self.logs.read().get(&log).map(|log| log.group().clone())
     }
 
-    /// The running Raft groups of all logs, ordered by number.
+    /// The running Raft groups, ordered by number.
     pub(crate) fn groups(&self) -> Vec<Arc<Group>> {
         let logs = self.logs.read();
         logs.values().map(|log| log.group().clone()).collect()
@@ -140,10 +138,10 @@ impl LocalPartitions {
         groups
     }
 
-    /// The running partitions of a log.
-    pub(crate) fn partitions_of(&self, log: &Arc<Group>) -> Vec<Arc<Partition>> {
+    /// The running partitions of a group.
+    pub(crate) fn partitions_of(&self, group: &Arc<Group>) -> Vec<Arc<Partition>> {
         let mut partitions = self.all();
-        partitions.retain(|partition| Arc::ptr_eq(partition.raft(), log));
+        partitions.retain(|partition| Arc::ptr_eq(partition.raft(), group));
         partitions
     }
 
@@ -185,76 +183,80 @@ impl LocalPartitions {
         self.is_catalog_current.store(true, Ordering::Release);
     }
 
-    /// Starts and stops logs, so that those run that the catalog assigns to this host, with their partitions.
+    /// Starts and stops groups, so that those run that the catalog assigns to this host, with their partitions.
     pub(crate) async fn reconcile(&self) -> Result<(), OdgmError> {
         let mut stopped = self.stopped.lock().await;
         if stopped.is_closed || !self.is_catalog_current.load(Ordering::Acquire) {
             return Ok(());
         }
-        // Under the lock: an older view than that of the last call would start logs that were deleted.
+        // Under the lock: an older view than that of the last call would start groups that were deleted.
         let view = &*self.catalog.view();
-        let mut assigned: BTreeMap<u64, &PartitionInfo> = view.logs();
+        let mut assigned: BTreeMap<GroupId, &PartitionInfo> = view.groups();
         assigned.retain(|_, info| info.may_have_replica(self.context.node));
         // A group that has halted during its start does not run, and would halt again.
         let halted = self.context.poison.watch_halted();
-        let mut present: BTreeSet<u64> = halted.borrow().keys().copied().collect();
+        let mut present: BTreeSet<GroupId> = halted.borrow().keys().copied().collect();
         present.extend(self.logs.read().keys());
-        for log in assigned.keys() {
-            stopped.leftovers.remove(log);
+        for group in assigned.keys() {
+            stopped.leftovers.remove(group);
         }
-        // Partitions leave their old logs before the new ones start.
-        let surplus = present.iter().filter(|log| !assigned.contains_key(*log));
+        // Partitions leave their old groups before the new ones start.
+        let surplus = present
+            .iter()
+            .filter(|group| !assigned.contains_key(*group));
         self.stop(&surplus.copied().collect::<Vec<_>>(), &mut stopped)
             .await;
-        let missing = assigned.iter().filter(|(log, _)| !present.contains(*log));
+        let missing = assigned
+            .iter()
+            .filter(|(group, _)| !present.contains(*group));
         let mut started = Ok(());
-        for (log, info) in missing {
-            // The oldest first: see `waits_for_older_log`.
-            started = started.and(self.start(*log, info, view).await);
+        for (group, info) in missing {
+            // The oldest first: see `waits_for_older_group`.
+            started = started.and(self.start(*group, info, view).await);
         }
         self.update_partitions(&mut stopped).await;
         let founded = join_all(
             assigned
                 .iter()
-                .map(|(log, info)| self.found_or_serve(*log, info)),
+                .map(|(group, info)| self.found_or_serve(*group, info)),
         )
         .await;
-        // A split has created these for hosts that had the old log.
-        for log in self.context.store.partitions.logs() {
-            if !assigned.contains_key(&log) && !stopped.leftovers.contains_key(&log) {
-                stopped.add_leftover(log);
+        // A split has created these for hosts that had the old group.
+        for group in self.context.store.partitions.groups() {
+            if !assigned.contains_key(&group) && !stopped.leftovers.contains_key(&group) {
+                stopped.add_leftover(group);
             }
         }
         started?;
         founded.into_iter().collect()
     }
 
-    /// Starts a log's group. A group that halts does not run, and is no error: the other partitions serve.
+    /// Starts a group. A group that halts does not run, and is no error: the other partitions serve.
     async fn start(
         &self,
-        log: u64,
+        group_id: GroupId,
         info: &PartitionInfo,
         view: &CatalogView,
     ) -> Result<(), OdgmError> {
         let partitions = &self.context.store.partitions;
         let users = view
             .partitions()
-            .filter(|info| info.uses_log(log))
-            .map(|info| info.group);
-        if partitions.claimed_by(log).is_empty()
-            && (self.waits_for_older_log(log, info, view)
-                || !partitions.claim(log, &users.collect::<Vec<_>>()))
+            .filter(|info| info.uses_group(group_id))
+            .map(|info| info.id);
+        if partitions.claimed_by(group_id).is_empty()
+            && (self.waits_for_older_group(group_id, info, view)
+                || !partitions.claim(group_id, &users.collect::<Vec<_>>()))
         {
-            // This host's replica of an earlier log of the partitions has yet to apply the split.
+            // This host's replica of an earlier group of the partitions has yet to apply the split.
             return Ok(());
         }
         let kind = GroupKind::SharedLog(partitions.clone());
-        let group = match Group::start(&self.context, log, kind).await {
+        let group = match Group::start(&self.context, group_id, kind).await {
             Err(OdgmError::Halted { .. }) => return Ok(()),
             started => Arc::new(started?),
         };
         self.tasks
-            .spawn(self.leadership.clone().follow_log(group.watch_leader()));
+            .spawn(self.leadership.clone().follow_group(group.watch_leader()));
         let mut partitions = group.watch_partitions();
         let changed = self.changed.clone();
         self.tasks.spawn(async move {
@@ -264,29 +266,34 @@ impl LocalPartitions {
         });
         let (local, proposer) = LocalLog::new(group, self.catalog.clone());
         self.tasks.spawn(proposer);
-        self.logs.write().insert(log, Arc::new(local));
+        self.logs.write().insert(group_id, Arc::new(local));
         Ok(())
     }
 
-    /// Whether this host's replica of an older log has no partitions yet, although the log is in use. It will apply the entry
-    /// that gave it the first ones, and then the split that moved some of them to this log. Until then, this log must not have
-    /// them. Logs of other grids never have the same partitions.
-    fn waits_for_older_log(&self, log: u64, info: &PartitionInfo, view: &CatalogView) -> bool {
-        let is_empty = |older: u64| {
+    /// Whether this host's replica of an older group has no partitions yet, although the group is in use. It will apply the entry
+    /// that gave it the first ones, and then the split that moved some of them to this group. Until then, this group must not have
+    /// them. Groups of other grids never have the same partitions.
+    fn waits_for_older_group(
+        &self,
+        group_id: GroupId,
+        info: &PartitionInfo,
+        view: &CatalogView,
+    ) -> bool {
+        let is_empty = |older: GroupId| {
             self.group(older)
                 .is_none_or(|group| group.partitions().is_empty())
         };
         let is_awaited = |other: &PartitionInfo| {
-            other.log < log
+            other.group < group_id
                 && other.founded
                 && other.may_have_replica(self.context.node)
-                && is_empty(other.log)
+                && is_empty(other.group)
         };
-        let grid = view.grid_of(info.group);
+        let grid = view.grid_of(info.id);
         info.founded && grid.is_some_and(|grid| grid.partitions.iter().any(is_awaited))
     }
 
-    /// Lists the partitions of all running logs, and no others, as running ones.
+    /// Lists the partitions of all running groups, and no others, as running ones.
     async fn update_partitions(&self, stopped: &mut StoppedGroups) {
         let mut current = BTreeMap::new();
         for log in self.logs.read().values() {
@@ -295,15 +302,15 @@ impl LocalPartitions {
             }
         }
         let has_left = |partition: &Arc<Partition>| {
-            let current = current.get(&partition.group());
+            let current = current.get(&partition.id());
             current.is_none_or(|(log, _)| !Arc::ptr_eq(log.group(), partition.raft()))
         };
         let left: Vec<Arc<Partition>> = self.all().into_iter().filter(has_left).collect();
         for partition in left {
-            self.running.write().remove(&partition.group());
-            partition.leave_log();
-            // Otherwise its end could hide that this host leads the partition in the next log.
-            if let Some(follower) = stopped.followers.remove(&partition.group()) {
+            self.running.write().remove(&partition.id());
+            partition.leave_group();
+            // Otherwise its end could hide that this host leads the partition in the next group.
+            if let Some(follower) = stopped.followers.remove(&partition.id()) {
                 let _ = follower.await;
             }
         }
@@ -317,9 +324,13 @@ impl LocalPartitions {
         }
     }
 
-    /// Lets the partitions of a founded log serve requests. Founds the group if this host is its founder.
-    async fn found_or_serve(&self, log: u64, info: &PartitionInfo) -> Result<(), OdgmError> {
-        let Some(group) = self.group(log) else {
+    /// Lets the partitions of a founded group serve requests. Founds the group if this host is its founder.
+    async fn found_or_serve(
+        &self,
+        group_id: GroupId,
+        info: &PartitionInfo,
+    ) -> Result<(), OdgmError> {
+        let Some(group) = self.group(group_id) else {
             return Ok(());
         };
         if info.founded {
@@ -337,17 +348,20 @@ impl LocalPartitions {
         Ok(())
     }
 
-    /// Stops logs, which become leftovers.
-    async fn stop(&self, logs: &[u64], stopped: &mut StoppedGroups) {
+    /// Stops groups, which become leftovers.
+    async fn stop(&self, groups: &[GroupId], stopped: &mut StoppedGroups) {
         let running: Vec<Arc<LocalLog>> = {
             let mut running = self.logs.write();
-            logs.iter().filter_map(|log| running.remove(log)).collect()
+            groups
+                .iter()
+                .filter_map(|group| running.remove(group))
+                .collect()
         };
         self.update_partitions(stopped).await;
         join_all(running.iter().map(|log| log.shutdown())).await;
-        for log in logs {
-            self.context.poison.forget_halted(*log);
-            stopped.add_leftover(*log);
+        for group in groups {
+            self.context.poison.forget_halted(*group);
+            stopped.add_leftover(*group);
         }
     }
 
@@ -372,7 +386,7 @@ impl LocalPartitions {
                 continue;
             }
             tracing::info!(
-                group,
+                group = group.0,
                 is_group_deleted,
                 "deleting the replica of a log that was moved or removed"
             );
@@ -387,9 +401,9 @@ impl LocalPartitions {
     }
 
     /// Asks the hosts of a group whether this host may delete its replica.
-    async fn may_leave(&self, group: u64, peers: &PeerClient) -> bool {
+    async fn may_leave(&self, group: GroupId, peers: &PeerClient) -> bool {
         let view = self.catalog.view();
-        let Some(info) = view.log(group) else {
+        let Some(info) = view.group(group) else {
             return false;
         };
         if info.may_have_replica(self.context.node)

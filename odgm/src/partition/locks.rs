@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use oprc_types::error::Problem;
-use oprc_types::id::ObjectId;
+use oprc_types::id::{ClassId, ObjectId};
 
 use super::handle::Partition;
 use crate::error::OdgmError;
@@ -28,7 +28,7 @@ impl Partition {
     /// The database cannot be read.
     pub fn object_lock(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
     ) -> Result<Option<ObjectLock>, OdgmError> {
         // A read with a limit stops before a turn that exceeds it.
@@ -38,7 +38,7 @@ impl Partition {
     }
 
     /// The invocation id of the turn that holds an object. This does not read the database.
-    pub fn held_invocation(&self, class: u64, object: &ObjectId) -> Option<String> {
+    pub fn held_invocation(&self, class: ClassId, object: &ObjectId) -> Option<String> {
         let held = self.state().lock_header(class, object.as_str());
         held.map(|held| held.invocation)
     }
@@ -49,7 +49,7 @@ impl Partition {
     /// The database cannot be read, or the turn has ended.
     pub fn turn_inputs(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         held: &ObjectLock,
     ) -> Result<Vec<Bytes>, OdgmError> {
@@ -68,7 +68,7 @@ impl Partition {
     /// The database cannot be read.
     pub fn class_object_locks(
         &self,
-        class: u64,
+        class: ClassId,
         after: &str,
         limit: usize,
     ) -> Result<(Vec<LockedObject>, bool), OdgmError> {
@@ -81,17 +81,21 @@ impl Partition {
     }
 
     /// Class and id of the objects that a call or a transaction with this id holds. This does not read the database.
-    pub fn locked_ids_of(&self, invocation: &str) -> Vec<(u64, String)> {
+    pub fn locked_ids_of(&self, invocation: &str) -> Vec<(ClassId, String)> {
         self.state().holds.objects_of(invocation)
     }
 
     /// Whether a turn holds this object. This does not read the database.
-    pub fn has_lock_on(&self, class: u64, object: &ObjectId) -> bool {
+    pub fn has_lock_on(&self, class: ClassId, object: &ObjectId) -> bool {
         self.state().holds.has_object(class, object.as_str())
     }
 
     /// Class and id of up to `limit` locked objects after `after`, in this order. This does not read the database.
-    pub fn locked_ids(&self, after: Option<&(u64, String)>, limit: usize) -> Vec<(u64, String)> {
+    pub fn locked_ids(
+        &self,
+        after: Option<&(ClassId, String)>,
+        limit: usize,
+    ) -> Vec<(ClassId, String)> {
         self.state().holds.objects(after, limit)
     }
 
@@ -107,7 +111,7 @@ impl Partition {
     /// Those of [`Partition::commit`].
     pub async fn cancel_call(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         invocation: &str,
         outcome: CommitOutcome,

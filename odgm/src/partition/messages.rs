@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassId, ClassName, ObjectId};
 use oprc_types::limits::MIB;
 use oprc_types::wire::{Emitted, JobKind, TaskRun};
 use tokio::time::timeout;
@@ -42,14 +42,16 @@ impl Partition {
     /// The database cannot be read.
     pub fn has_messages_for_other_grids(&self) -> Result<bool, Problem> {
         let view = self.log.catalog.view();
-        let grid_of = |group| view.grid_of(group).map(|grid| &grid.name);
-        let own = grid_of(self.group());
+        let grid_of = |partition| view.grid_of(partition).map(|grid| &grid.name);
+        let own = grid_of(self.id());
         let receivers = self.messages().outbox_receivers()?;
-        Ok(receivers.into_iter().any(|group| grid_of(group) != own))
+        Ok(receivers
+            .into_iter()
+            .any(|partition| grid_of(partition) != own))
     }
 
     /// Binds a new message to the class that has the receiver's name now, if any. `sender` is the number of the sender's class.
-    pub fn bind_to_receiver(&self, message: &mut Message, sender: u64) {
+    pub fn bind_to_receiver(&self, message: &mut Message, sender: ClassId) {
         // The sender's class may have been purged during its turn, so its name no longer identifies it.
         let class = if message.class == message.from_class {
             Some(sender)
@@ -95,7 +97,7 @@ impl Partition {
     /// Settles a message without changing an object. Has no effect if the message was settled before.
     ///
     /// # Errors
-    /// Those of [`Partition::commit`]; `not-leader` if `term` has ended, or the partition has moved to another log.
+    /// Those of [`Partition::commit`]; `not-leader` if `term` has ended, or the partition has moved to another group.
     pub async fn settle(&self, term: u64, settle: SettleMessage) -> Result<CommitReply, Problem> {
         let record = Commit {
             term,
@@ -111,7 +113,7 @@ impl Partition {
     /// Those of [`Partition::commit`]; `unavailable` while a turn holds the object.
     pub async fn cancel_timer(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         name: &str,
     ) -> Result<bool, Problem> {
@@ -191,14 +193,14 @@ impl Partition {
     }
 
     /// The number of the class with this name; 0 if there is none.
-    fn class_number(&self, name: &str) -> u64 {
+    fn class_number(&self, name: &str) -> ClassId {
         self.log
             .catalog
             .with(|state| state.class_number(name))
-            .unwrap_or(0)
+            .unwrap_or(ClassId::NONE)
     }
 
-    /// Accepts messages from another group's outbox, if they follow the last accepted one. Returns the new
+    /// Accepts messages from another partition's outbox, if they follow the last accepted one. Returns the new
     /// high-water mark. An empty batch only asks for the mark, after the outcome of the sender's previous batch.
     ///
     /// A batch keeps its slot if its caller leaves, so the sender need not transfer it again.
@@ -209,11 +211,11 @@ impl Partition {
         self.check_space()?;
         self.serving_term()?;
         let accept = async {
-            let sender_lock = self.senders.lock(batch.from_group).await;
+            let sender_lock = self.senders.lock(batch.from_partition).await;
             // The mark is applied, and therefore committed, even if this host no longer leads.
             let mark = self
                 .messages()
-                .number(&keys::HIGH_WATER_MARK.number(batch.from_group))?;
+                .number(&keys::HIGH_WATER_MARK.partition(batch.from_partition))?;
             if batch.is_covered_by(mark) {
                 return self.leader_term().map(|_| mark);
             }
@@ -253,7 +255,7 @@ impl Partition {
             operation: Some(operation),
         };
         let command = Command::from(SharedOperation::Messages(PartitionMessages {
-            partition: self.group(),
+            partition: self.id(),
             command,
         }));
         match run_holding(self.raft(), command, permits).await? {
@@ -295,7 +297,7 @@ impl Partition {
     /// The database cannot be read.
     pub fn stored_outcome(
         &self,
-        class: u64,
+        class: ClassId,
         object: &str,
         invocation: &str,
     ) -> Result<Option<StoredOutcome>, OdgmError> {
@@ -311,7 +313,7 @@ impl Partition {
         &self,
         term: u64,
         settle: SettleMessage,
-        class: u64,
+        class: ClassId,
         object: &str,
         invocation: &str,
         outcome: CommitOutcome,
@@ -333,7 +335,7 @@ impl Partition {
     /// Those of [`Partition::commit`].
     pub async fn cancel_invocation(
         &self,
-        class: u64,
+        class: ClassId,
         object: &str,
         invocation: &str,
         outcome: CommitOutcome,
@@ -416,7 +418,7 @@ impl Partition {
         &self,
         term: u64,
         ready: ReadyKey,
-        (class, object): (u64, &ObjectId),
+        (class, object): (ClassId, &ObjectId),
         task: &TaskRun,
         output: &[Emitted],
     ) -> Result<(), Problem> {

@@ -1,6 +1,6 @@
 //! Lists the stored outcomes of a partition.
 
-use oprc_types::id::ObjectId;
+use oprc_types::id::{ClassId, ObjectId};
 
 use super::handle::Partition;
 use crate::error::OdgmError;
@@ -14,7 +14,7 @@ impl Partition {
     /// The database cannot be read.
     pub fn outcome_page(
         &self,
-        class: u64,
+        class: ClassId,
         object: &ObjectId,
         range: PageRange<'_>,
     ) -> Result<RecordPage<ListedOutcome>, OdgmError> {

@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use oprc_types::id::PartitionId;
 use oprc_types::limits::MIB;
 use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
@@ -19,7 +20,7 @@ pub(crate) struct MessageBudgets(Arc<Semaphore>);
 
 /// One lock for each partition that sends to a partition. The sender's batch holds it from its arrival to its outcome.
 #[derive(Default)]
-pub(crate) struct SenderLocks(Mutex<HashMap<u64, Arc<AsyncMutex<()>>>>);
+pub(crate) struct SenderLocks(Mutex<HashMap<PartitionId, Arc<AsyncMutex<()>>>>);
 
 impl MessageBudgets {
     pub(crate) fn new() -> Self {
@@ -35,14 +36,14 @@ impl MessageBudgets {
 
 impl SenderLocks {
     /// Waits until no other batch of this sender waits or is pending.
-    pub(crate) async fn lock(&self, from_group: u64) -> OwnedMutexGuard<()> {
-        self.of(from_group).lock_owned().await
+    pub(crate) async fn lock(&self, from_partition: PartitionId) -> OwnedMutexGuard<()> {
+        self.of(from_partition).lock_owned().await
     }
 
-    fn of(&self, from_group: u64) -> Arc<AsyncMutex<()>> {
+    fn of(&self, from_partition: PartitionId) -> Arc<AsyncMutex<()>> {
         let mut locks = self.0.lock();
-        locks.retain(|group, lock| *group == from_group || Arc::strong_count(lock) > 1);
-        locks.entry(from_group).or_default().clone()
+        locks.retain(|partition, lock| *partition == from_partition || Arc::strong_count(lock) > 1);
+        locks.entry(from_partition).or_default().clone()
     }
 }
 
@@ -68,7 +69,7 @@ mod tests {
     #[test]
     fn lock_keeps_out_only_its_own_sender_and_is_forgotten() {
         let locks = SenderLocks::default();
-        let lock = |from_group| locks.lock(from_group).now_or_never();
+        let lock = |from_partition| locks.lock(from_partition).now_or_never();
         let first = lock(1).unwrap();
         assert!(lock(2).is_some());
         assert!(lock(1).is_none());

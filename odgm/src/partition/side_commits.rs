@@ -1,6 +1,7 @@
 //! Changes of a partition that belong to no turn.
 
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::ClassId;
 
 use super::group_command::run_command;
 use super::handle::Partition;
@@ -22,7 +23,7 @@ impl Partition {
     pub(crate) async fn commit_beside(
         &self,
         term: u64,
-        class: u64,
+        class: ClassId,
         object: &str,
         fill: impl Fn(&mut Commit),
     ) -> Result<CommitReply, Problem> {
@@ -53,7 +54,7 @@ impl Partition {
     /// # Errors
     /// `not-leader`, `no-quorum` or `unavailable`, each with whether it may have taken effect.
     pub(crate) async fn purge(&self, purge: PurgeClass) -> Result<(), Problem> {
-        let partition = self.group();
+        let partition = self.id();
         let operation = SharedOperation::Purge(PartitionPurge { partition, purge });
         run_command(self.raft(), operation.into()).await.map(drop)
     }
@@ -63,7 +64,7 @@ impl Partition {
     /// # Errors
     /// Those of [`Self::purge`].
     pub(crate) async fn change_indexes(&self, change: IndexChange) -> Result<(), Problem> {
-        let partition = self.group();
+        let partition = self.id();
         let operation = SharedOperation::Indexes(PartitionIndexes { partition, change });
         run_command(self.raft(), operation.into()).await.map(drop)
     }

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::ClassId;
 use oprc_types::limits::MIB;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::timeout;
@@ -140,7 +141,7 @@ impl Partition {
         self.enqueue(commit, others, Space::Granted).await
     }
 
-    /// Whether commits to this partition and to `other` can take effect together: they share a log.
+    /// Whether commits to this partition and to `other` can take effect together: they share a group.
     pub fn can_commit_with(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.log, &other.log)
     }
@@ -168,9 +169,9 @@ impl Partition {
         // Outside the future, which would otherwise contain the large commit and be copied with it.
         let mut commits = Vec::with_capacity(1 + others.len());
         let mut other_partitions = Vec::with_capacity(others.len());
-        commits.push((self.group(), first));
+        commits.push((self.id(), first));
         for OtherCommit { partition, commit } in others {
-            commits.push((partition.group(), commit));
+            commits.push((partition.id(), commit));
             other_partitions.push(partition);
         }
         async move {
@@ -181,7 +182,7 @@ impl Partition {
             let partitions = || once(self).chain(other_partitions.iter().map(Arc::as_ref));
             let (mut log_bytes, mut work) = (0, 0);
             for (partition, (_, commit)) in partitions().zip(&commits) {
-                // The term fence would compare the terms of two logs.
+                // The term fence would compare the terms of two groups.
                 if !self.can_commit_with(partition) {
                     let detail = "the parts of a commit need one log";
                     return Err(Problem::not_run(Code::Internal, detail));
@@ -250,7 +251,7 @@ impl Partition {
     /// Those of [`Self::serving_term`]: without a majority, the entries before this one may never end.
     pub(crate) async fn wait_for_bytes(
         &self,
-        class: u64,
+        class: ClassId,
         bytes: usize,
     ) -> Result<Option<OwnedSemaphorePermit>, Problem> {
         if bytes <= SMALL_COMMIT_BYTES_MAX {

@@ -9,14 +9,14 @@ use rocksdb::WriteBatch;
 use crate::error::OdgmError;
 use crate::locks::{LockWrite, ObjectLocks as _, put_lock};
 use crate::records::{ClassRevisionRecord, ClassUsage, PurgeClass, PurgeState};
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 
 /// Adds the changes of a purge to the batch of its entry, except for timers.
 ///
 /// The buckets of the class's outcomes remain, and with them the number of stored outcomes that they
 /// account for. They are deleted when they are due.
 pub(crate) fn put_purge(
-    state: &GroupState,
+    state: &ReplicaState,
     batch: &mut WriteBatch,
     purge: &PurgeClass,
 ) -> Result<(), OdgmError> {

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use oprc_types::catalog::CLUSTER_VERSION;
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::wire::Tag;
 
 use super::*;
@@ -22,14 +23,14 @@ use crate::records::{
 use crate::testing::{TestDataDir, applied, apply_at, commit, message_entry};
 
 /// Applies a step of a purge as the entry at `index`.
-fn purge(group: &Arc<GroupState>, index: u64, purge: &PurgeClass) {
-    let mut messages = MessageTransaction::new(&**group, group.space().group, index, 0);
+fn purge(state: &Arc<ReplicaState>, index: u64, purge: &PurgeClass) {
+    let mut messages = MessageTransaction::new(&**state, state.space().partition(), index, 0);
     purge_timers(&mut messages, purge.class, &purge.timers).unwrap();
     let mut batch = WriteBatch::default();
-    put_purge(group, &mut batch, purge).unwrap();
-    Messages(group).put(&mut batch, messages);
+    put_purge(state, &mut batch, purge).unwrap();
+    Messages(state).put(&mut batch, messages);
     let last_applied = Some(LogIdRecord { term: 1, index });
-    group
+    state
         .write(
             batch,
             &AppliedRecord {
@@ -42,14 +43,14 @@ fn purge(group: &Arc<GroupState>, index: u64, purge: &PurgeClass) {
 }
 
 /// Number of records of a class's objects.
-fn records(group: &GroupState, class: u64) -> usize {
-    group
-        .keys(&group.space().class_prefix(class), usize::MAX)
+fn records(state: &ReplicaState, class: ClassId) -> usize {
+    state
+        .keys(&state.space().class_prefix(class), usize::MAX)
         .unwrap()
         .len()
 }
 
-fn create(class: u64, object: &str) -> Commit {
+fn create(class: ClassId, object: &str) -> Commit {
     Commit {
         class,
         ..commit(object, Tag::default(), Change::Merge, &[("x", Some("1"))])
@@ -59,44 +60,54 @@ fn create(class: u64, object: &str) -> Commit {
 #[test]
 fn purged_class_is_empty_and_rejects_commits() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
-    for (index, class) in (1..).zip([1, 2, 3]) {
-        let tag = applied(&group, index, create(class, "a"));
+    let state = dir.state(PartitionId(1));
+    for (index, class) in (1..).zip([1, 2, 3].map(ClassId)) {
+        let tag = applied(&state, index, create(class, "a"));
         let second = commit("a", tag, Change::Replace, &[("x", Some("2"))]);
-        applied(&group, index + 10, Commit { class, ..second });
+        applied(&state, index + 10, Commit { class, ..second });
     }
-    assert_eq!(unpurged_classes(&group,).unwrap(), [1, 2, 3]);
+    assert_eq!(unpurged_classes(&state,).unwrap(), [1, 2, 3]);
     let step = PurgeClass {
-        class: 2,
+        class: ClassId(2),
         revision: 9,
         ..PurgeClass::default()
     };
-    purge(&group, 20, &step);
-    assert_eq!([1, 2, 3].map(|class| records(&group, class)), [1, 0, 1]);
+    purge(&state, 20, &step);
     assert_eq!(
-        unpurged_classes(&group,).unwrap(),
+        [1, 2, 3].map(|class| records(&state, ClassId(class))),
+        [1, 0, 1]
+    );
+    assert_eq!(
+        unpurged_classes(&state,).unwrap(),
         [1, 2, 3],
         "timers may be left"
     );
     purge(
-        &group,
+        &state,
         21,
         &PurgeClass {
             is_last: true,
             ..step.clone()
         },
     );
-    assert_eq!(unpurged_classes(&group,).unwrap(), [1, 3]);
+    assert_eq!(unpurged_classes(&state,).unwrap(), [1, 3]);
     // a turn that began before the purge, and another leader that repeats the purge
-    let late = apply_at(&group, 22, &[create(2, "b"), create(3, "b")]);
+    let late = apply_at(
+        &state,
+        22,
+        &[create(ClassId(2), "b"), create(ClassId(3), "b")],
+    );
     assert_eq!(
         late[0],
         CommitReply::Rejected(Rejection::Revision { current: 9 })
     );
     assert!(matches!(late[1], CommitReply::Committed(_)));
-    purge(&group, 23, &step);
+    purge(&state, 23, &step);
     assert_eq!(
-        (unpurged_classes(&group,).unwrap(), records(&group, 2)),
+        (
+            unpurged_classes(&state,).unwrap(),
+            records(&state, ClassId(2))
+        ),
         (vec![1, 3], 0)
     );
 }
@@ -104,35 +115,38 @@ fn purged_class_is_empty_and_rejects_commits() {
 #[test]
 fn object_of_a_turn_that_ends_during_the_purge_is_deleted() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     let hold = LockChange::Begin(BeginLock {
         id: 7,
         ..BeginLock::default()
     });
     let begin = Commit {
-        class: 2,
+        class: ClassId(2),
         hold: Some(hold),
         ..commit("a", Tag::default(), Change::Keep, &[])
     };
-    applied(&group, 1, begin);
+    applied(&state, 1, begin);
     let step = PurgeClass {
-        class: 2,
+        class: ClassId(2),
         revision: 9,
         ..PurgeClass::default()
     };
-    purge(&group, 2, &step);
-    assert_eq!(locked_objects(&group, 2, 9, usize::MAX).unwrap(), ["a"]);
+    purge(&state, 2, &step);
+    assert_eq!(
+        locked_objects(&state, ClassId(2), 9, usize::MAX).unwrap(),
+        ["a"]
+    );
     applied(
-        &group,
+        &state,
         3,
         Commit {
             hold: Some(LockChange::End(7)),
-            ..create(2, "a")
+            ..create(PartitionId(2), "a")
         },
     );
-    assert!(records(&group, 2) > 0);
+    assert!(records(&state, ClassId(2)) > 0);
     purge(
-        &group,
+        &state,
         4,
         &PurgeClass {
             is_last: true,
@@ -140,7 +154,10 @@ fn object_of_a_turn_that_ends_during_the_purge_is_deleted() {
         },
     );
     assert_eq!(
-        (records(&group, 2), unpurged_classes(&group,).unwrap()),
+        (
+            records(&state, ClassId(2)),
+            unpurged_classes(&state,).unwrap()
+        ),
         (0, vec![])
     );
 }
@@ -148,8 +165,8 @@ fn object_of_a_turn_that_ends_during_the_purge_is_deleted() {
 #[test]
 fn only_timers_of_the_class_are_deleted() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
-    message_entry(&group, 1, 1_000, |messages| {
+    let state = dir.state(PartitionId(1));
+    message_entry(&state, 1, 1_000, |messages| {
         for n in 0..10 {
             let message = Message {
                 from_class: "S".into(),
@@ -161,16 +178,16 @@ fn only_timers_of_the_class_are_deleted() {
             };
             let outgoing = OutgoingMessage {
                 message,
-                to_group: 1,
+                to_partition: PartitionId(1),
                 due_ms: 9_000,
                 key: Some("k".into()),
             };
             send(messages, 1 + n % 2, &outgoing).unwrap();
         }
     });
-    let search = |classes: &[u64], from, items, bytes| {
-        let classes: BTreeSet<u64> = classes.iter().copied().collect();
-        timers_of_classes(&group, &classes, from, items, bytes).unwrap()
+    let search = |classes: &[ClassId], from, items, bytes| {
+        let classes: BTreeSet<ClassId> = classes.iter().copied().collect();
+        timers_of_classes(&state, &classes, from, items, bytes).unwrap()
     };
     let both = search(&[1, 2], ReadyKey::default(), 99, usize::MAX).found;
     assert_eq!([both[&1].len(), both[&2].len()], [5, 5]);
@@ -190,7 +207,7 @@ fn only_timers_of_the_class_are_deleted() {
     );
     let second = search(&[2], first.next.unwrap(), 99, 1);
     assert_eq!(second.found[&2], found[..1]);
-    let all = group
+    let all = state
         .scan(
             &Vec::from(message_keys::TIMER),
             &Vec::from(message_keys::TIMER),
@@ -202,15 +219,15 @@ fn only_timers_of_the_class_are_deleted() {
         .filter_map(|(key, _)| message_keys::parse_at(key).ok())
         .collect();
     let step = PurgeClass {
-        class: 2,
+        class: ClassId(2),
         revision: 9,
         timers: all,
         is_last: true,
         ..PurgeClass::default()
     };
-    purge(&group, 2, &step);
+    purge(&state, 2, &step);
     assert_eq!(
-        QueueDepths::count(Messages(&group), 99, 0).unwrap().timers,
+        QueueDepths::count(Messages(&state), 99, 0).unwrap().timers,
         5,
         "those of class 1 remain"
     );
@@ -221,14 +238,19 @@ fn only_timers_of_the_class_are_deleted() {
 #[test]
 fn purged_class_counts_until_its_objects_and_due_timers_are_gone() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     for class in [1, 2] {
-        applied(&group, class, create(class, "a"));
+        applied(&state, class, create(class, "a"));
     }
-    message_entry(&group, 3, 1_000, |messages| {
-        send(messages, 2, &OutgoingMessage::expiry("C", "a", 1, 9_000)).unwrap();
+    message_entry(&state, 3, 1_000, |messages| {
+        send(
+            messages,
+            ClassId(2),
+            &OutgoingMessage::expiry("C", "a", PartitionId(1), 9_000),
+        )
+        .unwrap();
     });
-    let counted = || [1, 2, 3].map(|class| !group.usage().of(class).is_zero());
+    let counted = || [1, 2, 3].map(|class| !state.usage().of(ClassId(class)).is_zero());
     assert_eq!(counted(), [true, true, false]);
     let step = |class, is_last| PurgeClass {
         class,
@@ -236,13 +258,13 @@ fn purged_class_counts_until_its_objects_and_due_timers_are_gone() {
         is_last,
         ..PurgeClass::default()
     };
-    purge(&group, 4, &step(1, false));
-    purge(&group, 5, &step(2, true));
+    purge(&state, 4, &step(1, false));
+    purge(&state, 5, &step(2, true));
     assert_eq!(counted(), [false, true, false]);
-    let timer = Messages(&group).first_timer(ReadyKey::default()..ReadyKey::END);
+    let timer = Messages(&state).first_timer(ReadyKey::default()..ReadyKey::END);
     let timers = vec![timer.unwrap().unwrap()];
     purge(
-        &group,
+        &state,
         6,
         &PurgeClass {
             timers,
@@ -255,19 +277,19 @@ fn purged_class_counts_until_its_objects_and_due_timers_are_gone() {
 #[test]
 fn class_with_only_a_schedule_is_found() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     for (class, name) in [(2, "a"), (2, "b"), (300, "a")] {
-        let key = message_keys::SCHEDULE.number(class).raw(name);
-        let key = group.space().message_record(&key);
-        group.db.db.put(key, [8, 1]).unwrap();
+        let key = message_keys::SCHEDULE.class(class).raw(name);
+        let key = state.space().message_record(&key);
+        state.db.db.put(key, [8, 1]).unwrap();
     }
-    assert_eq!(unpurged_classes(&group,).unwrap(), [2, 300]);
+    assert_eq!(unpurged_classes(&state,).unwrap(), [2, 300]);
 }
 
 #[test]
 fn object_locks_of_one_entry_have_a_limited_size_with_their_timers() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     for (id, object) in (1..).zip(["a", "b", "c"]) {
         let hold = Some(LockChange::Begin(BeginLock {
             id,
@@ -275,12 +297,17 @@ fn object_locks_of_one_entry_have_a_limited_size_with_their_timers() {
             ..BeginLock::default()
         }));
         let unchanged = commit(object, Tag::default(), Change::Keep, &[]);
-        applied(&group, id, Commit { hold, ..unchanged });
+        applied(&state, id, Commit { hold, ..unchanged });
     }
-    let count = |bytes| locked_objects(&group, 1, 9, bytes).unwrap().len();
+    let count = |bytes| locked_objects(&state, ClassId(1), 9, bytes).unwrap().len();
     assert_eq!([300, 299, 1].map(count), [3, 2, 1]);
-    message_entry(&group, 4, 1_000, |messages| {
-        send(messages, 1, &OutgoingMessage::expiry("C", "c", 1, 9_000)).unwrap();
+    message_entry(&state, 4, 1_000, |messages| {
+        send(
+            messages,
+            ClassId(1),
+            &OutgoingMessage::expiry("C", "c", PartitionId(1), 9_000),
+        )
+        .unwrap();
     });
     assert_eq!(count(300), 2);
 }

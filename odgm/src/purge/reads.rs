@@ -2,19 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use oprc_types::id::ClassId;
+
 use crate::error::OdgmError;
 use crate::messaging::{Messages, keys};
 use crate::records::{
     ClassRevisionRecord, DeadLetterKey, DeadLetterRecord, PurgeState, ReadyKey, TimerTotals,
 };
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 use crate::storage::key_encoding::{last_number, take_text};
 use crate::storage::scan::decode;
 
 /// A part of a partition's timers.
 pub(super) struct TimerScan {
     /// The timers of the searched classes, by class.
-    pub(crate) found: BTreeMap<u64, Vec<ReadyKey>>,
+    pub(crate) found: BTreeMap<ClassId, Vec<ReadyKey>>,
     /// Where to continue; `None` at the end.
     pub(crate) next: Option<ReadyKey>,
 }
@@ -26,35 +28,39 @@ pub(super) struct DeadLetterOwner {
     /// The name of its class.
     pub(crate) name: String,
     /// The number of its class, if it is bound to one.
-    pub(crate) class: Option<u64>,
+    pub(crate) class: Option<ClassId>,
     pub(crate) letter: DeadLetterKey,
 }
 
 /// The classes with commits or schedules here, whose data no purge has deleted completely.
-pub(crate) fn unpurged_classes(state: &GroupState) -> Result<Vec<u64>, OdgmError> {
+pub(crate) fn unpurged_classes(state: &ReplicaState) -> Result<Vec<ClassId>, OdgmError> {
     // A class may have no commit in the partition of its schedule.
     let mut classes = classes_with(state, keys::SCHEDULE)?;
     let prefix = state.space().class_revisions_prefix();
     let mut revisions = state.db.newest().prefix(prefix);
     while let Some((key, value)) = revisions.next_record()? {
         if decode::<ClassRevisionRecord>(value)?.purge() != PurgeState::Complete {
-            classes.push(last_number(key)?);
+            classes.push(ClassId(last_number(key)?));
         }
     }
     Ok(classes)
 }
 
 /// The classes with message records of a kind whose keys continue with the number of the class.
-pub(crate) fn classes_with(state: &GroupState, kind: keys::Kind) -> Result<Vec<u64>, OdgmError> {
+pub(crate) fn classes_with(
+    state: &ReplicaState,
+    kind: keys::Kind,
+) -> Result<Vec<ClassId>, OdgmError> {
     let prefix = state.space().message_record(kind.0);
-    state.db.newest().numbers_after(&prefix)
+    let numbers = state.db.newest().numbers_after(&prefix)?;
+    Ok(numbers.into_iter().map(ClassId).collect())
 }
 
 /// The ids of up to `limit` objects of a class that are held by turns. The turns and the timers of these objects have up to
 /// `bytes_max` together, unless there is only one.
 pub(crate) fn locked_objects(
-    state: &GroupState,
-    class: u64,
+    state: &ReplicaState,
+    class: ClassId,
     limit: usize,
     bytes_max: usize,
 ) -> Result<Vec<String>, OdgmError> {
@@ -78,14 +84,14 @@ pub(crate) fn locked_objects(
 
 /// Searches a page of timers, from `from` on, for those that objects of `classes` have set.
 pub(crate) fn timers_of_classes(
-    state: &GroupState,
-    classes: &BTreeSet<u64>,
+    state: &ReplicaState,
+    classes: &BTreeSet<ClassId>,
     from: ReadyKey,
     items: usize,
     bytes: usize,
 ) -> Result<TimerScan, OdgmError> {
     let timers = Messages(state).timer_entries(from..ReadyKey::END, items, bytes)?;
-    let mut found = BTreeMap::<u64, Vec<ReadyKey>>::new();
+    let mut found = BTreeMap::<ClassId, Vec<ReadyKey>>::new();
     for timer in timers.iter().filter(|timer| classes.contains(&timer.class)) {
         found.entry(timer.class).or_default().push(timer.key);
     }
@@ -95,7 +101,7 @@ pub(crate) fn timers_of_classes(
 
 /// A page of the dead letters of all classes after a key, and whether more follow.
 pub(crate) fn dead_letter_owners(
-    state: &GroupState,
+    state: &ReplicaState,
     after: &[u8],
     items: usize,
     bytes: usize,

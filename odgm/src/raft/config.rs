@@ -4,6 +4,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy};
+use oprc_types::id::GroupId;
 
 use crate::error::OdgmError;
 
@@ -53,7 +54,7 @@ pub(super) fn heartbeat_timeout() -> Duration {
 }
 
 /// openraft's settings for a group.
-pub(super) fn config(group: u64) -> Result<Arc<Config>, OdgmError> {
+pub(super) fn config(group: GroupId) -> Result<Arc<Config>, OdgmError> {
     let lease_ms = lease().as_millis() as u64;
     let config = Config {
         cluster_name: format!("oprc/{group}"),

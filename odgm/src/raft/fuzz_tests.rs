@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
+use oprc_types::id::GroupId;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use prost::Message as _;
@@ -104,7 +105,7 @@ proptest! {
             Body::Appended(Appended { higher: Some(vote), ..Appended::default() }),
             Body::Voted(Voted { vote, granted: true, last }),
         ] {
-            let message = GroupMessage { group: 1, body: Some(body), ..GroupMessage::default() };
+            let message = GroupMessage { group: GroupId(1), body: Some(body), ..GroupMessage::default() };
             let parsed = GroupMessage::decode(damage(message.encode_to_vec(), position, byte));
             if let Ok(GroupMessage { body: Some(body), .. }) = parsed {
                 let _ = convert(body);

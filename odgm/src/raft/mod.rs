@@ -29,10 +29,10 @@ pub(crate) use self::group::{CAUGHT_UP_ENTRIES, Group, GroupContext, Members};
 pub use self::leadership::AwakeGuard;
 pub(crate) use self::leadership::{LeaderStatus, LeaderWatch};
 pub(crate) use self::network::{RaftRpc, RpcReceiver};
-pub use self::offline::{ReplayedLogs, RestoredLog};
+pub use self::offline::{ReplayedLogs, RestoredGroup};
 pub(crate) use self::offline::{
     become_sole_voter, delete_tombstone, destroy_replica, finish_destroying_replicas,
-    groups_with_entries, is_stored, last_entry, stored_partitions, take_over_logs,
+    groups_with_entries, is_stored, last_entry, stored_partitions, take_over_groups,
     unapplied_changes,
 };
 pub(crate) use self::rpc::{HealthReport, Pair};

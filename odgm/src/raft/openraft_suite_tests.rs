@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
+use oprc_types::id::{GroupId, PartitionId};
 
 use super::apply::{EntryApplier, GroupKind};
 use super::log::{GroupLog, LogStore};
@@ -19,10 +20,10 @@ impl StoreBuilder<TypeConfig, LogStore, EntryApplier, TestDataDir> for Builder {
         &self,
     ) -> Result<(TestDataDir, LogStore, EntryApplier), StorageError<TypeConfig>> {
         let dir = TestDataDir::new();
-        let log = GroupLog::open(&dir.store.log, &dir.writer, &dir.poison, 1).unwrap();
+        let log = GroupLog::open(&dir.store.log, &dir.writer, &dir.poison, GroupId(1)).unwrap();
         let log = LogStore(log.into());
         let state = EntryApplier::open(
-            &dir.group(1),
+            &dir.state(PartitionId(1)),
             GroupKind::SharedLog(dir.store.partitions.clone()),
             &dir.poison,
             &Arc::default(),

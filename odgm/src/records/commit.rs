@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use oprc_types::error::Problem;
+use oprc_types::id::ClassId;
 use oprc_types::wire::{Emitted, FieldWrite, Invoked, Tag, Written};
 use prost::Message as _;
 
@@ -22,8 +23,8 @@ pub struct Commit {
     #[prost(uint64, tag = "1")]
     pub term: u64,
     /// The number of the object's class.
-    #[prost(uint64, tag = "2")]
-    pub class: u64,
+    #[prost(message, required, tag = "2")]
+    pub class: ClassId,
     /// The revision of the class whose code ran.
     #[prost(uint64, tag = "3")]
     pub revision: u64,

@@ -1,6 +1,7 @@
 //! The indexes of a class in a partition.
 
 use oprc_types::catalog::Index;
+use oprc_types::id::ClassId;
 use oprc_types::wire::Tag;
 
 /// The indexes that a partition has for a class. Absent if it has none.
@@ -31,8 +32,8 @@ pub(crate) struct StoredIndex {
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct IndexChange {
     /// The class's number.
-    #[prost(uint64, tag = "1")]
-    pub(crate) class: u64,
+    #[prost(message, required, tag = "1")]
+    pub(crate) class: ClassId,
     /// `None` if this build does not know the operation.
     #[prost(oneof = "IndexOperation", tags = "2, 3")]
     pub(crate) operation: Option<IndexOperation>,

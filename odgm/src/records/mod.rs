@@ -54,8 +54,8 @@ pub(crate) use self::raft::{
     VoterSet,
 };
 pub(crate) use self::shared_logs::{
-    CommitPart, CrossPartitionCommit, GenerationRecord, LogPartitions, NO_LOG, PartitionCommits,
-    PartitionIndexes, PartitionMessages, PartitionPurge, SharedCommits, SharedEntry,
-    SharedOperation, SplitLog,
+    CommitPart, CrossPartitionCommit, GenerationRecord, GroupPartitions, NO_REPLICA,
+    PartitionCommits, PartitionIndexes, PartitionMessages, PartitionPurge, SharedCommits,
+    SharedEntry, SharedOperation, SplitGroup,
 };
 pub(crate) use self::verification::{VerificationRecord, VerifyReplicas};

@@ -1,5 +1,7 @@
 //! The purge of a class in a partition.
 
+use oprc_types::id::ClassId;
+
 use super::messaging::ReadyKey;
 
 /// Deletes what a partition stores of a purged class. A purge takes several of these entries, so that none of
@@ -7,8 +9,8 @@ use super::messaging::ReadyKey;
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PurgeClass {
     /// The class's number, which is never used again.
-    #[prost(uint64, tag = "1")]
-    pub(crate) class: u64,
+    #[prost(message, required, tag = "1")]
+    pub(crate) class: ClassId,
     /// A revision of the catalog that lacks the class. From this entry on, commits to the class are rejected,
     /// because each of them has an earlier revision.
     #[prost(uint64, tag = "2")]

@@ -5,6 +5,8 @@
 
 use std::ops::Range;
 
+use oprc_types::id::{GroupId, PartitionId};
+
 use super::commit_batch::CommitBatch;
 use super::indexes::IndexChange;
 use super::messaging::MessageCommand;
@@ -46,12 +48,12 @@ pub(crate) enum SharedOperation {
     /// A step of the purge of a class from a partition.
     #[prost(message, tag = "3")]
     Purge(PartitionPurge),
-    /// The first partitions of a new log. Has no effect if it has partitions.
+    /// The first partitions of a new group. Has no effect if it has partitions.
     #[prost(message, tag = "4")]
-    AddPartitions(LogPartitions),
-    /// Some partitions move to a new log.
+    AddPartitions(GroupPartitions),
+    /// Some partitions move to a new group.
     #[prost(message, tag = "5")]
-    Split(SplitLog),
+    Split(SplitGroup),
     /// A change of the indexes of a class in a partition.
     #[prost(message, tag = "6")]
     Indexes(PartitionIndexes),
@@ -101,8 +103,8 @@ impl CommitPart {
 /// The commits to one partition.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PartitionCommits {
-    #[prost(uint64, tag = "1")]
-    pub(crate) partition: u64,
+    #[prost(message, required, tag = "1")]
+    pub(crate) partition: PartitionId,
     #[prost(group, required, tag = "2")]
     pub(crate) batch: CommitBatch,
 }
@@ -110,8 +112,8 @@ pub(crate) struct PartitionCommits {
 /// A [`MessageCommand`] of one partition.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PartitionMessages {
-    #[prost(uint64, tag = "1")]
-    pub(crate) partition: u64,
+    #[prost(message, required, tag = "1")]
+    pub(crate) partition: PartitionId,
     #[prost(message, required, tag = "2")]
     pub(crate) command: MessageCommand,
 }
@@ -119,8 +121,8 @@ pub(crate) struct PartitionMessages {
 /// A [`PurgeClass`] of one partition.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PartitionPurge {
-    #[prost(uint64, tag = "1")]
-    pub(crate) partition: u64,
+    #[prost(message, required, tag = "1")]
+    pub(crate) partition: PartitionId,
     #[prost(message, required, tag = "2")]
     pub(crate) purge: PurgeClass,
 }
@@ -128,33 +130,33 @@ pub(crate) struct PartitionPurge {
 /// An [`IndexChange`] of one partition.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PartitionIndexes {
-    #[prost(uint64, tag = "1")]
-    pub(crate) partition: u64,
+    #[prost(message, required, tag = "1")]
+    pub(crate) partition: PartitionId,
     #[prost(message, required, tag = "2")]
     pub(crate) change: IndexChange,
 }
 
-/// The partitions that use a log. The state of a shared log has this record from the first partition on.
+/// The partitions that use a group. The state of a group has this record from the first partition on.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct LogPartitions {
+pub(crate) struct GroupPartitions {
     /// Sorted.
-    #[prost(uint64, repeated, tag = "1")]
-    pub(crate) numbers: Vec<u64>,
-    /// The entry of this log's last split.
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) numbers: Vec<PartitionId>,
+    /// The entry of this group's last split.
     #[prost(message, optional, tag = "3")]
     pub(crate) last_split: Option<LogIdRecord>,
 }
 
-/// Moves partitions to a new log. It has no effect unless all of them use the log, others remain, and no change of
+/// Moves partitions to a new group. It has no effect unless all of them use the group, others remain, and no change of
 /// the members is in progress.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct SplitLog {
-    /// The Raft group of the new log. No host has a replica of it yet.
-    #[prost(uint64, tag = "1")]
-    pub(crate) new_log: u64,
+pub(crate) struct SplitGroup {
+    /// The new Raft group. No host has a replica of it yet.
+    #[prost(message, required, tag = "1")]
+    pub(crate) new_group: GroupId,
     /// The partitions to move, sorted.
-    #[prost(uint64, repeated, tag = "2")]
-    pub(crate) partitions: Vec<u64>,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) partitions: Vec<PartitionId>,
 }
 
 /// The current generation of a group's or partition's data on this host.
@@ -162,10 +164,10 @@ pub(crate) struct SplitLog {
 pub(crate) struct GenerationRecord {
     #[prost(uint64, tag = "1")]
     pub(crate) generation: u64,
-    /// The shared log that changes the data of this partition, or [`NO_LOG`]. Absent for the data of a group.
-    #[prost(uint64, optional, tag = "2")]
-    pub(crate) log: Option<u64>,
+    /// The group that changes the data of this partition, or [`NO_REPLICA`]. Absent for the data of a group.
+    #[prost(message, optional, tag = "2")]
+    pub(crate) group: Option<GroupId>,
 }
 
-/// In place of a log: this host has no replica of the partition's log, and the data can be deleted.
-pub(crate) const NO_LOG: u64 = 0;
+/// In place of a group: this host has no replica of the partition's group, and the data can be deleted.
+pub(crate) const NO_REPLICA: GroupId = GroupId(0);

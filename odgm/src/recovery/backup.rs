@@ -1,8 +1,8 @@
-//! Backups: this host keeps the states of the logs that it leads, and clients read them in pieces.
+//! Backups: this host keeps the states of the groups that it leads, and clients read them in pieces.
 //!
 //! Partitions call each other and exchange messages, so their states fit together only if they are of one time. Therefore
 //! no host commits while they are taken:
-//! 1. Each host that leads a log [pauses](HostBackup::pause).
+//! 1. Each host that leads a group [pauses](HostBackup::pause).
 //! 2. When all have paused, each one [keeps its states](HostBackup::end_pause), and commits again.
 //!
 //! A mark of the archive takes the same steps, but keeps nothing. `docs/internals/backup.md` says why they are
@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use oprc_types::catalog::{CLUSTER_VERSION, PartitionInfo};
+use oprc_types::catalog::{CATALOG_GROUP, CLUSTER_VERSION, PartitionInfo};
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::Digest;
+use oprc_types::id::{Digest, GroupId};
 use oprc_types::wire::{
     BackupRequest, BackupStep, BackupStepResult, Empty, KeptCatalog, KeptState, KeptStates,
     ReadPiece, StatePiece, answer_to,
@@ -28,7 +28,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::catalog::records::CatalogItem;
-use crate::catalog::{CATALOG_GROUP, CatalogContent, SharedCatalog};
+use crate::catalog::{CatalogContent, SharedCatalog};
 use crate::error::blocking;
 use crate::raft::{Group, RaftRpc};
 use crate::storage::StateView;
@@ -42,8 +42,8 @@ const BACKUPS_MAX: usize = 8;
 
 const OTHER_LEADER: &str = "a log may have another leader since the pause";
 
-/// The states of a backup, by log.
-type States = BTreeMap<u64, StateView>;
+/// The states of a backup, by group.
+type States = BTreeMap<GroupId, StateView>;
 
 /// This host's part of backups. Several can be read at the same time, but their pauses take turns.
 pub(crate) struct HostBackup {
@@ -55,7 +55,7 @@ pub(crate) struct HostBackup {
 
 /// No entry is proposed on this host while this exists.
 struct Pause {
-    /// The logs that this host leads, with their terms.
+    /// The groups that this host leads, with their terms.
     led: Vec<(Arc<Group>, u64)>,
     _proposals: OwnedRwLockWriteGuard<()>,
 }
@@ -155,7 +155,7 @@ impl HostBackup {
             BackupStep::ReadPiece(read) => answer_to(&read)(self.read_piece(number, read).await?),
             BackupStep::Mark(mark) => answer_to(&mark)(self.end_pause(number).await?.0),
             BackupStep::ReadEntries(read) => {
-                let group = groups.into_iter().find(|group| group.id() == read.log);
+                let group = groups.into_iter().find(|group| group.id() == read.group);
                 let group =
                     group.ok_or_else(|| unavailable("this host has no replica of the log"))?;
                 answer_to(&read)(blocking(move || group.read_for_archive(&read)).await??)
@@ -181,20 +181,20 @@ impl HostBackup {
         self.pauses.fill(number, PAUSE_MAX, pause);
     }
 
-    /// Takes the states of the logs that this host has led since the pause, which ends.
+    /// Takes the states of the groups that this host has led since the pause, which ends.
     ///
     /// # Errors
-    /// The pause has ended already; this host no longer leads one of the logs; a log is being split.
+    /// The pause has ended already; this host no longer leads one of the groups; a group is being split.
     async fn end_pause(&self, number: u64) -> Result<(KeptStates, States), Problem> {
         let ended = || unavailable("the host has not paused, or the pause took too long");
         let held = self.pauses.held.lock().remove(&number);
         let pause = held.ok_or_else(ended)?.value;
-        // No other host may have committed to these logs until now.
+        // No other host may have committed to these groups until now.
         let groups = pause.led.iter().map(|(group, _)| group);
         let confirmed = try_join_all(groups.map(|group| group.confirm_leadership()));
         let confirmed = timeout(PAUSE_MAX, confirmed).await.map_err(|_| ended())?;
         confirmed.map_err(|_| unavailable(OTHER_LEADER))?;
-        let mut logs = Vec::new();
+        let mut kept = Vec::new();
         let mut states = States::new();
         for (group, term) in &pause.led {
             let view = group.state().view();
@@ -202,8 +202,8 @@ impl HostBackup {
             if last.term != *term {
                 return Err(unavailable(OTHER_LEADER));
             }
-            logs.push(KeptState {
-                log: group.id(),
+            kept.push(KeptState {
+                group: group.id(),
                 term: last.term,
                 index: last.index,
             });
@@ -216,7 +216,13 @@ impl HostBackup {
         let catalog = catalog
             .map(|content| kept_catalog(&content?, time_ms))
             .transpose()?;
-        Ok((KeptStates { logs, catalog }, states))
+        Ok((
+            KeptStates {
+                groups: kept,
+                catalog,
+            },
+            states,
+        ))
     }
 
     /// The catalog that this state contains. It comes from memory: decoding a large one would take longer than a step may.
@@ -235,7 +241,7 @@ impl HostBackup {
     /// # Errors
     /// `not-found` if this host does not keep the state; `unavailable` if the database cannot be read.
     async fn read_piece(&self, number: u64, read: ReadPiece) -> Result<StatePiece, Problem> {
-        let Some(view) = self.kept_state(number, read.log) else {
+        let Some(view) = self.kept_state(number, read.group) else {
             let detail = "the backup has expired, or its host has restarted";
             return Err(Problem::new(Code::NotFound, detail).hint("create the backup again"));
         };
@@ -253,30 +259,30 @@ impl HostBackup {
         .await?
     }
 
-    fn kept_state(&self, number: u64, log: u64) -> Option<StateView> {
+    fn kept_state(&self, number: u64, group: GroupId) -> Option<StateView> {
         let mut held = self.kept.held.lock();
         let held = held.get_mut(&number)?;
         held.until = Instant::now() + IDLE_MAX;
         held.was_read = true;
-        held.value.get(&log).cloned()
+        held.value.get(&group).cloned()
     }
 }
 
 /// What belongs to a backup with this state of the catalog.
 fn kept_catalog(content: &CatalogContent, time_ms: u64) -> Result<KeptCatalog, Problem> {
     let CatalogContent { view, versions } = content;
-    if view.partitions().any(PartitionInfo::is_changing_log) {
+    if view.partitions().any(PartitionInfo::is_changing_group) {
         return Err(unavailable("a log is being split"));
     }
-    let logs = view
+    let groups = view
         .partitions()
         .filter(|info| info.founded)
-        .map(|info| info.log);
-    let logs: BTreeSet<u64> = logs.chain([CATALOG_GROUP]).collect();
+        .map(|info| info.group);
+    let groups: BTreeSet<GroupId> = groups.chain([CATALOG_GROUP]).collect();
     let variants = versions.iter().flat_map(|class| class.variants());
     let digests: BTreeSet<_> = variants.map(|class| &class.digest).collect();
     Ok(KeptCatalog {
-        logs: logs.into_iter().collect(),
+        groups: groups.into_iter().collect(),
         components: digests.into_iter().cloned().collect(),
         cluster_version: CLUSTER_VERSION,
         cluster: view.founding.map_or(0, |founding| founding.cluster),

@@ -21,7 +21,7 @@ pub(super) async fn repair(group: &Arc<Group>, peers: &PeerClient) {
     let me = peers.me();
     if group.members().voters == BTreeSet::from([me.0]) {
         tracing::error!(
-            group = group.id(),
+            group = group.id().0,
             "no other replica is left to repair this one with: it serves the state that it has"
         );
         // A failed write has poisoned the host.
@@ -32,13 +32,13 @@ pub(super) async fn repair(group: &Arc<Group>, peers: &PeerClient) {
             .request(leader, operation, Instant::now() + REQUEST_TIMEOUT)
             .await
         {
-            tracing::warn!(group = group.id(), %leader, %problem, "cannot get the state for a repair yet");
+            tracing::warn!(group = group.id().0, %leader, %problem, "cannot get the state for a repair yet");
         }
     }
     let mut quarantine = group.state().watch_quarantine();
     if let Ok(Ok(_)) = timeout(RETRY, quarantine.wait_for(Option::is_none)).await {
         tracing::info!(
-            group = group.id(),
+            group = group.id().0,
             "the replica is repaired and serves again"
         );
     }
@@ -52,7 +52,7 @@ pub(super) fn end_quarantine_of_last_replica(group: &Group, me: NodeId) {
     let leads_majority = group.is_leader() && !group.has_lost_quorum();
     if is_quarantined && leads_majority && healthy_voters(group, me).is_empty() {
         tracing::warn!(
-            group = group.id(),
+            group = group.id().0,
             "an operator trusts this quarantined replica: it serves again"
         );
         // A failed write has poisoned the host.

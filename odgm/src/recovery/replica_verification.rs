@@ -104,7 +104,7 @@ async fn work(group: Arc<Group>, peers: PeerClient, begins: bool) {
     if group.check_quarantine().is_err() {
         repair(&group, &peers).await;
     } else if begins && let Err(problem) = propose(&group, None, None).await {
-        tracing::debug!(group = group.id(), %problem, "a verification begins later");
+        tracing::debug!(group = group.id().0, %problem, "a verification begins later");
     } else if let Some(begun) = group.verifier().unfinished() {
         finish(&group, &peers, begun).await;
     }
@@ -193,7 +193,9 @@ async fn finish(group: &Arc<Group>, peers: &PeerClient, begun: BegunVerification
     };
     match propose(group, Some(result.clone()), None).await {
         Ok(()) => report(&result),
-        Err(problem) => tracing::debug!(group = group.id(), %problem, "a verification ends later"),
+        Err(problem) => {
+            tracing::debug!(group = group.id().0, %problem, "a verification ends later")
+        }
     }
 }
 
@@ -207,16 +209,16 @@ fn report(result: &Verification) {
     let Verification { group, index, .. } = result;
     match result.result() {
         VerificationResult::Equal => {
-            tracing::info!(group, index, "all replicas have the same state");
+            tracing::info!(group = group.0, index, "all replicas have the same state");
         }
         VerificationResult::Incomplete => {
-            tracing::warn!(group, index, %silent, "replicas have the same state, but some did not report theirs");
+            tracing::warn!(group = group.0, index, %silent, "replicas have the same state, but some did not report theirs");
         }
         VerificationResult::Differs => {
-            tracing::error!(group, index, %differing, "replicas differ from the others and are rebuilt");
+            tracing::error!(group = group.0, index, %differing, "replicas differ from the others and are rebuilt");
         }
         VerificationResult::Undecided => tracing::error!(
-            group,
+            group = group.0,
             index,
             %differing,
             %silent,

@@ -25,12 +25,12 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use oprc_mesh::PeerNetwork;
-use oprc_types::id::NodeId;
+use oprc_types::catalog::CATALOG_GROUP;
+use oprc_types::id::{GroupId, NodeId};
 use oprc_types::limits::MIB_U64;
 use oprc_types::wire::{Operation as _, PeerOperation, PeerRequest, RebuildPermit, RequestRebuild};
 use tokio::time::{Instant, sleep};
 
-use crate::catalog::CATALOG_GROUP;
 use crate::error::{OdgmError, StorageFault, blocking};
 use crate::raft::GroupContext;
 use crate::storage::failure_latch::Poison;
@@ -145,7 +145,7 @@ impl FaultRecovery {
         Outcome::Restart("its damaged databases are rebuilt from the other hosts")
     }
 
-    async fn go_offline_with_permits(&self) -> Result<Vec<RebuildPermit>, BTreeSet<u64>> {
+    async fn go_offline_with_permits(&self) -> Result<Vec<RebuildPermit>, BTreeSet<GroupId>> {
         // A dry run, so that the host stays in groups that need it.
         self.request_permits().await?;
         self.set_offline(true);
@@ -155,7 +155,7 @@ impl FaultRecovery {
     }
 
     /// Asks all hosts for permits. Fails with the groups of this host that have given none.
-    async fn request_permits(&self) -> Result<Vec<RebuildPermit>, BTreeSet<u64>> {
+    async fn request_permits(&self) -> Result<Vec<RebuildPermit>, BTreeSet<GroupId>> {
         let mut missing = BTreeSet::from([CATALOG_GROUP]);
         // Without this id, the hosts of any cluster would answer.
         let Ok(Some(cluster)) = self.dir.cluster() else {
@@ -174,7 +174,7 @@ impl FaultRecovery {
             if let Ok(response) = answer
                 && let Ok(reply) = RequestRebuild::parse_answer(response.result)
             {
-                missing.extend(reply.assigned_logs);
+                missing.extend(reply.assigned_groups);
                 permits.extend(reply.permits.into_iter().map(|it| (it.group, it)));
             }
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use oprc_types::id::GroupId;
 use oprc_types::wire::VerificationResult;
 
 use crate::records::VerificationRecord;
@@ -17,7 +18,7 @@ const RUNNING_MAX: usize = 2;
 /// A group that this host leads.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ScheduledGroup {
-    pub(crate) group: u64,
+    pub(crate) group: GroupId,
     /// A verification runs. It is never replaced by another one, because then none might end.
     pub(super) is_running: bool,
     /// An operator has demanded a verification.
@@ -28,13 +29,13 @@ pub(super) struct ScheduledGroup {
 
 /// The groups whose verifications begin now: those that operators demand, or else the one that has been due for longest
 /// if no verification runs.
-pub(super) fn next_groups(led: &[ScheduledGroup]) -> Vec<u64> {
+pub(super) fn next_groups(led: &[ScheduledGroup]) -> Vec<GroupId> {
     let running = led.iter().filter(|group| group.is_running).count();
     let idle = || led.iter().filter(|group| !group.is_running);
     let demanded = idle()
         .filter(|group| group.is_demanded)
         .map(|group| group.group);
-    let next: Vec<u64> = demanded.take(RUNNING_MAX.saturating_sub(running)).collect();
+    let next: Vec<GroupId> = demanded.take(RUNNING_MAX.saturating_sub(running)).collect();
     if running > 0 || !next.is_empty() {
         return next;
     }
@@ -66,7 +67,7 @@ pub(super) fn is_due(
     };
     // Differs between groups, and between verifications of a group.
     let percent =
-        100 - SPREAD_PERCENT + (result.group * 8 + result.index) % (2 * SPREAD_PERCENT + 1);
+        100 - SPREAD_PERCENT + (result.group.0 * 8 + result.index) % (2 * SPREAD_PERCENT + 1);
     let wait_ms = interval.as_millis() as u64 * percent / 100;
     now_ms >= result.at_ms.saturating_add(wait_ms) && (!is_equal || applied > *ended_at)
 }
@@ -87,7 +88,7 @@ mod tests {
         };
         let replicas = (1..).zip(checksums).map(replica).collect();
         let result = Verification {
-            group: 3,
+            group: GroupId(3),
             index: 90,
             at_ms: DAY_MS,
             replicas,
@@ -136,7 +137,7 @@ mod tests {
     }
 
     const IDLE: ScheduledGroup = ScheduledGroup {
-        group: 1,
+        group: GroupId(1),
         is_running: false,
         is_demanded: false,
         due_since_ms: None,
@@ -145,12 +146,12 @@ mod tests {
     #[test]
     fn scheduled_verification_begins_only_if_none_runs() {
         let due = |group, at_ms| ScheduledGroup {
-            group,
+            group: GroupId(group),
             due_since_ms: Some(at_ms),
             ..IDLE
         };
         let running = ScheduledGroup {
-            group: 4,
+            group: GroupId(4),
             is_running: true,
             due_since_ms: Some(0),
             ..IDLE
@@ -167,7 +168,7 @@ mod tests {
     #[test]
     fn demanded_verifications_begin_up_to_the_limit() {
         let demanded = |group| ScheduledGroup {
-            group,
+            group: GroupId(group),
             is_demanded: true,
             ..IDLE
         };
@@ -176,7 +177,7 @@ mod tests {
             ..demanded(group)
         };
         let due = ScheduledGroup {
-            group: 9,
+            group: GroupId(9),
             due_since_ms: Some(0),
             ..IDLE
         };
@@ -195,7 +196,7 @@ mod tests {
     fn intervals_differ_between_groups() {
         let wait_of = |group| {
             let mut last = record([Some(5); 3]);
-            last.result.group = group;
+            last.result.group = GroupId(group);
             (0..200).find(|percent| is_due(Some(&last), 92, DAY_MS + DAY_MS * percent / 100, DAY))
         };
         let waits: std::collections::BTreeSet<_> = (1..=20).map(wait_of).collect();

@@ -10,6 +10,7 @@ use futures::future::{BoxFuture, join_all};
 use oprc_mesh::OperationHandler;
 use oprc_mesh::testing::LocalNetwork;
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::{ClassId, GroupId, PartitionId};
 use oprc_types::wire::{
     Answer, Consistency, FieldWrite, Op, Tag, TrustedReplica, Verification, VerificationResult,
 };
@@ -52,10 +53,10 @@ pub(crate) struct Cluster {
     pub(crate) dirs: Vec<TempDir>,
 }
 
-async fn start_host(network: &LocalNetwork, dir: &TempDir, logs: u32) -> Arc<Odgm> {
+async fn start_host(network: &LocalNetwork, dir: &TempDir, groups: u32) -> Arc<Odgm> {
     let config = OdgmConfig {
         joining: JoinConfig::Expect(3),
-        logs,
+        groups,
         ..OdgmConfig::new(dir.path())
     };
     let prepared = Odgm::prepare(config).await.unwrap();
@@ -68,14 +69,14 @@ async fn start_host(network: &LocalNetwork, dir: &TempDir, logs: u32) -> Arc<Odg
 
 impl Cluster {
     async fn start(seed: u64) -> Self {
-        Self::with_logs(seed, 16).await
+        Self::with_groups(seed, 16).await
     }
 
-    /// Three hosts whose partitions share this number of logs; with 16, each has its own.
-    pub(crate) async fn with_logs(seed: u64, logs: u32) -> Self {
+    /// Three hosts whose partitions share this number of groups; with 16, each has its own.
+    pub(crate) async fn with_groups(seed: u64, groups: u32) -> Self {
         let network = LocalNetwork::new(seed);
         let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
-        let hosts = join_all(dirs.iter().map(|dir| start_host(&network, dir, logs))).await;
+        let hosts = join_all(dirs.iter().map(|dir| start_host(&network, dir, groups))).await;
         for ready in join_all(hosts.iter().map(|host| timeout(TIMEOUT, host.ready()))).await {
             ready.unwrap().unwrap();
         }
@@ -104,9 +105,9 @@ impl Cluster {
     }
 
     /// The host that leads a group, and the others.
-    pub(crate) async fn roles(&self, group: u64) -> (Arc<Odgm>, Vec<Arc<Odgm>>) {
+    pub(crate) async fn roles(&self, partition_id: PartitionId) -> (Arc<Odgm>, Vec<Arc<Odgm>>) {
         let leads = |host: &&Arc<Odgm>| {
-            host.partition(group)
+            host.partition(partition_id)
                 .is_some_and(|partition| partition.leader_term().is_ok())
         };
         let mut leader = None;
@@ -125,11 +126,11 @@ impl Cluster {
     }
 
     /// Creates an object with one field. Retries until that is acknowledged.
-    pub(crate) async fn create(&self, group: u64, object: &str) {
+    pub(crate) async fn create(&self, partition_id: PartitionId, object: &str) {
         let end = Instant::now() + TIMEOUT;
         loop {
-            let (leader, _) = self.roles(group).await;
-            let partition = leader.partition(group).unwrap();
+            let (leader, _) = self.roles(partition_id).await;
+            let partition = leader.partition(partition_id).unwrap();
             if let Ok(term) = partition.leader_term() {
                 match partition.commit(creation(term, object)).await {
                     Ok(CommitReply::Committed(_)) => return,
@@ -142,27 +143,30 @@ impl Cluster {
                     _ => {}
                 }
             }
-            assert!(Instant::now() < end, "group {group} accepts no commit");
+            assert!(
+                Instant::now() < end,
+                "partition {partition_id} accepts no commit"
+            );
             sleep(Duration::from_millis(20)).await;
         }
     }
 
-    fn log_of(&self, partition: u64) -> u64 {
+    fn group_of(&self, partition: PartitionId) -> GroupId {
         self.hosts[0]
             .catalog
             .view()
             .partition(partition)
             .unwrap()
-            .log
+            .group
     }
 
-    /// Verifies all logs, or that of `trusted`. Returns the results for the logs of `partitions`.
+    /// Verifies all groups, or that of `trusted`. Returns the results for the groups of `partitions`.
     async fn verify(
         &self,
-        partitions: &[u64],
+        partitions: &[PartitionId],
         trusted: Option<TrustedReplica>,
     ) -> Vec<Verification> {
-        let groups: &Vec<u64> = &partitions.iter().map(|one| self.log_of(*one)).collect();
+        let groups: &Vec<GroupId> = &partitions.iter().map(|one| self.group_of(*one)).collect();
         let begun = loop {
             let mut begun = Vec::new();
             for host in &self.hosts {
@@ -200,10 +204,10 @@ impl Cluster {
     }
 
     /// Waits until a verification finds all replicas equal. From then on, a majority can decide.
-    async fn equal(&self, groups: &[u64]) {
+    async fn equal(&self, partitions: &[PartitionId]) {
         let end = Instant::now() + TIMEOUT;
         loop {
-            let results = self.verify(groups, None).await;
+            let results = self.verify(partitions, None).await;
             if results
                 .iter()
                 .all(|result| result.result() == VerificationResult::Equal)
@@ -225,7 +229,7 @@ impl Cluster {
 fn creation(term: u64, object: &str) -> Commit {
     Commit {
         term,
-        class: 1,
+        class: ClassId(1),
         revision: 1,
         object: object.into(),
         base: Tag::default(),
@@ -244,17 +248,17 @@ fn value(partition: &Partition, object: &str) -> Vec<(String, String)> {
 }
 
 /// Changes the field of object `a` in the database of one host, and nowhere else.
-fn damage(host: &Odgm, group: u64, value: &str) {
-    let partition = host.partition(group).unwrap();
+fn damage(host: &Odgm, partition_id: PartitionId, value: &str) {
+    let partition = host.partition(partition_id).unwrap();
     let state = partition.state();
-    let before = state.object(1, "a").unwrap().unwrap();
+    let before = state.object(ClassId(1), "a").unwrap().unwrap();
     let write = oprc_types::wire::FieldWrite {
         key: "x".into(),
         value: Some(value.to_owned().into()),
     };
     let damaged = ObjectRecord::small(before.head, Some(&before), &[write]).unwrap();
     let mut batch = WriteBatch::default();
-    batch.put(state.space().head(1, "a"), damaged.encoded());
+    batch.put(state.space().head(ClassId(1), "a"), damaged.encoded());
     state.db().write(batch).unwrap();
 }
 
@@ -273,27 +277,27 @@ pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_replicas_are_rebuilt_and_no_acknowledged_commit_is_lost() {
     let cluster = Cluster::start(31).await;
-    let groups: Vec<u64> = cluster.hosts[0]
+    let partitions: Vec<PartitionId> = cluster.hosts[0]
         .partitions()
         .iter()
-        .map(|partition| partition.group())
+        .map(|partition| partition.id())
         .collect();
-    let [of_follower, of_leader, intact] = groups[..3] else {
-        panic!("{groups:?}")
+    let [of_follower, of_leader, intact] = partitions[..3] else {
+        panic!("{partitions:?}")
     };
-    for group in [of_follower, of_leader, intact] {
-        cluster.create(group, "a").await;
+    for partition_id in [of_follower, of_leader, intact] {
+        cluster.create(partition_id, "a").await;
     }
-    let has_right_value = |host: &Arc<Odgm>, group: u64| {
-        host.partition(group)
+    let has_right_value = |host: &Arc<Odgm>, partition_id: PartitionId| {
+        host.partition(partition_id)
             .is_some_and(|partition| value(&partition, "a") == pairs(&[("x", RIGHT)]))
     };
-    for group in [of_follower, of_leader] {
+    for partition_id in [of_follower, of_leader] {
         until("all replicas have the object", || {
             cluster
                 .hosts
                 .iter()
-                .all(|host| has_right_value(host, group))
+                .all(|host| has_right_value(host, partition_id))
         })
         .await;
     }
@@ -316,8 +320,8 @@ async fn damaged_replicas_are_rebuilt_and_no_acknowledged_commit_is_lost() {
         results[2]
     );
     let mut acknowledged = Vec::new();
-    let is_repaired = |host: &Arc<Odgm>, group| {
-        host.quarantined_replicas().is_empty() && has_right_value(host, group)
+    let is_repaired = |host: &Arc<Odgm>, partition_id| {
+        host.quarantined_replicas().is_empty() && has_right_value(host, partition_id)
     };
     while !(is_repaired(follower, of_follower) && is_repaired(&leader, of_leader)) {
         let object = format!("b{}", acknowledged.len());
@@ -334,10 +338,10 @@ async fn damaged_replicas_are_rebuilt_and_no_acknowledged_commit_is_lost() {
         2
     );
     for host in &cluster.hosts {
-        for group in [of_follower, of_leader] {
+        for partition_id in [of_follower, of_leader] {
             for object in &acknowledged {
                 until("each replica has each acknowledged object", || {
-                    value(&host.partition(group).unwrap(), object) == pairs(&[("x", RIGHT)])
+                    value(&host.partition(partition_id).unwrap(), object) == pairs(&[("x", RIGHT)])
                 })
                 .await;
             }
@@ -375,24 +379,24 @@ async fn only_replica_of_a_group_ends_its_quarantine() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_majority_all_replicas_serve_until_an_operator_trusts_one() {
     let cluster = Cluster::start(32).await;
-    let group = cluster.hosts[0].partitions()[0].group();
-    cluster.create(group, "a").await;
+    let partition_id = cluster.hosts[0].partitions()[0].id();
+    cluster.create(partition_id, "a").await;
     until("all replicas have the object", || {
         cluster.hosts.iter().all(|host| {
-            host.partition(group)
+            host.partition(partition_id)
                 .is_some_and(|partition| value(&partition, "a") == pairs(&[("x", RIGHT)]))
         })
     })
     .await;
-    let (right, followers) = cluster.roles(group).await;
-    damage(&followers[0], group, "wrong");
-    damage(&followers[1], group, "also wrong");
-    let results = cluster.verify(&[group], None).await;
+    let (right, followers) = cluster.roles(partition_id).await;
+    damage(&followers[0], partition_id, "wrong");
+    damage(&followers[1], partition_id, "also wrong");
+    let results = cluster.verify(&[partition_id], None).await;
     assert_eq!(
         (results[0].result(), results[0].differing().len()),
         (VerificationResult::Undecided, 3)
     );
-    cluster.create(group, "b").await;
+    cluster.create(partition_id, "b").await;
     assert!(
         cluster
             .hosts
@@ -401,7 +405,7 @@ async fn without_a_majority_all_replicas_serve_until_an_operator_trusts_one() {
     );
     for host in &followers {
         assert!(
-            host.partition(group)
+            host.partition(partition_id)
                 .unwrap()
                 .confirm_leadership(Consistency::Stale)
                 .await
@@ -410,17 +414,17 @@ async fn without_a_majority_all_replicas_serve_until_an_operator_trusts_one() {
     }
 
     let trusted = TrustedReplica {
-        group: cluster.log_of(group),
+        group: cluster.group_of(partition_id),
         node: right.node_id().0,
     };
-    let results = cluster.verify(&[group], Some(trusted)).await;
+    let results = cluster.verify(&[partition_id], Some(trusted)).await;
     assert_eq!(
         (results[0].result(), results[0].differing().len()),
         (VerificationResult::Differs, 2)
     );
     until("the others have the state of the trusted replica", || {
         followers.iter().all(|host| {
-            let replica = host.partition(group).unwrap();
+            let replica = host.partition(partition_id).unwrap();
             let has = |object| value(&replica, object) == pairs(&[("x", RIGHT)]);
             host.quarantined_replicas().is_empty() && has("a") && has("b")
         })
@@ -432,12 +436,12 @@ async fn without_a_majority_all_replicas_serve_until_an_operator_trusts_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn quarantined_replica_serves_again_if_the_trusted_one_is_lost_and_an_operator_decides_so() {
     let cluster = Cluster::start(33).await;
-    let group = cluster.hosts[0].partitions()[0].group();
-    cluster.create(group, "a").await;
-    let (lost, rest) = cluster.roles(group).await;
+    let partition = cluster.hosts[0].partitions()[0].id();
+    cluster.create(partition, "a").await;
+    let (lost, rest) = cluster.roles(partition).await;
     cluster.network.isolate(lost.node_id());
     for host in &rest {
-        let state = host.partition(group).unwrap().raft().state().clone();
+        let state = host.partition(partition).unwrap().raft().state().clone();
         assert!(begin_quarantine(&state, state.space(), 5).unwrap());
     }
     let end = Instant::now() + TIMEOUT;
@@ -448,7 +452,7 @@ async fn quarantined_replica_serves_again_if_the_trusted_one_is_lost_and_an_oper
         assert!(Instant::now() < end, "no replica serves again");
         for host in &rest {
             let trusted = TrustedReplica {
-                group: cluster.log_of(group),
+                group: cluster.group_of(partition),
                 node: host.node_id().0,
             };
             // Fails until this host leads.
@@ -462,6 +466,6 @@ async fn quarantined_replica_serves_again_if_the_trusted_one_is_lost_and_an_oper
     })
     .await;
     cluster.network.heal();
-    cluster.create(group, "b").await;
+    cluster.create(partition, "b").await;
     cluster.stop().await;
 }

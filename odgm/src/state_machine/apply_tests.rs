@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use bytes::Bytes;
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::limits::MIB;
 use oprc_types::wire::Tag;
 use proptest::prelude::*;
@@ -265,7 +266,7 @@ fn unknown_change_is_an_error() {
         commits: vec![unknown],
         ..CommitBatch::default()
     };
-    let mut messages = MessageTransaction::new(&NoMessages, 1, 5, 0);
+    let mut messages = MessageTransaction::new(&NoMessages, PartitionId(1), 5, 0);
     assert!(apply_batch(&Model::default(), &mut messages, &batch, 1, 5).is_err());
 }
 
@@ -347,7 +348,7 @@ proptest! {
         let mut single = Model::default();
         for (position, commit) in (0..).zip(&commits) {
             let before = single.clone();
-            let mut messages = MessageTransaction::new(&NoMessages, 1, position, 0);
+            let mut messages = MessageTransaction::new(&NoMessages, PartitionId(1), position, 0);
             let mut writes = Vec::new();
             let mut old_values_bytes = usize::MAX;
             let mut state = EntryState::new(&before);
@@ -389,9 +390,9 @@ fn events_stop_listing_fields_at_the_limit_of_old_values() {
     let half = "v".repeat(OLD_VALUES_BYTES_MAX / 2);
     assert_eq!(half.len(), 16 * MIB, "part of the log's meaning");
     let mut model = Model::default();
-    let entry = |model: &Model, commits, groups: &[usize]| {
+    let entry = |model: &Model, commits, bundles: &[usize]| {
         let batch = CommitBatch { commits, now_ms: 0 };
-        let (writes, replies) = model.decide_groups(&batch, groups, 1, 1);
+        let (writes, replies) = model.decide_together(&batch, bundles, 1, 1);
         let unlisted = writes.iter().filter_map(|write| match write {
             StateWrite::AppendEvent(stored) => Some(
                 crate::storage::scan::decode::<oprc_types::wire::Event>(&stored.encoded)
@@ -418,7 +419,7 @@ fn events_stop_listing_fields_at_the_limit_of_old_values() {
             bytes: 0,
         };
         let create = commit(object, ABSENT, Change::Merge, &[("large", Some(value))]);
-        let mut created = EntryObject::new(1, object, None);
+        let mut created = EntryObject::new(ClassId(1), object, None);
         created.change(Some(head), &create.writes);
         model.store(vec![StateWrite::Object(created)]);
     }

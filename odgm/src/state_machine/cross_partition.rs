@@ -1,4 +1,4 @@
-//! Applies commits to several objects in the partitions of one log: all of them, or none.
+//! Applies commits to several objects in the partitions of one group: all of them, or none.
 //!
 //! The commits to one partition are a part: consecutive, ordinary commits in its batch, which keep their place among the others.
 //! The batches advance to their parts and wait there, until the fences of all parts are checked. Batches depend on each other
@@ -15,7 +15,7 @@ use crate::records::{CommitPart, CommitReply, CrossPartitionCommit};
 /// Applies a cross-partition commit, after the commits before its parts. Returns whether it takes effect. Otherwise all its commits
 /// get the reply of the first one that a fence has stopped.
 ///
-/// `batches` has `None` for a partition that has left the log. Its part is stopped with the reply `moved`.
+/// `batches` has `None` for a partition that has left the group. Its part is stopped with the reply `moved`.
 ///
 /// # Errors
 /// Those of [`BatchApplier`]; a part does not exist, or is out of order.

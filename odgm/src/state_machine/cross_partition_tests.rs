@@ -107,10 +107,10 @@ fn newest_revision_of_a_class_remains() {
 }
 
 proptest! {
-    /// Each commit of an entry sees all groups before it.
+    /// Each commit of an entry sees all bundles before it.
     #[test]
-    fn commits_of_an_entry_build_on_earlier_groups(
-        groups in prop::collection::vec(prop::collection::btree_set(0..OBJECTS, 1..4), 1..8),
+    fn commits_of_an_entry_build_on_earlier_bundles(
+        bundles in prop::collection::vec(prop::collection::btree_set(0..OBJECTS, 1..4), 1..8),
     ) {
         let name = |id: usize| format!("o{id}");
         let mut model = Model::default();
@@ -118,15 +118,15 @@ proptest! {
         model.apply(&created, 1);
         let mut tags: Vec<_> = (0..OBJECTS).map(|id| model.tag(&name(id))).collect();
         let mut commits = Vec::new();
-        let sizes: Vec<_> = groups.iter().map(BTreeSet::len).collect();
-        for group in groups {
-            for id in group {
+        let sizes: Vec<_> = bundles.iter().map(BTreeSet::len).collect();
+        for bundle in bundles {
+            for id in bundle {
                 commits.push(set(&name(id), tags[id], "1"));
                 tags[id].version += 1;
             }
         }
         let batch = CommitBatch { commits, ..CommitBatch::default() };
-        let (writes, replies) = model.decide_groups(&batch, &sizes, 1, 2);
+        let (writes, replies) = model.decide_together(&batch, &sizes, 1, 2);
         model.store(writes);
         prop_assert!(replies.iter().all(|reply| matches!(reply, CommitReply::Committed(_))), "{replies:?}");
         let found: Vec<_> = (0..OBJECTS).map(|id| model.tag(&name(id))).collect();

@@ -4,6 +4,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use oprc_types::id::ClassId;
 use oprc_types::wire::Tag;
 
 use super::state_write::StateWrite;
@@ -21,20 +22,20 @@ use crate::records::{
 pub(super) struct EntryState<'s, 'a, S> {
     committed: &'s S,
     /// The objects that commits were checked against.
-    objects: BTreeMap<(u64, &'a str), EntryObject<'a>>,
-    class_revisions: BTreeMap<u64, u64>,
-    outcomes: HashMap<(u64, &'a str, &'a str), (&'a CommitOutcome, Option<Tag>)>,
+    objects: BTreeMap<(ClassId, &'a str), EntryObject<'a>>,
+    class_revisions: BTreeMap<ClassId, u64>,
+    outcomes: HashMap<(ClassId, &'a str, &'a str), (&'a CommitOutcome, Option<Tag>)>,
     holds: EntryLocks<'a>,
 }
 
 /// The locks that the entry has changed.
 #[derive(Default)]
 struct EntryLocks<'a> {
-    by_object: HashMap<(u64, &'a str), Option<ObjectLock>>,
+    by_object: HashMap<(ClassId, &'a str), Option<ObjectLock>>,
     /// Whether a message is held.
     messages: HashMap<ReadyKey, bool>,
     /// The totals that the entry has changed, by the argument of [`ObjectLocks::lock_totals`].
-    totals: HashMap<Option<u64>, LockTotals>,
+    totals: HashMap<Option<ClassId>, LockTotals>,
 }
 
 impl<'s, 'a, S: CommittedState + ObjectLocks> EntryState<'s, 'a, S> {
@@ -51,7 +52,7 @@ impl<'s, 'a, S: CommittedState + ObjectLocks> EntryState<'s, 'a, S> {
     /// An object, to read or to change it. The committed state is asked only once for each entry.
     pub(super) fn open(
         &mut self,
-        class: u64,
+        class: ClassId,
         id: &'a str,
     ) -> Result<&mut EntryObject<'a>, OdgmError> {
         Ok(match self.objects.entry((class, id)) {
@@ -113,14 +114,14 @@ impl<'s, 'a, S: CommittedState + ObjectLocks> EntryState<'s, 'a, S> {
 }
 
 impl<S: ObjectLocks> ObjectLocks for EntryState<'_, '_, S> {
-    fn object_lock(&self, class: u64, object: &str) -> Result<Option<ObjectLock>, OdgmError> {
+    fn object_lock(&self, class: ClassId, object: &str) -> Result<Option<ObjectLock>, OdgmError> {
         match self.holds.by_object.get(&(class, object)) {
             Some(held) => Ok(held.clone()),
             None => self.committed.object_lock(class, object),
         }
     }
 
-    fn lock_header(&self, class: u64, object: &str) -> Option<LockHeader> {
+    fn lock_header(&self, class: ClassId, object: &str) -> Option<LockHeader> {
         match self.holds.by_object.get(&(class, object)) {
             Some(held) => held.as_ref().map(LockHeader::of),
             None => self.committed.lock_header(class, object),
@@ -134,14 +135,14 @@ impl<S: ObjectLocks> ObjectLocks for EntryState<'_, '_, S> {
         }
     }
 
-    fn lock_totals(&self, class: Option<u64>) -> LockTotals {
+    fn lock_totals(&self, class: Option<ClassId>) -> LockTotals {
         let changed = self.holds.totals.get(&class).copied();
         changed.unwrap_or_else(|| self.committed.lock_totals(class))
     }
 }
 
 impl<S: CommittedState> CommittedState for EntryState<'_, '_, S> {
-    fn object(&self, class: u64, object: &str) -> Result<Option<ObjectRecord>, OdgmError> {
+    fn object(&self, class: ClassId, object: &str) -> Result<Option<ObjectRecord>, OdgmError> {
         match self.objects.get(&(class, object)) {
             Some(open) => Ok(open.record.clone()),
             None => self.committed.object(class, object),
@@ -150,7 +151,7 @@ impl<S: CommittedState> CommittedState for EntryState<'_, '_, S> {
 
     fn read_field<R>(
         &self,
-        class: u64,
+        class: ClassId,
         object: &str,
         field_generation: u64,
         key: &str,
@@ -168,11 +169,11 @@ impl<S: CommittedState> CommittedState for EntryState<'_, '_, S> {
             .read_field(class, object, field_generation, key, read)
     }
 
-    fn indexes(&self, class: u64) -> Result<Arc<ClassIndexes>, OdgmError> {
+    fn indexes(&self, class: ClassId) -> Result<Arc<ClassIndexes>, OdgmError> {
         self.committed.indexes(class)
     }
 
-    fn class_revision(&self, class: u64) -> Result<u64, OdgmError> {
+    fn class_revision(&self, class: ClassId) -> Result<u64, OdgmError> {
         match self.class_revisions.get(&class) {
             Some(revision) => Ok(*revision),
             None => self.committed.class_revision(class),
@@ -181,7 +182,7 @@ impl<S: CommittedState> CommittedState for EntryState<'_, '_, S> {
 
     fn stored_outcome(
         &self,
-        class: u64,
+        class: ClassId,
         object: &str,
         invocation: &str,
     ) -> Result<Option<StoredOutcome>, OdgmError> {

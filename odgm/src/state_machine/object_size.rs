@@ -61,6 +61,8 @@ pub(crate) fn object_bytes_after(
 
 #[cfg(test)]
 mod tests {
+    use oprc_types::id::ClassId;
+
     use super::*;
     use crate::state_machine::test_model::Model;
     use crate::testing::commit;
@@ -105,7 +107,7 @@ mod tests {
             )
         };
         model.apply(&[writing(&model, Some("1234"))], 1);
-        let head = model.head(1, "a").unwrap();
+        let head = model.head(ClassId(1), "a").unwrap();
         let after = object_bytes_after(&model, &writing(&model, None), head, &mut 1);
         assert_eq!(after.unwrap(), RECORD_OVERHEAD_BYTES as u64 + 1);
     }

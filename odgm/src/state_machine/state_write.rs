@@ -1,5 +1,6 @@
 //! The writes that `apply` returns, and how they are stored.
 
+use oprc_types::id::ClassId;
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
@@ -10,7 +11,7 @@ use crate::index::rows::RowWrite;
 use crate::locks::{LockWrite, put_lock};
 use crate::objects::apply::EntryObject;
 use crate::records::{ClassUsage, NumberRecord};
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 
 /// One write to a partition's state. Changes of messages are separate: see
 /// [`crate::messaging::MessageTransaction`].
@@ -20,7 +21,7 @@ pub(crate) enum StateWrite<'a> {
     Object(EntryObject<'a>),
     IndexRow(RowWrite<'a>),
     SetClassRevision {
-        class: u64,
+        class: ClassId,
         revision: u64,
     },
     Outcome(OutcomeWrite<'a>),
@@ -46,7 +47,7 @@ impl<'a> StateWrite<'a> {
     }
 
     /// The class whose counters this write changes, and the change.
-    fn usage(&self) -> Option<(u64, ClassUsage)> {
+    fn usage(&self) -> Option<(ClassId, ClassUsage)> {
         match self {
             Self::Object(object) => {
                 Some((object.class, ClassUsage::of_objects(object.added_bytes())))
@@ -63,7 +64,7 @@ impl<'a> StateWrite<'a> {
 /// # Errors
 /// The database cannot be read.
 pub(crate) fn put_writes(
-    state: &GroupState,
+    state: &ReplicaState,
     batch: &mut WriteBatch,
     writes: &[StateWrite<'_>],
 ) -> Result<(), OdgmError> {

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::wire::Tag;
 
 use super::batch_applier::BatchApplier;
@@ -32,7 +33,10 @@ pub(crate) fn apply_batch<'s, 'a>(
     term: u64,
     index: u64,
 ) -> Result<(Vec<StateWrite<'a>>, Vec<CommitReply>), OdgmError> {
-    let begun = std::mem::replace(messages, MessageTransaction::new(&NoMessages, 1, index, 0));
+    let begun = std::mem::replace(
+        messages,
+        MessageTransaction::new(&NoMessages, PartitionId(1), index, 0),
+    );
     let applied = BatchApplier::new(committed, begun, batch, term, index)?.finish()?;
     *messages = applied.messages;
     Ok((applied.writes, applied.replies))
@@ -41,29 +45,29 @@ pub(crate) fn apply_batch<'s, 'a>(
 /// A partition's state in maps.
 #[derive(Default, Debug, Clone, PartialEq)]
 pub(crate) struct Model {
-    pub(crate) heads: BTreeMap<(u64, String), ObjectRecord>,
-    fields: BTreeMap<(u64, String, u64, String), Vec<u8>>,
-    pub(crate) revisions: BTreeMap<u64, u64>,
+    pub(crate) heads: BTreeMap<(ClassId, String), ObjectRecord>,
+    fields: BTreeMap<(ClassId, String, u64, String), Vec<u8>>,
+    pub(crate) revisions: BTreeMap<ClassId, u64>,
     pub(super) orphans: Vec<u64>,
     pub(crate) calls: StoredCalls,
-    pub(crate) usage: BTreeMap<u64, ClassUsage>,
+    pub(crate) usage: BTreeMap<ClassId, ClassUsage>,
     events: Vec<StoredEvent>,
-    pub(crate) held: BTreeMap<(u64, String), ObjectLock>,
-    pub(crate) inputs: BTreeMap<(u64, String, u32), Vec<u8>>,
+    pub(crate) held: BTreeMap<(ClassId, String), ObjectLock>,
+    pub(crate) inputs: BTreeMap<(ClassId, String, u32), Vec<u8>>,
     /// Those of each class.
     pub(crate) indexes: Arc<ClassIndexes>,
     /// Index, values and object.
-    pub(crate) index_rows: BTreeSet<(u64, Vec<u8>, String)>,
+    pub(crate) index_rows: BTreeSet<(ClassId, Vec<u8>, String)>,
     /// The version in the last row of each index and object.
-    pub(crate) row_tags: BTreeMap<(u64, String), Option<Tag>>,
+    pub(crate) row_tags: BTreeMap<(ClassId, String), Option<Tag>>,
 }
 
 impl ObjectLocks for Model {
-    fn object_lock(&self, class: u64, object: &str) -> Result<Option<ObjectLock>, OdgmError> {
+    fn object_lock(&self, class: ClassId, object: &str) -> Result<Option<ObjectLock>, OdgmError> {
         Ok(self.held.get(&(class, object.to_owned())).cloned())
     }
 
-    fn lock_header(&self, class: u64, object: &str) -> Option<LockHeader> {
+    fn lock_header(&self, class: ClassId, object: &str) -> Option<LockHeader> {
         self.held
             .get(&(class, object.to_owned()))
             .map(LockHeader::of)
@@ -73,7 +77,7 @@ impl ObjectLocks for Model {
         self.held.values().any(|held| held.message == Some(key))
     }
 
-    fn lock_totals(&self, class: Option<u64>) -> LockTotals {
+    fn lock_totals(&self, class: Option<ClassId>) -> LockTotals {
         let mut totals = LockTotals::default();
         for ((of, _), held) in &self.held {
             if class.is_none_or(|class| class == *of) {
@@ -85,17 +89,17 @@ impl ObjectLocks for Model {
 }
 
 impl CommittedState for Model {
-    fn object(&self, class: u64, object: &str) -> Result<Option<ObjectRecord>, OdgmError> {
+    fn object(&self, class: ClassId, object: &str) -> Result<Option<ObjectRecord>, OdgmError> {
         Ok(self.heads.get(&(class, object.to_owned())).cloned())
     }
 
-    fn class_revision(&self, class: u64) -> Result<u64, OdgmError> {
+    fn class_revision(&self, class: ClassId) -> Result<u64, OdgmError> {
         Ok(self.revisions.get(&class).copied().unwrap_or(0))
     }
 
     fn stored_outcome(
         &self,
-        class: u64,
+        class: ClassId,
         object: &str,
         invocation: &str,
     ) -> Result<Option<StoredOutcome>, OdgmError> {
@@ -104,7 +108,7 @@ impl CommittedState for Model {
 
     fn read_field<R>(
         &self,
-        class: u64,
+        class: ClassId,
         object: &str,
         field_generation: u64,
         key: &str,
@@ -119,7 +123,7 @@ impl CommittedState for Model {
         Ok(read(self.fields.get(&key).map(Vec::as_slice)))
     }
 
-    fn indexes(&self, _: u64) -> Result<Arc<ClassIndexes>, OdgmError> {
+    fn indexes(&self, _: ClassId) -> Result<Arc<ClassIndexes>, OdgmError> {
         Ok(self.indexes.clone())
     }
 }
@@ -127,7 +131,7 @@ impl CommittedState for Model {
 /// The stored outcomes of a partition.
 #[derive(Default, Debug, Clone, PartialEq)]
 pub(crate) struct StoredCalls {
-    pub(crate) outcomes: BTreeMap<(u64, String, String), StoredOutcomeRecord>,
+    pub(crate) outcomes: BTreeMap<(ClassId, String, String), StoredOutcomeRecord>,
     pub(crate) buckets: BTreeMap<Bucket, ClassUsage>,
     pub(crate) clock_ms: u64,
 }
@@ -136,7 +140,7 @@ impl StoredCalls {
     /// The outcome that a retry gets.
     pub(crate) fn outcome(
         &self,
-        class: u64,
+        class: ClassId,
         object: &str,
         invocation: &str,
     ) -> Option<StoredOutcome> {
@@ -266,7 +270,7 @@ impl Model {
         }
     }
 
-    fn add_usage(&mut self, class: u64, change: ClassUsage) {
+    fn add_usage(&mut self, class: ClassId, change: ClassUsage) {
         let usage = self.usage.entry(class).or_default();
         *usage = usage.plus(change);
         self.usage.retain(|_, usage| !usage.is_zero());
@@ -293,7 +297,8 @@ impl Model {
 
     pub(crate) fn apply_batch(&mut self, batch: &CommitBatch, index: u64) -> Vec<CommitReply> {
         let before = self.clone();
-        let mut messages = MessageTransaction::new(&NoMessages, 1, index, batch.now_ms);
+        let mut messages =
+            MessageTransaction::new(&NoMessages, PartitionId(1), index, batch.now_ms);
         let (writes, replies) = apply_batch(&before, &mut messages, batch, 1, index).unwrap();
         self.store(writes);
         replies
@@ -305,29 +310,29 @@ impl Model {
             commits: commits.to_vec(),
             ..CommitBatch::default()
         };
-        let (writes, mut replies) = self.decide_groups(&batch, &[commits.len()], 1, index);
+        let (writes, mut replies) = self.decide_together(&batch, &[commits.len()], 1, index);
         self.store(writes);
         replies.remove(0)
     }
 
-    /// The writes and replies of an entry that begins with groups of these sizes. The commits of a group take effect together.
-    pub(super) fn decide_groups<'a>(
+    /// The writes and replies of an entry that begins with bundles of these sizes. The commits of a bundle take effect together.
+    pub(super) fn decide_together<'a>(
         &self,
         batch: &'a CommitBatch,
         sizes: &[usize],
         term: u64,
         index: u64,
     ) -> (Vec<StateWrite<'a>>, Vec<CommitReply>) {
-        let messages = MessageTransaction::new(&NoMessages, 1, index, batch.now_ms);
+        let messages = MessageTransaction::new(&NoMessages, PartitionId(1), index, batch.now_ms);
         let applier = BatchApplier::new(self, messages, batch, term, index).unwrap();
         let mut batches = [Some(applier)];
         let mut part = CommitPart::default();
         for size in sizes {
             part.first += part.count;
             part.count = *size as u32;
-            let group = CrossPartitionCommit { parts: vec![part] };
+            let bundle = CrossPartitionCommit { parts: vec![part] };
             let unused = CommitReply::Committed(None);
-            apply_cross_partition(&mut batches, &group, &unused).unwrap();
+            apply_cross_partition(&mut batches, &bundle, &unused).unwrap();
         }
         let only = batches[0].take().unwrap().finish().unwrap();
         (only.writes, only.replies)

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use oprc_types::catalog::CLUSTER_VERSION;
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::wire::Tag;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -16,31 +17,31 @@ use crate::records::{
     AppliedRecord, Change, ClassUsage, Commit, CommitReply, Head, INCARNATION_POSITION_BITS,
     PurgeClass,
 };
-use crate::storage::group::GroupState;
+use crate::storage::group::ReplicaState;
 use crate::testing::{TestDataDir, applied, apply_at, commit, fields, id, pairs};
 
 const ENTRIES: u64 = 300;
 const OBJECTS: [&str; 4] = ["a", "b", "c", "d"];
 
 fn head(reader: &Reader, object: &str) -> Option<Head> {
-    reader.head(1, &id(object)).unwrap()
+    reader.head(ClassId(1), &id(object)).unwrap()
 }
 
 /// Whether the object is read without the database.
 fn is_cached(state: &CachedState, object: &str) -> bool {
     state
-        .object(1, object, || Err(OdgmError::ReadLimit))
+        .object(ClassId(1), object, || Err(OdgmError::ReadLimit))
         .is_ok()
 }
 
 /// Creates an object, which is cached then.
-fn create(group: &GroupState, index: u64, object: &str) -> Tag {
+fn create(state: &ReplicaState, index: u64, object: &str) -> Tag {
     let tag = applied(
-        group,
+        state,
         index,
         commit(object, Tag::default(), Change::Merge, &[("x", Some("1"))]),
     );
-    assert!(is_cached(&group.cached, object));
+    assert!(is_cached(&state.cached, object));
     tag
 }
 
@@ -81,16 +82,19 @@ fn any_commit(
 }
 
 /// The usage and the revision of the class.
-fn records(group: &GroupState) -> (ClassUsage, u64) {
-    (group.usage().of(1), group.class_revision(1).unwrap())
+fn records(state: &ReplicaState) -> (ClassUsage, u64) {
+    (
+        state.usage().of(1),
+        state.class_revision(ClassId(1)).unwrap(),
+    )
 }
 
 #[test]
 fn cache_and_database_have_the_written_fields_of_small_and_large_objects() {
     let rng = &mut StdRng::seed_from_u64(1);
     let dir = TestDataDir::new();
-    let group = dir.group(1);
-    let newest = Reader::newest(group.clone());
+    let state = dir.state(PartitionId(1));
+    let newest = Reader::newest(state.clone());
     let mut objects = OBJECTS.map(|object| (object, BTreeMap::new()));
     let mut small = 0;
     for index in 1..=ENTRIES {
@@ -108,25 +112,29 @@ fn cache_and_database_have_the_written_fields_of_small_and_large_objects() {
             );
             commits.push(commit);
         }
-        let replies = apply_at(&group, index, &commits);
+        let replies = apply_at(&state, index, &commits);
         assert!(
             replies
                 .iter()
                 .all(|reply| matches!(reply, CommitReply::Committed(_)))
         );
         if rng.random_bool(0.1) {
-            group.cached.reset(); // The objects must be loaded again.
+            state.cached.reset(); // The objects must be loaded again.
         }
-        assert_eq!(records(&group), records(&dir.group(1)), "entry {index}");
-        let view = Reader::object_snapshot(&group, 1, &id(object)).unwrap();
-        for reader in [&newest, &view, &Reader::snapshot(&group)] {
+        assert_eq!(
+            records(&state),
+            records(&dir.state(PartitionId(1))),
+            "entry {index}"
+        );
+        let view = Reader::object_snapshot(&state, ClassId(1), &id(object)).unwrap();
+        for reader in [&newest, &view, &Reader::snapshot(&state)] {
             assert_eq!(
                 fields(reader, object),
                 Vec::from_iter(expected.clone()),
                 "entry {index}"
             );
         }
-        if let Some(record) = group.object(1, object).unwrap() {
+        if let Some(record) = state.object(ClassId(1), object).unwrap() {
             // The size is right only if each commit has seen the right old values.
             let texts: usize = expected
                 .iter()
@@ -146,26 +154,29 @@ fn cache_and_database_have_the_written_fields_of_small_and_large_objects() {
 #[test]
 fn changed_object_is_read_from_the_database_until_its_entry_is_written() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
-    create(&group, 1, "a");
-    create(&group, 2, "b");
-    group.cached.stage_object(1, "a", None);
-    assert!(group.head(1, "a").unwrap().is_some());
-    assert!(!is_cached(&group.cached, "a") && is_cached(&group.cached, "b"));
-    group.cached.publish();
-    assert_eq!(group.head(1, "a").unwrap(), None);
+    let state = dir.state(PartitionId(1));
+    create(&state, 1, "a");
+    create(&state, 2, "b");
+    state.cached.stage_object(ClassId(1), "a", None);
+    assert!(state.head(ClassId(1), "a").unwrap().is_some());
+    assert!(!is_cached(&state.cached, "a") && is_cached(&state.cached, "b"));
+    state.cached.publish();
+    assert_eq!(state.head(ClassId(1), "a").unwrap(), None);
 }
 
 #[test]
 fn object_that_changes_while_it_is_loaded_is_not_cached() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
+    let state = dir.state(PartitionId(1));
     let overtaken = || {
-        create(&group, 1, "a");
+        create(&state, 1, "a");
         Ok(None)
     };
-    assert_eq!(group.cached.object(1, "a", overtaken).unwrap(), None);
-    assert!(group.head(1, "a").unwrap().is_some());
+    assert_eq!(
+        state.cached.object(ClassId(1), "a", overtaken).unwrap(),
+        None
+    );
+    assert!(state.head(ClassId(1), "a").unwrap().is_some());
 }
 
 #[test]
@@ -174,7 +185,7 @@ fn cached_objects_are_limited_by_their_memory() {
     let state = CachedState::new(&cache);
     let ids = || (0..100).map(|number| number.to_string());
     for object in ids() {
-        state.object(1, &object, || Ok(None)).unwrap();
+        state.object(ClassId(1), &object, || Ok(None)).unwrap();
     }
     let cached = ids().filter(|object| is_cached(&state, object)).count();
     assert!(
@@ -186,25 +197,25 @@ fn cached_objects_are_limited_by_their_memory() {
 #[test]
 fn view_of_an_object_does_not_change() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
-    let tag = create(&group, 1, "a");
-    let view = Reader::object_snapshot(&group, 1, &id("a")).unwrap();
+    let state = dir.state(PartitionId(1));
+    let tag = create(&state, 1, "a");
+    let view = Reader::object_snapshot(&state, ClassId(1), &id("a")).unwrap();
     applied(
-        &group,
+        &state,
         2,
         commit("a", tag, Change::Replace, &[("y", Some("2"))]),
     );
     assert_eq!(fields(&view, "a"), pairs(&[("x", "1")]));
-    assert_eq!(fields(&Reader::newest(group), "a"), pairs(&[("y", "2")]));
+    assert_eq!(fields(&Reader::newest(state), "a"), pairs(&[("y", "2")]));
 }
 
 #[test]
 fn objects_of_a_replaced_state_are_not_found() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
-    create(&group, 1, "a");
-    let to = group.new_generation().unwrap();
-    group
+    let state = dir.state(PartitionId(1));
+    create(&state, 1, "a");
+    let to = state.new_generation().unwrap();
+    state
         .activate(
             to,
             &AppliedRecord {
@@ -213,30 +224,30 @@ fn objects_of_a_replaced_state_are_not_found() {
             },
         )
         .unwrap();
-    assert_eq!(head(&Reader::newest(group), "a"), None);
+    assert_eq!(head(&Reader::newest(state), "a"), None);
 }
 
 #[test]
 fn objects_of_a_purged_class_are_not_found() {
     let dir = TestDataDir::new();
-    let group = dir.group(1);
-    create(&group, 1, "a");
+    let state = dir.state(PartitionId(1));
+    create(&state, 1, "a");
     let mut batch = WriteBatch::default();
     crate::purge::put_purge(
-        &group,
+        &state,
         &mut batch,
         &PurgeClass {
-            class: 1,
+            class: ClassId(1),
             revision: 9,
             ..PurgeClass::default()
         },
     )
     .unwrap();
-    let newest = Reader::newest(group.clone());
+    let newest = Reader::newest(state.clone());
     for _ in 0..3 {
         assert!(head(&newest, "a").is_some(), "the entry is not written");
     }
-    group
+    state
         .write(
             batch,
             &AppliedRecord {

@@ -23,6 +23,7 @@ pub struct RecordPage<T> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use oprc_types::id::PartitionId;
     use prost::Message as _;
 
     use super::*;
@@ -33,8 +34,8 @@ mod tests {
     #[test]
     fn inbox_page_ends_at_its_number_or_size_and_stays_in_its_receiver() {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
-        message_entry(&group, 1, 1_000, |messages| {
+        let state = dir.state(PartitionId(1));
+        message_entry(&state, 1, 1_000, |messages| {
             for (class, object) in [
                 ("C", "o"),
                 ("C", "o"),
@@ -53,7 +54,7 @@ mod tests {
                     1,
                     &OutgoingMessage {
                         message,
-                        to_group: 1,
+                        to_partition: PartitionId(1),
                         due_ms: 0,
                         key: None,
                     },
@@ -66,13 +67,13 @@ mod tests {
             items: 9,
             bytes: usize::MAX,
         };
-        let first = Messages(&group)
+        let first = Messages(&state)
             .inbox_page("C", Some("o"), all)
             .unwrap()
             .items
             .remove(0);
         let page = |object, range| {
-            let page = Messages(&group).inbox_page("C", object, range).unwrap();
+            let page = Messages(&state).inbox_page("C", object, range).unwrap();
             (page.items.len(), page.more)
         };
         assert_eq!(page(None, all), (5, false));

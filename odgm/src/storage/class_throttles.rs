@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use oprc_types::id::ClassId;
 use oprc_types::limits::MIB;
 use parking_lot::Mutex;
 
@@ -16,21 +17,21 @@ const HOLD_PERIOD: Duration = Duration::from_secs(5);
 /// The throttles of all classes, by class number.
 #[derive(Default)]
 pub(crate) struct ClassThrottles {
-    waiting_bytes: Mutex<BTreeMap<u64, usize>>,
+    waiting_bytes: Mutex<BTreeMap<ClassId, usize>>,
     /// The start of the current period, and the locks that were asked for in it.
-    holds: Mutex<BTreeMap<u64, (Instant, u32)>>,
+    holds: Mutex<BTreeMap<ClassId, (Instant, u32)>>,
 }
 
 /// Counts a commit as waiting until it is dropped.
 pub(crate) struct WaitingCommit<'a> {
     throttles: &'a ClassThrottles,
-    class: u64,
+    class: ClassId,
     bytes: usize,
 }
 
 impl ClassThrottles {
     /// Counts a commit that is about to wait. Returns `None` if its class has reached the limit.
-    pub(crate) fn begin_wait(&self, class: u64, bytes: usize) -> Option<WaitingCommit<'_>> {
+    pub(crate) fn begin_wait(&self, class: ClassId, bytes: usize) -> Option<WaitingCommit<'_>> {
         let mut classes = self.waiting_bytes.lock();
         let waiting = classes.entry(class).or_default();
         if *waiting >= WAITING_BYTES_MAX {
@@ -45,7 +46,7 @@ impl ClassThrottles {
     }
 
     /// Counts a lock of a class with a full backlog, and returns whether it may begin.
-    pub(crate) fn admit_lock(&self, class: u64, now: Instant) -> bool {
+    pub(crate) fn admit_lock(&self, class: ClassId, now: Instant) -> bool {
         let mut classes = self.holds.lock();
         classes.retain(|_, (start, _)| now < *start + HOLD_PERIOD);
         let (_, holds) = classes.entry(class).or_insert((now, 0));
@@ -71,9 +72,9 @@ mod tests {
     #[test]
     fn waiting_bytes_are_limited_for_each_class() {
         let throttles = ClassThrottles::default();
-        let large = throttles.begin_wait(1, WAITING_BYTES_MAX + 1);
-        assert!(large.is_some() && throttles.begin_wait(1, 1).is_none());
-        assert!(throttles.begin_wait(2, 1).is_some());
+        let large = throttles.begin_wait(ClassId(1), WAITING_BYTES_MAX + 1);
+        assert!(large.is_some() && throttles.begin_wait(ClassId(1), 1).is_none());
+        assert!(throttles.begin_wait(ClassId(2), 1).is_some());
         drop(large);
         assert!(throttles.waiting_bytes.lock().is_empty());
     }
@@ -82,8 +83,8 @@ mod tests {
     fn holds_are_limited_for_each_class_and_period() {
         let throttles = ClassThrottles::default();
         let now = Instant::now();
-        assert!((0..HOLDS_PER_PERIOD).all(|_| throttles.admit_lock(1, now)));
-        assert!(!throttles.admit_lock(1, now) && throttles.admit_lock(2, now));
-        assert!(throttles.admit_lock(1, now + HOLD_PERIOD));
+        assert!((0..HOLDS_PER_PERIOD).all(|_| throttles.admit_lock(ClassId(1), now)));
+        assert!(!throttles.admit_lock(ClassId(1), now) && throttles.admit_lock(ClassId(2), now));
+        assert!(throttles.admit_lock(ClassId(1), now + HOLD_PERIOD));
     }
 }

@@ -202,6 +202,7 @@ fn compact(state: &StateDb, range: Range<Vec<u8>>) {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use oprc_types::id::{ClassId, PartitionId};
     use oprc_types::wire::Tag;
 
     use super::*;
@@ -214,20 +215,20 @@ mod tests {
     #[test]
     fn range_with_many_deleted_fields_is_compacted() {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
+        let state = dir.state(PartitionId(1));
         let deleted = SKIPPED_KEYS_MAX as usize;
         let keys: Vec<String> = (0..deleted + 2)
             .map(|number| format!("k{number:06}"))
             .collect();
         let write = |index, base: Tag, keys: &[String], value: Option<&'static str>| {
             let writes: Vec<_> = keys.iter().map(|key| (key.as_str(), value)).collect();
-            applied(&group, index, commit("queue", base, Change::Merge, &writes))
+            applied(&state, index, commit("queue", base, Change::Merge, &writes))
         };
         let first_field = || {
-            let reader = Reader::newest(group.clone());
-            let head = reader.head(1, &id("queue")).unwrap().unwrap();
+            let reader = Reader::newest(state.clone());
+            let head = reader.head(ClassId(1), &id("queue")).unwrap().unwrap();
             let (fields, _) = reader
-                .fields(1, &id("queue"), &head, FieldRange::first(1, 1_000))
+                .fields(ClassId(1), &id("queue"), &head, FieldRange::first(1, 1_000))
                 .unwrap();
             (
                 fields[0].key.clone(),
@@ -250,30 +251,32 @@ mod tests {
         for (count, checks) in [(SKIPPED_KEYS_MAX / 2, 2), (SKIPPED_KEYS_MAX + 1, 1)] {
             let dir = TestDataDir::new();
             let state = &dir.store.state;
-            let groups = [1, 2, 3].map(|id| dir.group(id));
+            let states = [1, 2, 3].map(|id| dir.state(PartitionId(id)));
             // The database drops a deletion at once if it hides nothing.
             let mut batch = rocksdb::WriteBatch::default();
-            for group in &groups {
-                // As in a real partition, the search for groups finds a record before the deleted ones.
-                batch.put(group.space().class_revision(1), []);
+            for replica in &states {
+                // As in a real partition, the search for states finds a record before the deleted ones.
+                batch.put(replica.space().class_revision(ClassId(1)), []);
                 for number in 0..count {
-                    batch.put(group.space().head(1, &number.to_string()), []);
+                    batch.put(replica.space().head(ClassId(1), &number.to_string()), []);
                 }
             }
             state.write(batch).unwrap();
-            for group in &groups {
+            for replica in &states {
                 // Only the last partition's deletions stay in the write buffer.
                 state.flush_through(state.sequence()).unwrap();
                 let mut batch = rocksdb::WriteBatch::default();
                 for number in 0..count {
-                    batch.delete(group.space().head(1, &number.to_string()));
+                    batch.delete(replica.space().head(ClassId(1), &number.to_string()));
                 }
                 state.write(batch).unwrap();
             }
             let skipped = || {
                 let before = skipped_keys();
-                for group in &groups {
-                    Reader::snapshot(group).objects(1, "", "", 1).unwrap();
+                for replica in &states {
+                    Reader::snapshot(replica)
+                        .objects(ClassId(1), "", "", 1)
+                        .unwrap();
                 }
                 skipped_keys() - before
             };
@@ -289,7 +292,7 @@ mod tests {
     #[test]
     fn space_of_a_deleted_large_value_is_freed() {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
+        let replica = dir.state(PartitionId(1));
         let state = &dir.store.state;
         let garbage = || {
             state
@@ -300,9 +303,13 @@ mod tests {
         };
         let large = "v".repeat(100_000);
         let both = ["x", "y"].map(|key| (key, Some(large.as_str())));
-        let tag = applied(&group, 1, commit("a", Tag::default(), Change::Merge, &both));
+        let tag = applied(
+            &replica,
+            1,
+            commit("a", Tag::default(), Change::Merge, &both),
+        );
         state.flush_through(state.sequence()).unwrap();
-        applied(&group, 2, commit("a", tag, Change::Merge, &[("x", None)]));
+        applied(&replica, 2, commit("a", tag, Change::Merge, &[("x", None)]));
         free_deleted(state, &CancellationToken::new()).unwrap();
         assert!(garbage() > 0);
         collect_blobs(state, Some(100)).unwrap();
@@ -318,12 +325,12 @@ mod tests {
     fn space_of_deleted_fields_is_freed() {
         const FIELDS: u64 = 100;
         let dir = TestDataDir::new();
-        let group = dir.group(1);
+        let replica = dir.state(PartitionId(1));
         let state = &dir.store.state;
         let keys: Vec<String> = (0..FIELDS).map(|number| format!("k{number}")).collect();
         let write = |index, base: Tag, value: Option<&'static str>| {
             let writes: Vec<_> = keys.iter().map(|key| (key.as_str(), value)).collect();
-            applied(&group, index, commit("a", base, Change::Merge, &writes))
+            applied(&replica, index, commit("a", base, Change::Merge, &writes))
         };
         let stored = || {
             state

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use oprc_types::catalog::{CLUSTER_VERSION, HostStart};
-use oprc_types::id::NodeId;
+use oprc_types::id::{GroupId, NodeId};
 use oprc_types::wire::RebuildPermit;
 
 use crate::error::OdgmError;
@@ -158,7 +158,7 @@ impl DataDir {
         let line = |it: &RebuildPermit| {
             format!(
                 "{:x} {:x} {:x} {:x}",
-                it.group, it.leader, it.term, it.index
+                it.group.0, it.leader, it.term, it.index
             )
         };
         let lines: Vec<String> = permits.iter().map(line).collect();
@@ -186,7 +186,7 @@ impl DataDir {
         let permit = |line: &str| {
             let mut numbers = line.split(' ').map(hexadecimal);
             Some(RebuildPermit {
-                group: numbers.next()??,
+                group: GroupId(numbers.next()??),
                 leader: numbers.next()??,
                 term: numbers.next()??,
                 index: numbers.next()??,

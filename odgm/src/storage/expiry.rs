@@ -105,12 +105,12 @@ fn advance_horizons(state: &StateDb) -> Result<(), OdgmError> {
         state.expiry.safe.write().clone_from(horizons);
     }
     let mut horizons = Horizons::new();
-    for group in state.groups()? {
+    for owner in state.owners()? {
         let current: Option<GenerationRecord> =
-            state.newest().get(&KeySpace::generation_pointer(group))?;
+            state.newest().get(&KeySpace::generation_pointer(owner))?;
         let generation = current.map_or(FIRST_GENERATION, |current| current.generation);
-        let horizon = state.newest().horizon(KeySpace { group, generation })?;
-        horizons.insert((group, generation), horizon);
+        let horizon = state.newest().horizon(KeySpace { owner, generation })?;
+        horizons.insert((owner, generation), horizon);
     }
     *pending = Some((state.sequence(), horizons));
     Ok(())

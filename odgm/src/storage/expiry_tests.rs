@@ -2,16 +2,18 @@
 
 #![allow(clippy::unwrap_used)]
 
+use oprc_types::id::PartitionId;
 use oprc_types::limits::{EMITTED_BYTES_MAX, EVENT_LOG_BYTES_MAX};
 use oprc_types::wire::Emitted;
 
 use super::*;
 use crate::idempotency::stored_tests::{HOUR, call};
 use crate::storage::DatabaseSnapshot;
+use crate::storage::key_layout::StateId;
 use crate::testing::{TestDataDir, apply_at, apply_timed};
 
 const SPACE: KeySpace = KeySpace {
-    group: 1,
+    owner: StateId(1),
     generation: FIRST_GENERATION,
 };
 
@@ -29,10 +31,10 @@ fn sweep(state: &StateDb) {
 #[test]
 fn outcome_leaves_the_disk_when_no_view_needs_it() {
     let dir = TestDataDir::new();
-    let (group, state) = (dir.group(1), &dir.store.state);
-    apply_at(&group, 1, &[call("old")]);
+    let (replica, state) = (dir.state(PartitionId(1)), &dir.store.state);
+    apply_at(&replica, 1, &[call("old")]);
     let view = DatabaseSnapshot::take(state);
-    apply_timed(&group, 2, 2 * HOUR, &[call("new")]);
+    apply_timed(&replica, 2, 2 * HOUR, &[call("new")]);
     sweep(state);
     assert_eq!((on_disk(view.source()), on_disk(state.newest())), (1, 2));
     drop(view);
@@ -44,14 +46,14 @@ fn outcome_leaves_the_disk_when_no_view_needs_it() {
 #[test]
 fn filter_does_not_use_a_clock_that_a_crash_would_lose() {
     let dir = TestDataDir::new();
-    let (group, state) = (dir.group(1), &dir.store.state);
-    apply_at(&group, 1, &[call("old")]);
+    let (replica, state) = (dir.state(PartitionId(1)), &dir.store.state);
+    apply_at(&replica, 1, &[call("old")]);
     sweep(state);
-    apply_timed(&group, 2, 2 * HOUR, &[]);
+    apply_timed(&replica, 2, 2 * HOUR, &[]);
     advance_horizons(state).unwrap();
     advance_horizons(state).unwrap();
     compact(state, true, &CancellationToken::new()).unwrap();
-    drop(group);
+    drop(replica);
     assert_eq!(on_disk(dir.crash().store.state.newest()), 1);
 }
 
@@ -59,11 +61,13 @@ fn filter_does_not_use_a_clock_that_a_crash_would_lose() {
 fn new_replica_does_not_inherit_the_horizon_of_a_deleted_one() {
     let dir = TestDataDir::new();
     let state = &dir.store.state;
-    apply_timed(&dir.group(1), 1, 2 * HOUR, &[call("deleted")]);
+    apply_timed(&dir.state(PartitionId(1)), 1, 2 * HOUR, &[call("deleted")]);
     sweep(state);
-    state.delete_prefix(&KeySpace::group_prefix(1)).unwrap();
+    state
+        .delete_prefix(&KeySpace::owner_prefix(StateId(1)))
+        .unwrap();
     assert_eq!(on_disk(state.newest()), 0);
-    apply_at(&dir.group(1), 1, &[call("replayed")]);
+    apply_at(&dir.state(PartitionId(1)), 1, &[call("replayed")]);
     state.flush_through(state.sequence()).unwrap();
     compact(state, true, &CancellationToken::new()).unwrap();
     assert_eq!(on_disk(state.newest()), 1);
@@ -72,7 +76,7 @@ fn new_replica_does_not_inherit_the_horizon_of_a_deleted_one() {
 #[test]
 fn trimmed_events_leave_the_disk() {
     let dir = TestDataDir::new();
-    let (group, state) = (dir.group(1), &dir.store.state);
+    let (replica, state) = (dir.state(PartitionId(1)), &dir.store.state);
     let mut emit = call("");
     emit.outcome = None;
     emit.emitted = vec![Emitted {
@@ -80,7 +84,7 @@ fn trimmed_events_leave_the_disk() {
         payload: vec![7; EMITTED_BYTES_MAX].into(),
     }];
     for index in 1..=40 {
-        apply_at(&group, index, std::slice::from_ref(&emit));
+        apply_at(&replica, index, std::slice::from_ref(&emit));
     }
     sweep(state);
     assert_eq!(

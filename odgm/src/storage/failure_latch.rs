@@ -14,6 +14,7 @@ use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use oprc_types::id::GroupId;
 use tokio::sync::watch;
 
 use crate::error::{OdgmError, StorageFault};
@@ -34,11 +35,11 @@ struct HostLatch {
     reason: watch::Sender<Option<String>>,
     /// The first error that has shown a damaged file.
     damage: OnceLock<String>,
-    halted: watch::Sender<BTreeMap<u64, String>>,
+    halted: watch::Sender<BTreeMap<GroupId, String>>,
 }
 
 struct GroupLatch {
-    group: u64,
+    group: GroupId,
     reason: OnceLock<String>,
 }
 
@@ -59,7 +60,7 @@ impl Poison {
 
     /// Returns the latch of a partition's group, which is set when the group [halts](Self::halt) or the host's
     /// latch is set.
-    pub(crate) fn for_group(&self, group: u64) -> Self {
+    pub(crate) fn for_group(&self, group: GroupId) -> Self {
         let latch = GroupLatch {
             group,
             reason: OnceLock::new(),
@@ -152,7 +153,7 @@ impl Poison {
         });
         if is_first {
             tracing::error!(
-                group = latch.group,
+                group = latch.group.0,
                 %reason,
                 "a partition has halted on this host; it continues after a restart with a version that can apply the entry"
             );
@@ -164,7 +165,7 @@ impl Poison {
     }
 
     /// Removes a group from the [halted](Self::watch_halted) ones, because this host no longer holds it.
-    pub(crate) fn forget_halted(&self, group: u64) {
+    pub(crate) fn forget_halted(&self, group: GroupId) {
         self.host
             .halted
             .send_if_modified(|halted| halted.remove(&group).is_some());
@@ -176,7 +177,7 @@ impl Poison {
     }
 
     /// Follows the groups that have halted on this host, with the reasons.
-    pub(crate) fn watch_halted(&self) -> watch::Receiver<BTreeMap<u64, String>> {
+    pub(crate) fn watch_halted(&self) -> watch::Receiver<BTreeMap<GroupId, String>> {
         self.host.halted.subscribe()
     }
 }
@@ -214,8 +215,8 @@ mod tests {
     #[test]
     fn halted_group_does_not_stop_the_host_or_other_groups() {
         let host = Poison::new();
-        let group = host.for_group(5);
-        let other = host.for_group(6);
+        let group = host.for_group(GroupId(5));
+        let other = host.for_group(GroupId(6));
         group.halt(17, &"kind 99 is unknown");
         group.halt(18, &"something later");
         let error = group.check().unwrap_err().to_string();
@@ -233,14 +234,14 @@ mod tests {
                 .collect::<Vec<_>>(),
             [5]
         );
-        host.forget_halted(5);
+        host.forget_halted(GroupId(5));
         assert!(host.watch_halted().borrow().is_empty());
     }
 
     #[test]
     fn group_without_its_own_latch_stops_the_host() {
         let host = Poison::new();
-        let partition = host.for_group(5);
+        let partition = host.for_group(GroupId(5));
         assert!(matches!(
             host.halt(3, &"unknown command"),
             OdgmError::Poisoned { .. }

@@ -7,7 +7,7 @@ use prost::Message as _;
 use rocksdb::CompactionDecision;
 
 use super::key_encoding::take_number;
-use super::key_layout::{EVENT, STATE_PREFIX_BYTES, STORED_OUTCOME, is_expiring};
+use super::key_layout::{EVENT, STATE_PREFIX_BYTES, STORED_OUTCOME, StateId, is_expiring};
 use crate::records::NumberRecord;
 
 /// How far the records of a partition have expired. It never goes back within a replica generation.
@@ -36,7 +36,7 @@ impl Horizon {
 }
 
 /// Horizons by partition and replica generation.
-pub(super) type Horizons = BTreeMap<(u64, u64), Horizon>;
+pub(super) type Horizons = BTreeMap<(StateId, u64), Horizon>;
 
 /// The compaction filter of the expiring records.
 #[derive(Default)]
@@ -49,7 +49,9 @@ pub(super) struct ExpiryFilter {
 impl ExpiryFilter {
     pub(super) fn decide(&self, key: &[u8], value: &[u8]) -> CompactionDecision {
         let mut rest = key;
-        let space = take_number(&mut rest).zip(take_number(&mut rest));
+        let space = take_number(&mut rest)
+            .map(StateId)
+            .zip(take_number(&mut rest));
         match space.and_then(|space| self.safe.read().get(&space).copied()) {
             Some(horizon) if horizon.has_passed(key, value) => CompactionDecision::Remove,
             _ => CompactionDecision::Keep,

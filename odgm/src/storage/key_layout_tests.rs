@@ -2,34 +2,38 @@
 
 #![allow(clippy::unwrap_used)]
 
+use oprc_types::id::{ClassId, GroupId};
 use proptest::prelude::*;
 
 use super::*;
 use crate::storage::key_encoding::prefix_end;
+use crate::storage::key_layout::StateId;
 use crate::storage::log_keys::{LogKey, log_entry, log_purged, log_vote};
 use crate::storage::state_key::StateKey;
 
 fn any_key() -> impl Strategy<Value = StateKey> {
-    let class = 1..EXPIRING_RECORDS;
+    let class = (1..EXPIRING_RECORDS.0).prop_map(ClassId);
+    let any_class = || any::<u64>().prop_map(ClassId);
     prop_oneof![
-        (any::<u64>(), ".{0,8}", any::<u64>()).prop_map(|(class, object, field_generation)| {
+        (any_class(), ".{0,8}", any::<u64>()).prop_map(|(class, object, field_generation)| {
             StateKey::Orphan {
                 class,
                 object,
                 field_generation,
             }
         }),
-        (any::<u64>(), ".{0,8}", ".{0,8}").prop_map(|(class, object, invocation)| {
+        (any_class(), ".{0,8}", ".{0,8}").prop_map(|(class, object, invocation)| {
             StateKey::StoredOutcome {
                 class,
                 object,
                 invocation,
             }
         }),
-        any::<(u64, u64)>().prop_map(|(at_ms, class)| StateKey::OutcomeExpiry { at_ms, class }),
+        (any::<u64>(), any_class())
+            .prop_map(|(at_ms, class)| StateKey::OutcomeExpiry { at_ms, class }),
         any::<u64>().prop_map(|seq| StateKey::Event { seq }),
         proptest::collection::vec(any::<u8>(), 0..8).prop_map(|name| StateKey::Catalog { name }),
-        (any::<u64>(), ".{0,8}").prop_map(|(class, object)| StateKey::ObjectLock { class, object }),
+        (any_class(), ".{0,8}").prop_map(|(class, object)| StateKey::ObjectLock { class, object }),
         Just(StateKey::Quarantine),
         Just(StateKey::InstalledSnapshot),
         (class.clone(), any::<String>())
@@ -84,23 +88,25 @@ fn short_text() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn state_keys_round_trip(group: u64, generation in 1..=u64::MAX, key in any_key()) {
-        let space = KeySpace { group, generation };
+    fn state_keys_round_trip(owner: u64, generation in 1..=u64::MAX, key in any_key()) {
+        let space = KeySpace { owner: StateId(owner), generation };
         prop_assert_eq!(StateKey::parse(&build(space, &key)), Some((space, key)));
     }
 
     #[test]
     fn log_keys_round_trip_and_keep_their_order(a: (u64, u64), b: (u64, u64)) {
-        let left = log_entry(a.0, a.1);
-        let right = log_entry(b.0, b.1);
-        prop_assert_eq!(LogKey::parse(&left), Some(LogKey { group: a.0, index: a.1 }));
+        let left = log_entry(GroupId(a.0), a.1);
+        let right = log_entry(GroupId(b.0), b.1);
+        prop_assert_eq!(LogKey::parse(&left), Some(LogKey { group: GroupId(a.0), index: a.1 }));
         prop_assert_eq!(left.cmp(&right), a.cmp(&b));
     }
 
     #[test]
     fn heads_sort_by_class_then_object(a in (1..4_u64, short_text()), b in (1..4_u64, short_text())) {
-        let space = KeySpace { group: 7, generation: 1 };
-        prop_assert_eq!(space.head(a.0, &a.1).cmp(&space.head(b.0, &b.1)), a.cmp(&b));
+        let space = KeySpace { owner: StateId(7), generation: 1 };
+        let left = space.head(ClassId(a.0), &a.1);
+        let right = space.head(ClassId(b.0), &b.1);
+        prop_assert_eq!(left.cmp(&right), a.cmp(&b));
     }
 
     #[test]
@@ -108,9 +114,9 @@ proptest! {
         a in (short_text(), 0..3_u64, short_text()),
         b in (short_text(), 0..3_u64, short_text()),
     ) {
-        let space = KeySpace { group: 7, generation: 1 };
-        let left = space.field(1, &a.0, a.1, &a.2);
-        let right = space.field(1, &b.0, b.1, &b.2);
+        let space = KeySpace { owner: StateId(7), generation: 1 };
+        let left = space.field(ClassId(1), &a.0, a.1, &a.2);
+        let right = space.field(ClassId(1), &b.0, b.1, &b.2);
         prop_assert_eq!(left.cmp(&right), a.cmp(&b));
     }
 
@@ -121,22 +127,22 @@ proptest! {
         field_generation: u64,
         name in short_text(),
     ) {
-        let space = KeySpace { group: 7, generation: 1 };
-        let begin = space.object_prefix(1, &object);
+        let space = KeySpace { owner: StateId(7), generation: 1 };
+        let begin = space.object_prefix(ClassId(1), &object);
         let end = prefix_end(begin.clone()).unwrap();
-        let head = space.head(1, &object);
-        let field = space.field(1, &object, field_generation, &name);
+        let head = space.head(ClassId(1), &object);
+        let field = space.field(ClassId(1), &object, field_generation, &name);
         prop_assert!(begin < head && head < field && field < end);
-        let outside = space.head(1, &other);
+        let outside = space.head(ClassId(1), &other);
         prop_assert_eq!((begin..end).contains(&outside), object == other);
     }
 
     #[test]
     fn objects_with_a_common_id_prefix_are_one_range(prefix in short_text(), object in short_text()) {
-        let space = KeySpace { group: 7, generation: 1 };
-        let begin = space.objects_prefix(1, &prefix);
+        let space = KeySpace { owner: StateId(7), generation: 1 };
+        let begin = space.objects_prefix(ClassId(1), &prefix);
         let end = prefix_end(begin.clone()).unwrap();
-        let inside = (begin..end).contains(&space.head(1, &object));
+        let inside = (begin..end).contains(&space.head(ClassId(1), &object));
         prop_assert_eq!(inside, object.starts_with(&prefix));
     }
 }
@@ -145,7 +151,7 @@ proptest! {
 #[test]
 fn assigned_bytes_never_change() {
     let space = KeySpace {
-        group: 1,
+        owner: StateId(1),
         generation: 2,
     };
     let begin = "0000000000000001".to_owned() + "0000000000000002";
@@ -156,11 +162,11 @@ fn assigned_bytes_never_change() {
             .concat()
     };
     assert_eq!(
-        hex(space.head(3, "a")),
+        hex(space.head(ClassId(3), "a")),
         begin.clone() + "0000000000000003" + "610000" + "01"
     );
     assert_eq!(
-        hex(space.field(3, "a", 5, "k")),
+        hex(space.field(ClassId(3), "a", 5, "k")),
         begin.clone() + "0000000000000003" + "610000" + "02" + "0000000000000005" + "6b"
     );
     assert_eq!(
@@ -168,11 +174,11 @@ fn assigned_bytes_never_change() {
         begin.clone() + "0000000000000000" + "01"
     );
     assert_eq!(
-        hex(space.class_revision(3)),
+        hex(space.class_revision(ClassId(3))),
         begin.clone() + "0000000000000000" + "02" + "0000000000000003"
     );
     assert_eq!(
-        hex(space.orphan(3, "a", 5)),
+        hex(space.orphan(ClassId(3), "a", 5)),
         begin.clone()
             + "0000000000000000"
             + "03"
@@ -187,11 +193,11 @@ fn assigned_bytes_never_change() {
     );
     assert_eq!(hex(space.event_log_bounds()), own.clone() + "0d");
     assert_eq!(
-        hex(space.object_lock(3, "a")),
+        hex(space.object_lock(ClassId(3), "a")),
         own.clone() + "11" + "0000000000000003" + "610000"
     );
     assert_eq!(
-        hex(space.turn_inputs(3, "a", 7)),
+        hex(space.turn_inputs(ClassId(3), "a", 7)),
         own.clone() + "12" + "0000000000000003" + "610000" + "0000000000000007"
     );
     assert_eq!(hex(space.verification()), own.clone() + "15");
@@ -203,19 +209,19 @@ fn assigned_bytes_never_change() {
         own.clone() + "18" + "0000000000000007"
     );
     assert_eq!(
-        hex(space.class_indexes(3)),
+        hex(space.class_indexes(ClassId(3))),
         own.clone() + "1a" + "0000000000000003"
     );
     assert_eq!(
-        hex(space.index_rows_prefix(3, 7)),
+        hex(space.index_rows_prefix(ClassId(3), 7)),
         own + "1b" + "0000000000000003" + "0000000000000007"
     );
     assert_eq!(
         hex(space.catalog_prefix()),
         begin + "0000000000000000" + "10"
     );
-    assert_eq!(log_vote(1)[8..], [0xff; 8]);
-    assert_eq!(log_purged(1)[8..], (u64::MAX - 1).to_be_bytes());
+    assert_eq!(log_vote(GroupId(1))[8..], [0xff; 8]);
+    assert_eq!(log_purged(GroupId(1))[8..], (u64::MAX - 1).to_be_bytes());
 }
 
 #[test]
@@ -224,18 +230,18 @@ fn invalid_keys_are_rejected() {
         assert_eq!(StateKey::parse(bad), None);
     }
     let mut longer = KeySpace {
-        group: 1,
+        owner: StateId(1),
         generation: 1,
     }
-    .head(1, "a");
+    .head(ClassId(1), "a");
     longer.push(0);
     assert_eq!(StateKey::parse(&longer), None);
 }
 
 #[test]
 fn kind_in_the_wrong_column_family_is_rejected() {
-    for (class, kind) in [(EXPIRING_RECORDS, CATALOG), (GROUP_RECORDS, EVENT)] {
-        let key = [&class.to_be_bytes()[..], &[kind], &[0; 8]].concat();
+    for (class, kind) in [(EXPIRING_RECORDS, CATALOG), (OWN_RECORDS, EVENT)] {
+        let key = [&class.0.to_be_bytes()[..], &[kind], &[0; 8]].concat();
         assert_eq!(StateKey::parse_record(&key), None);
     }
 }
@@ -247,9 +253,9 @@ mod fuzz_tests {
     proptest! {
         #[test]
         fn damaged_key_is_rejected_or_has_one_form(
-            group: u64, generation: u64, key in any_key(), position: prop::sample::Index, byte: u8,
+            owner: u64, generation: u64, key in any_key(), position: prop::sample::Index, byte: u8,
         ) {
-            let mut bytes = build(KeySpace { group, generation }, &key);
+            let mut bytes = build(KeySpace { owner: StateId(owner), generation }, &key);
             let position = position.index(bytes.len());
             bytes[position] = byte;
             if let Some((space, key)) = StateKey::parse(&bytes) {

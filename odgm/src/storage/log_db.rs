@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use oprc_types::id::GroupId;
 use prost::Message;
 use rocksdb::{DB, ErrorKind, IteratorMode, Options, Range, ReadOptions, WriteBatch, WriteOptions};
 
@@ -136,7 +137,7 @@ impl LogDb {
     }
 
     /// Reads vote, purge position, tombstone and last entry of a group.
-    pub(crate) fn extent(&self, group: u64) -> Result<LogExtent, OdgmError> {
+    pub(crate) fn extent(&self, group: GroupId) -> Result<LogExtent, OdgmError> {
         let last = self.entries(group, 0, u64::MAX, IteratorMode::End).next();
         Ok(LogExtent {
             vote: self.get(&log_keys::log_vote(group), "a vote")?,
@@ -155,13 +156,13 @@ impl LogDb {
     }
 
     /// The index of a group's first entry.
-    pub(crate) fn first_index(&self, group: u64) -> Result<Option<u64>, OdgmError> {
+    pub(crate) fn first_index(&self, group: GroupId) -> Result<Option<u64>, OdgmError> {
         let first = self.entries(group, 0, u64::MAX, IteratorMode::Start).next();
         Ok(first.transpose()?.map(|entry| entry.index))
     }
 
     /// The approximate size of the entries with `start <= index < end` in table files.
-    pub(crate) fn approximate_bytes(&self, group: u64, start: u64, end: u64) -> u64 {
+    pub(crate) fn approximate_bytes(&self, group: GroupId, start: u64, end: u64) -> u64 {
         let start = log_keys::log_entry(group, start);
         let end = log_keys::log_entry(group, end);
         self.db
@@ -171,7 +172,7 @@ impl LogDb {
     }
 
     /// Frees the disk space of the purged entries before `end`. Blocks.
-    pub(crate) fn compact_before(&self, group: u64, end: u64) {
+    pub(crate) fn compact_before(&self, group: GroupId, end: u64) {
         let [start, end] = [0, end].map(|index| Some(log_keys::log_entry(group, index)));
         self.db.compact_range(start, end);
     }
@@ -179,7 +180,7 @@ impl LogDb {
     /// The entries with `start <= index < end`, from the first or from the last one.
     fn entries(
         &self,
-        group: u64,
+        group: GroupId,
         start: u64,
         end: u64,
         from: IteratorMode<'static>,
@@ -200,7 +201,7 @@ impl LogDb {
     /// but returns at least one entry if there is one.
     pub(crate) fn read(
         &self,
-        group: u64,
+        group: GroupId,
         start: u64,
         end: u64,
         bytes_max: usize,
@@ -219,14 +220,14 @@ impl LogDb {
     }
 
     /// All groups that the database has any record of, in order.
-    pub(crate) fn groups(&self) -> Result<Vec<u64>, OdgmError> {
+    pub(crate) fn groups(&self) -> Result<Vec<GroupId>, OdgmError> {
         let mut groups = Vec::new();
         let mut keys = self.db.raw_iterator();
         keys.seek_to_first();
         while let Some(key) = keys.key() {
             let group = parse(key)?.group;
             groups.push(group);
-            let Some(next) = group.checked_add(1) else {
+            let Some(next) = group.0.checked_add(1).map(GroupId) else {
                 break;
             };
             keys.seek(log_keys::log_entry(next, 0));

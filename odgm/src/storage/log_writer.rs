@@ -15,6 +15,7 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use oprc_telemetry::metrics::{COUNTS, Histogram, SECONDS};
+use oprc_types::id::GroupId;
 use parking_lot::{Condvar, Mutex};
 use prost::Message as _;
 use rocksdb::WriteBatch;
@@ -48,7 +49,7 @@ impl LogOp {
         !matches!(self, Self::Purge(..))
     }
 
-    pub(super) fn add_to(&self, group: u64, batch: &mut WriteBatch) {
+    pub(super) fn add_to(&self, group: GroupId, batch: &mut WriteBatch) {
         match self {
             Self::Append(entries) => {
                 for entry in entries {
@@ -75,7 +76,7 @@ impl LogOp {
 }
 
 /// Deletes entries one by one. A range tombstone would slow down every later read of the log.
-fn delete_entries(batch: &mut WriteBatch, group: u64, indexes: Range<u64>) {
+fn delete_entries(batch: &mut WriteBatch, group: GroupId, indexes: Range<u64>) {
     for index in indexes {
         batch.delete(log_entry(group, index));
     }
@@ -85,7 +86,7 @@ fn delete_entries(batch: &mut WriteBatch, group: u64, indexes: Range<u64>) {
 pub(crate) type OnWritten = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 struct QueuedOp {
-    group: u64,
+    group: GroupId,
     op: LogOp,
     on_written: OnWritten,
     _pending: IoGuard,
@@ -212,7 +213,7 @@ impl LogWriter {
     }
 
     /// Queues an operation. `on_written` is called when it is durable, or has failed.
-    pub(crate) fn submit(&self, group: u64, op: LogOp, on_written: OnWritten) {
+    pub(crate) fn submit(&self, group: GroupId, op: LogOp, on_written: OnWritten) {
         let mut queue = self.shared.queue.lock();
         if queue.closed {
             drop(queue);
@@ -236,7 +237,7 @@ impl LogWriter {
     }
 
     /// Queues an operation and waits until it is durable.
-    pub(crate) async fn write(&self, group: u64, op: LogOp) -> io::Result<()> {
+    pub(crate) async fn write(&self, group: GroupId, op: LogOp) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
         self.submit(group, op, Box::new(move |result| drop(sender.send(result))));
         receiver

@@ -4,6 +4,8 @@
 
 use std::sync::mpsc;
 
+use oprc_types::id::GroupId;
+
 use super::*;
 use crate::testing::TestDataDir;
 
@@ -19,7 +21,10 @@ fn append(index: u64) -> LogOp {
 async fn written_entries_are_read_by_group() {
     let dir = TestDataDir::new();
     for (group, index) in [(1, 0), (1, 1), (2, 0)] {
-        dir.writer.write(group, append(index)).await.unwrap();
+        dir.writer
+            .write(GroupId(group), append(index))
+            .await
+            .unwrap();
     }
     dir.writer.write(1, LogOp::Truncate(1..2)).await.unwrap();
     let read = |group| dir.store.log.read(group, 0, 9, usize::MAX).unwrap().len();
@@ -49,11 +54,11 @@ fn operations_queued_during_a_write_share_the_next_fsync() {
         enter.send(()).unwrap();
         released.recv().unwrap();
     };
-    dir.writer.submit(1, append(0), Box::new(block));
+    dir.writer.submit(GroupId(1), append(0), Box::new(block));
     entered.recv().unwrap();
     let before = dir.writer.stats().fsyncs;
     let (sender, results) = mpsc::channel();
-    for group in 2..66 {
+    for group in (2..66).map(GroupId) {
         let sender = sender.clone();
         dir.writer.submit(
             group,
@@ -123,7 +128,7 @@ fn last_handle_waits_for_the_thread() {
     let owners = Arc::strong_count(db);
     let writer = LogWriter::start(db.clone(), poison.clone(), *checkpoint).unwrap();
     let slow = |_| std::thread::sleep(std::time::Duration::from_millis(100));
-    writer.submit(1, append(0), Box::new(slow));
+    writer.submit(GroupId(1), append(0), Box::new(slow));
     drop(writer);
     assert_eq!(Arc::strong_count(db), owners);
 }

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
+use oprc_types::id::ClassId;
 use parking_lot::{Mutex, MutexGuard};
 use quick_cache::sync::Cache;
 use quick_cache::{Equivalent, Weighter};
@@ -31,13 +32,13 @@ const CACHED_RECORDS_MAX: usize = 512;
 static NEXT_STATE: AtomicU64 = AtomicU64::new(0);
 
 /// The number of the state, the class, and the object's id.
-type ObjectKey = (u64, u64, Box<str>);
+type ObjectKey = (u64, ClassId, Box<str>);
 /// The version from which the copy is valid, and the record if the object exists.
 type ObjectCopy = (u64, Option<ObjectRecord>);
 
 /// An [`ObjectKey`] with a borrowed id. The hashes are equal.
 #[derive(Hash)]
-struct BorrowedKey<'a>(u64, u64, &'a str);
+struct BorrowedKey<'a>(u64, ClassId, &'a str);
 
 impl Equivalent<ObjectKey> for BorrowedKey<'_> {
     fn equivalent(&self, (state, class, object): &ObjectKey) -> bool {
@@ -76,8 +77,8 @@ impl ObjectCache {
 pub(crate) struct CachedRecords {
     pub(crate) retention: BTreeMap<(), u64>,
     /// The highest applied revisions of classes.
-    pub(crate) revisions: BTreeMap<u64, u64>,
-    pub(crate) indexes: BTreeMap<u64, Arc<ClassIndexes>>,
+    pub(crate) revisions: BTreeMap<ClassId, u64>,
+    pub(crate) indexes: BTreeMap<ClassId, Arc<ClassIndexes>>,
 }
 
 /// The cached part of one partition's state.
@@ -103,7 +104,7 @@ impl CachedState {
     /// The record of an object; `None` if it does not exist. `load` reads it from the database.
     pub(crate) fn object(
         &self,
-        class: u64,
+        class: ClassId,
         object: &str,
         load: impl FnOnce() -> Result<Option<ObjectRecord>, OdgmError>,
     ) -> Result<Option<ObjectRecord>, OdgmError> {
@@ -148,7 +149,7 @@ impl CachedState {
     }
 
     /// Replaces an object, before its entry is written.
-    pub(crate) fn stage_object(&self, class: u64, object: &str, record: Option<ObjectRecord>) {
+    pub(crate) fn stage_object(&self, class: ClassId, object: &str, record: Option<ObjectRecord>) {
         drop(self.begin_write());
         self.insert(class, object, (self.version.load(SeqCst) + 1, record));
     }
@@ -182,7 +183,7 @@ impl CachedState {
         (version.is_multiple_of(2) && version == self.version.load(SeqCst)).then_some(records)
     }
 
-    fn insert(&self, class: u64, object: &str, copy: ObjectCopy) {
+    fn insert(&self, class: ClassId, object: &str, copy: ObjectCopy) {
         let key = (self.number.load(SeqCst), class, object.into());
         self.objects.0.insert(key, copy);
     }

@@ -92,7 +92,7 @@ impl<'db> ScanSource<'db> {
         Ok(numbers)
     }
 
-    /// The records of a range of keys, which may span classes and groups. Its start selects the column family.
+    /// The records of a range of keys, which may span classes and states. Its start selects the column family.
     pub(crate) fn range(self, range: Range<Vec<u8>>) -> Records<'db> {
         Records {
             source: self,

@@ -1,4 +1,4 @@
-//! The state database: the data of all groups.
+//! The state database: the data of all partitions and Raft groups.
 //!
 //! Its WAL is off, because the log can be replayed. Two rules make that safe: each batch contains the applied
 //! index together with the data, and the log is purged only up to what a flush has made durable.
@@ -26,7 +26,7 @@ use super::disk_space::DiskSpace;
 use super::failure_latch::Poison;
 use super::horizon::ExpiryFilter;
 use super::key_encoding::prefix_end;
-use super::key_layout::{KeySpace, is_expiring};
+use super::key_layout::{KeySpace, StateId, is_expiring};
 use super::object_cache::ObjectCache;
 use super::pending_io::PendingIo;
 use super::rocksdb_options;
@@ -58,7 +58,7 @@ pub(crate) struct StateDb {
     next_file: AtomicU64,
     pub(crate) counters: StateCounters,
     pub(crate) dense_deletions: DenseDeletions,
-    /// Objects of all groups.
+    /// Objects of all partitions.
     pub(crate) objects: Arc<ObjectCache>,
     /// The disk that also has the log.
     pub(crate) disk: DiskSpace,
@@ -293,7 +293,7 @@ impl StateDb {
         self.delete_range(prefix, &end)
     }
 
-    /// The same for a range of whole generations or groups.
+    /// The same for a range of whole generations or states.
     pub(super) fn delete_range(&self, start: &[u8], end: &[u8]) -> Result<(), OdgmError> {
         let mut batch = WriteBatch::default();
         batch.delete_range(start, end);
@@ -303,14 +303,15 @@ impl StateDb {
         Ok(())
     }
 
-    /// Whether the database has any record of a group.
-    pub(crate) fn contains_group(&self, group: u64) -> Result<bool, OdgmError> {
-        let mut records = self.newest().prefix(KeySpace::group_prefix(group).to_vec());
+    /// Whether the database has any record of a partition or group.
+    pub(crate) fn contains(&self, owner: StateId) -> Result<bool, OdgmError> {
+        let mut records = self.newest().prefix(KeySpace::owner_prefix(owner).to_vec());
         Ok(records.next_record()?.is_some())
     }
 
-    /// All groups that the database has records of, in order.
-    pub(crate) fn groups(&self) -> Result<Vec<u64>, OdgmError> {
-        self.newest().numbers_after(&[])
+    /// All partitions and groups that the database has records of, in order.
+    pub(crate) fn owners(&self) -> Result<Vec<StateId>, OdgmError> {
+        let numbers = self.newest().numbers_after(&[])?;
+        Ok(numbers.into_iter().map(StateId).collect())
     }
 }

@@ -1,8 +1,9 @@
 //! The data directory with its two databases, as one open handle.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use oprc_types::id::NodeId;
+use oprc_types::id::{GroupId, NodeId};
 use oprc_types::wire::RebuildPermit;
 use rocksdb::WriteBatch;
 
@@ -10,6 +11,7 @@ use super::data_dir::{DATABASES, DataDir};
 use super::disk_space::DiskSpace;
 use super::failure_latch::Poison;
 use super::group::PartitionStates;
+use super::key_layout::StateId;
 use super::log_db::LogDb;
 use super::log_writer::LogOp;
 use super::rocksdb_options::SharedOptions;
@@ -22,7 +24,7 @@ use crate::records::{LogIdRecord, TombstoneRecord, VoteRecord};
 pub(crate) struct Store {
     pub(crate) log: Arc<LogDb>,
     pub(crate) state: Arc<StateDb>,
-    /// The partitions whose logs can be shared.
+    /// The partitions, and the Raft group that changes each.
     pub(crate) partitions: Arc<PartitionStates>,
     /// This start has replaced damaged databases with empty ones.
     pub(crate) is_rebuilt: bool,
@@ -54,6 +56,14 @@ impl Store {
         Self::open_in(DataDir::open(&config.data_dir)?, config, poison)
     }
 
+    /// The Raft groups that have records in one of the databases.
+    pub(crate) fn groups(&self) -> Result<BTreeSet<GroupId>, OdgmError> {
+        let mut owners = self.state.owners()?;
+        owners.retain(|owner| !self.partitions.contains(owner.as_partition()));
+        let with_state = owners.into_iter().map(StateId::as_group);
+        Ok(with_state.chain(self.log.groups()?).collect())
+    }
+
     /// Opens the databases. Creates them in a new directory, and if a rebuild is scheduled.
     ///
     /// # Errors
@@ -73,7 +83,7 @@ impl Store {
             log.write(votes_and_tombstones(permits), true)?;
             dir.end_rebuild()?;
         }
-        let empty = dir.is_new() && log.groups()?.is_empty() && state.groups()?.is_empty();
+        let empty = dir.is_new() && log.groups()?.is_empty() && state.owners()?.is_empty();
         let node = dir.ensure_node_id(empty)?;
         let state = Arc::new(state);
         let partitions = Arc::new(PartitionStates::open(&state)?);

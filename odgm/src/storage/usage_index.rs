@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::Arc;
 
+use oprc_types::id::ClassId;
 use parking_lot::Mutex;
 use prost::Message as _;
 use rocksdb::WriteBatch;
@@ -16,14 +17,14 @@ use crate::records::ClassUsage;
 
 /// Usage by class number. Classes that store nothing are absent.
 #[derive(Default)]
-pub(crate) struct UsageTable(Mutex<BTreeMap<u64, ClassUsage>>);
+pub(crate) struct UsageTable(Mutex<BTreeMap<ClassId, ClassUsage>>);
 
 impl UsageTable {
-    pub(crate) fn of(&self, class: u64) -> ClassUsage {
+    pub(crate) fn of(&self, class: ClassId) -> ClassUsage {
         self.0.lock().get(&class).copied().unwrap_or_default()
     }
 
-    pub(crate) fn all(&self) -> BTreeMap<u64, ClassUsage> {
+    pub(crate) fn all(&self) -> BTreeMap<ClassId, ClassUsage> {
         self.0.lock().clone()
     }
 
@@ -47,7 +48,7 @@ impl UsageTable {
             .fold(ClassUsage::default(), ClassUsage::plus)
     }
 
-    fn add(&self, class: u64, change: ClassUsage) {
+    fn add(&self, class: ClassId, change: ClassUsage) {
         let mut classes = self.0.lock();
         let usage = classes.entry(class).or_default();
         *usage = usage.plus(change);
@@ -79,7 +80,7 @@ impl UsageIndex {
         &self,
         batch: &mut WriteBatch,
         space: KeySpace,
-        changes: impl IntoIterator<Item = (u64, ClassUsage)>,
+        changes: impl IntoIterator<Item = (ClassId, ClassUsage)>,
     ) {
         let mut classes = BTreeSet::new();
         for (class, change) in changes.into_iter().filter(|(_, change)| !change.is_zero()) {
@@ -114,7 +115,7 @@ impl UsageIndex {
     }
 
     /// Replaces the content by the records of another generation.
-    pub(crate) fn reset(&self, records: Vec<(u64, ClassUsage)>) {
+    pub(crate) fn reset(&self, records: Vec<(ClassId, ClassUsage)>) {
         self.staged.0.lock().clear(); // An entry that has failed leaves its changes.
         for (class, usage) in self.stored.all() {
             self.add(class, usage.negated());
@@ -124,7 +125,7 @@ impl UsageIndex {
         }
     }
 
-    fn add(&self, class: u64, change: ClassUsage) {
+    fn add(&self, class: ClassId, change: ClassUsage) {
         self.stored.add(class, change);
         self.host.add(class, change);
     }
@@ -138,6 +139,7 @@ impl Drop for UsageIndex {
 
 #[cfg(test)]
 mod tests {
+    use oprc_types::id::{ClassId, PartitionId};
     use oprc_types::wire::Tag;
 
     use crate::records::Change;
@@ -146,20 +148,20 @@ mod tests {
     #[test]
     fn host_counts_its_open_partitions_also_after_a_restart() {
         let dir = TestDataDir::new();
-        let of_host = || dir.store.state.usage.of(1).bytes();
-        let [first, second] = [1, 2].map(|id| dir.group(id));
-        for group in [&first, &second] {
+        let of_host = || dir.store.state.usage.of(ClassId(1)).bytes();
+        let [first, second] = [1, 2].map(|id| dir.state(PartitionId(id)));
+        for state in [&first, &second] {
             applied(
-                group,
+                state,
                 1,
                 commit("a", Tag::default(), Change::Merge, &[("x", Some("1"))]),
             );
         }
-        let bytes = first.usage().of(1).bytes();
+        let bytes = first.usage().of(ClassId(1)).bytes();
         assert!(bytes > 0 && of_host() == 2 * bytes);
         drop(second);
         assert_eq!(of_host(), bytes);
-        let _restarted = dir.group(2);
+        let _restarted = dir.state(PartitionId(2));
         assert_eq!(of_host(), 2 * bytes);
     }
 }

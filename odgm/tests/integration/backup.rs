@@ -13,30 +13,37 @@ use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
 use oprc_mesh::testing::LocalNetwork;
 use oprc_odgm::{Commit, JoinConfig, Odgm, OdgmConfig, OdgmError, Partition, RestoredCluster};
+use oprc_types::catalog::CATALOG_GROUP;
 use oprc_types::error::Problem;
+use oprc_types::id::{ClassId, GroupId, PartitionId};
 use oprc_types::wire::{
     BackupRequest, BackupStep, BackupStepResult, KeepStates, KeptState, PauseCommits, ReadPiece,
 };
 use tokio::time::{Instant, sleep};
 
 /// Partitions that send messages to each other.
-const GROUPS: usize = 4;
+const PARTITIONS: usize = 4;
 /// Logs of the cluster, besides the catalog's.
-const LOGS: u32 = 2;
+const GROUPS: u32 = 2;
 
-/// Sends messages 0, 1 and so on from an object to one in each of the groups until it is stopped. The object has their
+/// Sends messages 0, 1 and so on from an object to one in each of the partitions until it is stopped. The object has their
 /// number.
-async fn send(hosts: Vec<Arc<Odgm>>, groups: Vec<u64>, sender: usize, stop: Arc<AtomicBool>) {
-    let partition = leader(&hosts, groups[sender]).await;
+async fn send(
+    hosts: Vec<Arc<Odgm>>,
+    partitions: Vec<PartitionId>,
+    sender: usize,
+    stop: Arc<AtomicBool>,
+) {
+    let partition = leader(&hosts, partitions[sender]).await;
     let from = format!("s{sender}");
     for count in 0_u64.. {
         if stop.load(Ordering::Relaxed) {
             return;
         }
-        let message = |(to, group): (usize, &u64)| {
-            outgoing(&from, &format!("r{to}"), *group, &count.to_string())
+        let message = |(to, partition_id): (usize, &PartitionId)| {
+            outgoing(&from, &format!("r{to}"), *partition_id, &count.to_string())
         };
-        let messages = sending(groups.iter().enumerate().map(message).collect());
+        let messages = sending(partitions.iter().enumerate().map(message).collect());
         let writes = vec![write("sent", Some(&(count + 1).to_string()))];
         committed(
             &partition,
@@ -49,7 +56,7 @@ async fn send(hosts: Vec<Arc<Odgm>>, groups: Vec<u64>, sender: usize, stop: Arc<
     }
 }
 
-/// The number of messages that an object has sent to each group.
+/// The number of messages that an object has sent to each partition.
 fn sent(partition: &Partition, sender: usize) -> usize {
     fields(&partition.reader(), &format!("s{sender}"))
         .first()
@@ -67,7 +74,7 @@ async fn step(host: &Odgm, step: BackupStep) -> Result<BackupStepResult, Problem
         .unwrap())
 }
 
-/// Takes the states of all logs, with their pieces. Tries again while a log changes its leader.
+/// Takes the states of all groups, with their pieces. Tries again while a group changes its leader.
 async fn back_up(hosts: &[Arc<Odgm>]) -> Vec<(KeptState, Vec<Bytes>)> {
     let end = Instant::now() + TIMEOUT;
     let kept = loop {
@@ -82,31 +89,31 @@ async fn back_up(hosts: &[Arc<Odgm>]) -> Vec<(KeptState, Vec<Bytes>)> {
             .map(|host| step(host, BackupStep::KeepStates(KeepStates {})));
         let kept = try_join_all(kept).await.unwrap_or_default();
         let states = |result: &BackupStepResult| match result {
-            BackupStepResult::Kept(kept) => kept.logs.clone(),
+            BackupStepResult::Kept(kept) => kept.groups.clone(),
             other => panic!("{other:?}"),
         };
         let kept: Vec<Vec<KeptState>> = kept.iter().map(states).collect();
-        if kept.iter().map(Vec::len).sum::<usize>() == 1 + LOGS as usize {
+        if kept.iter().map(Vec::len).sum::<usize>() == 1 + GROUPS as usize {
             break kept;
         }
         assert!(Instant::now() < end, "a log has no leader: {kept:?}");
         sleep(Duration::from_millis(20)).await;
     };
     let mut states = Vec::new();
-    for (host, logs) in hosts.iter().zip(kept) {
-        for state in logs {
-            states.push((state, read_pieces(host, state.log).await));
+    for (host, groups) in hosts.iter().zip(kept) {
+        for state in groups {
+            states.push((state, read_pieces(host, state.group).await));
         }
     }
     states
 }
 
-async fn read_pieces(host: &Odgm, log: u64) -> Vec<Bytes> {
+async fn read_pieces(host: &Odgm, group: GroupId) -> Vec<Bytes> {
     let mut pieces = Vec::new();
     let mut after = Bytes::new();
     loop {
         let read = ReadPiece {
-            log,
+            group,
             after,
             known: Bytes::new(),
         };
@@ -127,7 +134,7 @@ async fn restore(dir: &Path, states: Vec<(KeptState, Vec<Bytes>)>) {
         .await
         .unwrap();
     for (state, pieces) in states {
-        let mut log = cluster.begin_log(state.log).await.unwrap();
+        let mut log = cluster.begin_group(state.group).await.unwrap();
         for piece in pieces {
             log.add(piece).await.unwrap();
         }
@@ -142,7 +149,7 @@ async fn no_message_is_lost_or_repeated_by_a_restore() {
     let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
     let config = |dir: &Path| OdgmConfig {
         joining: JoinConfig::Expect(3),
-        logs: LOGS,
+        groups: GROUPS,
         ..OdgmConfig::new(dir)
     };
     let hosts = join_all(dirs.iter().map(|dir| start(&network, config(dir.path())))).await;
@@ -152,20 +159,20 @@ async fn no_message_is_lost_or_repeated_by_a_restore() {
     // The senders are objects of class 1. A restore purges the objects of classes that the catalog does not have.
     let catalog = hosts[0].catalog();
     let deployed = catalog.deploy(revision("S", "one"), &operation()).await;
-    assert_eq!(deployed.unwrap().class.id, 1);
+    assert_eq!(deployed.unwrap().class.id, ClassId(1));
     let view = catalog.view();
-    let groups: Vec<u64> = view
+    let partitions: Vec<PartitionId> = view
         .partitions()
-        .map(|info| info.group)
-        .step_by(16 / GROUPS)
+        .map(|info| info.id)
+        .step_by(16 / PARTITIONS)
         .collect();
     let over = Arc::<AtomicBool>::default();
     let senders =
-        (0..GROUPS).map(|sender| send(hosts.clone(), groups.clone(), sender, over.clone()));
+        (0..PARTITIONS).map(|sender| send(hosts.clone(), partitions.clone(), sender, over.clone()));
     let senders: Vec<_> = senders.map(tokio::spawn).collect();
     let end = Instant::now() + TIMEOUT;
-    for (sender, group) in groups.iter().enumerate() {
-        while sent(leader(&hosts, *group).await.as_ref(), sender) < 20 {
+    for (sender, partition) in partitions.iter().enumerate() {
+        while sent(leader(&hosts, *partition).await.as_ref(), sender) < 20 {
             assert!(Instant::now() < end, "s{sender} sends no messages");
             sleep(Duration::from_millis(5)).await;
         }
@@ -181,10 +188,10 @@ async fn no_message_is_lost_or_repeated_by_a_restore() {
     restore(dir.path(), states).await;
     let host = [open(dir.path()).await];
     let mut expected: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (sender, group) in groups.iter().enumerate() {
-        let count = sent(leader(&host, *group).await.as_ref(), sender);
+    for (sender, partition) in partitions.iter().enumerate() {
+        let count = sent(leader(&host, *partition).await.as_ref(), sender);
         assert!(count > 0, "s{sender} had sent messages before the backup");
-        for receiver in 0..GROUPS {
+        for receiver in 0..PARTITIONS {
             let messages = (0..count).map(|number| number.to_string()).collect();
             expected.insert(format!("s{sender}>r{receiver}"), messages);
         }
@@ -218,6 +225,6 @@ async fn backup_can_be_read_after_another_one_has_begun() {
             host.back_up(BackupRequest { backup, step }).await.unwrap();
         }
     }
-    assert!(!read_pieces(&host, 0).await.is_empty());
+    assert!(!read_pieces(&host, CATALOG_GROUP).await.is_empty());
     host.shutdown().await;
 }

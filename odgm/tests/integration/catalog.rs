@@ -6,6 +6,7 @@ use crate::common::{class, commit, committed, fields, open, operation, revision,
 use oprc_odgm::{Change, Commit, FieldRange, NewRevision, Odgm, Partition};
 use oprc_types::catalog::{ClassSettings, OwnGrid};
 use oprc_types::error::Code;
+use oprc_types::id::ClassId;
 use oprc_types::wire::{AuditRecord, AuditedOperation, Initiator, ReadAuditLog, Tag};
 
 fn with_grid(name: &str, partitions: u32, replicas: u32) -> NewRevision {
@@ -69,7 +70,10 @@ async fn deployments_are_visible_at_once_and_after_a_restart() {
         .deploy(revision("A", "two"), &operation())
         .await
         .unwrap();
-    assert_eq!((third.class.id, third.class.version), (first.class.id, 3));
+    assert_eq!(
+        (third.class.id, third.class.version),
+        (first.class.id, ClassId(3))
+    );
     let versions = catalog.versions(&class("A")).unwrap();
     assert_eq!(versions[2].digest, third.class.digest);
     assert!(versions[2].grid.is_empty() && versions[2].methods.is_empty());
@@ -84,13 +88,13 @@ async fn deployments_are_visible_at_once_and_after_a_restart() {
 }
 
 async fn own_partition(odgm: &Odgm, name: &str) -> Arc<Partition> {
-    let group = odgm.catalog().view().grid(name).unwrap().partitions[0].group;
+    let partition = odgm.catalog().view().grid(name).unwrap().partitions[0].id;
     let mut leads = odgm.leadership();
     leads
-        .wait_for(|leads| leads.iter().any(|lead| lead.group == group))
+        .wait_for(|leads| leads.iter().any(|lead| lead.partition == partition))
         .await
         .unwrap();
-    odgm.partition(group).unwrap()
+    odgm.partition(partition).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,7 +124,7 @@ async fn own_grid_starts_with_the_class_and_stops_with_its_purge() {
         ),
     )
     .await;
-    let group = partition.group();
+    let partition_id = partition.id();
     drop(partition);
     odgm.shutdown().await;
     drop(odgm);
@@ -128,7 +132,7 @@ async fn own_grid_starts_with_the_class_and_stops_with_its_purge() {
     let odgm = open(temp.path()).await;
     assert_eq!(odgm.partitions().len(), 18);
     assert_eq!(
-        fields(&odgm.partition(group).unwrap().reader(), "a").len(),
+        fields(&odgm.partition(partition_id).unwrap().reader(), "a").len(),
         1
     );
     odgm.catalog()
@@ -137,10 +141,10 @@ async fn own_grid_starts_with_the_class_and_stops_with_its_purge() {
         .unwrap();
     let mut leads = odgm.leadership();
     leads
-        .wait_for(|leads| leads.iter().all(|lead| lead.group != group))
+        .wait_for(|leads| leads.iter().all(|lead| lead.partition != partition_id))
         .await
         .unwrap();
-    assert!(odgm.partition(group).is_none());
+    assert!(odgm.partition(partition_id).is_none());
     odgm.shutdown().await;
     drop(odgm);
 
@@ -150,7 +154,7 @@ async fn own_grid_starts_with_the_class_and_stops_with_its_purge() {
 }
 
 /// Number of fields that are still on the disk, read with the object's old head.
-fn stored_fields(partition: &Partition, class: u64, head: &oprc_odgm::Head) -> usize {
+fn stored_fields(partition: &Partition, class: ClassId, head: &oprc_odgm::Head) -> usize {
     let range = FieldRange::first(10, 1000);
     partition
         .reader()
@@ -196,7 +200,7 @@ async fn objects_remain_after_a_removal_and_are_deleted_by_a_purge() {
         .await
         .unwrap()
         .class;
-    assert_eq!((redeployed.id, deployed.id), (1, 1));
+    assert_eq!((redeployed.id, deployed.id), (ClassId(1), ClassId(1)));
     assert_eq!(
         (
             tag(&partition.reader(), "a"),
@@ -207,7 +211,7 @@ async fn objects_remain_after_a_removal_and_are_deleted_by_a_purge() {
 
     let head = partition
         .reader()
-        .head(1, &crate::common::id("a"))
+        .head(ClassId(1), &crate::common::id("a"))
         .unwrap()
         .unwrap();
     odgm.catalog()
@@ -220,7 +224,7 @@ async fn objects_remain_after_a_removal_and_are_deleted_by_a_purge() {
         .await
         .unwrap()
         .class;
-    assert_eq!(new.id, 2);
+    assert_eq!(new.id, ClassId(2));
     assert_eq!(
         partition
             .reader()
@@ -228,11 +232,14 @@ async fn objects_remain_after_a_removal_and_are_deleted_by_a_purge() {
             .unwrap(),
         None
     );
-    while stored_fields(&partition, 1, &head) > 0 {
+    while stored_fields(&partition, ClassId(1), &head) > 0 {
         tokio::task::yield_now().await;
     }
     assert_eq!(
-        partition.reader().head(1, &crate::common::id("a")).unwrap(),
+        partition
+            .reader()
+            .head(ClassId(1), &crate::common::id("a"))
+            .unwrap(),
         None
     );
     odgm.shutdown().await;

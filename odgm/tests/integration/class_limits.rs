@@ -10,6 +10,7 @@ use oprc_odgm::{
 };
 use oprc_types::catalog::{Class, ClassLimits, ClassSettings};
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::PartitionId;
 use oprc_types::wire::Tag;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
@@ -19,7 +20,7 @@ use crate::common::messages::{outgoing, sending, with};
 use crate::common::{commit, open, operation, revision, write};
 
 /// The outbox for this partition is never delivered.
-const UNREACHABLE_GROUP: u64 = 9_999;
+const UNREACHABLE_PARTITION: PartitionId = PartitionId(9_999);
 
 /// Opens a host in a new directory, and returns both with the first partition.
 async fn start() -> (TempDir, Arc<Odgm>, Arc<Partition>) {
@@ -137,7 +138,7 @@ async fn overdue_timers_all_fire_in_order() {
     for class in &classes {
         let timer = |n: usize| OutgoingMessage {
             due_ms,
-            ..outgoing(&class.name, &n.to_string(), partition.group(), "")
+            ..outgoing(&class.name, &n.to_string(), partition.id(), "")
         };
         let timers = (0..TIMERS).map(timer).collect();
         send(&partition, class, &class.name, timers).await.unwrap();
@@ -240,8 +241,8 @@ async fn class_at_its_quota_can_delete_and_finish_an_object_lock() {
 async fn full_backlog_stops_calls_first_and_never_a_chain_of_messages() {
     let (_dir, host, partition) = start().await;
     let red = deploy(&host, "Red", |limits| limits.backlog_max = 2).await;
-    let local = outgoing("s", "r", partition.group(), "");
-    let remote = outgoing("s", "r", UNREACHABLE_GROUP, "");
+    let local = outgoing("s", "r", partition.id(), "");
+    let remote = outgoing("s", "r", UNREACHABLE_PARTITION, "");
     send(&partition, &red, "a", vec![local.clone(), remote])
         .await
         .unwrap();
@@ -285,7 +286,7 @@ async fn messages_that_fill_the_limits_can_write_and_begin_locks() {
         limits.backlog_max = 1;
     })
     .await;
-    let large = outgoing("s", "r", partition.group(), &"x".repeat(400_000));
+    let large = outgoing("s", "r", partition.id(), &"x".repeat(400_000));
     send(&partition, &red, "a", vec![large; 4]).await.unwrap();
     let next = || partition.ready_entries(ReadyKey::default(), 1).unwrap()[0].key;
     for (bytes, expected) in [(500_000, Err(Code::DiskFull)), (1_000, Ok(()))] {

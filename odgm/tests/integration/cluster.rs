@@ -11,7 +11,7 @@ use oprc_mesh::testing::LocalNetwork;
 use oprc_odgm::{JoinConfig, Odgm, OdgmConfig, OdgmError};
 use oprc_types::catalog::{CatalogView, NodeState, PartitionInfo};
 use oprc_types::error::Code;
-use oprc_types::id::NodeId;
+use oprc_types::id::{NodeId, PartitionId};
 use oprc_types::wire::{Greeting, PeerOperation, PeerRequest};
 use tempfile::TempDir;
 use tokio::time::{Instant, timeout};
@@ -22,8 +22,8 @@ fn config(dir: &Path, joining: JoinConfig) -> OdgmConfig {
         joining,
         replace_after,
         moves_max: 4,
-        // With many logs, four hosts can have the same number of replicas.
-        logs: 16,
+        // With many groups, four hosts can have the same number of replicas.
+        groups: 16,
         ..OdgmConfig::new(dir)
     }
 }
@@ -98,7 +98,7 @@ async fn three_hosts_found_one_cluster() {
         timeout(TIMEOUT, has_all).await.unwrap();
     }
     for info in view.partitions() {
-        set(&hosts, info.group, "1").await;
+        set(&hosts, info.id, "1").await;
     }
     // any host can deploy a class, and its own copy of the catalog has the class when the call returns
     for (host, name) in hosts.iter().zip(["A", "B", "C"]) {
@@ -120,8 +120,8 @@ async fn cluster_survives_a_restart_of_all_hosts() {
     let network = LocalNetwork::new(2);
     let (hosts, dirs) = three_hosts(&network).await;
     let before = wait_for(&hosts[0], "settled", settled).await;
-    let group = before.partitions().next().unwrap().group;
-    set(&hosts, group, "kept").await;
+    let partition_id = before.partitions().next().unwrap().id;
+    set(&hosts, partition_id, "kept").await;
     stop_all(&network, hosts).await;
     let started = dirs
         .iter()
@@ -132,7 +132,7 @@ async fn cluster_survives_a_restart_of_all_hosts() {
     }
     let after = wait_for(&hosts[1], "settled", settled).await;
     assert_eq!(after.founding, before.founding);
-    let partition = leader(&hosts, group).await;
+    let partition = leader(&hosts, partition_id).await;
     assert_eq!(
         fields(&partition.reader(), "a"),
         [("value".to_owned(), "kept".to_owned())]
@@ -169,14 +169,14 @@ async fn single_host_grows_to_four_and_a_drained_host_keeps_no_data() {
     let first = start(&network, config(dirs[0].path(), JoinConfig::Alone)).await;
     ready(&first).await.unwrap();
     let mut hosts = vec![first];
-    let groups: Vec<u64> = hosts[0]
+    let partitions: Vec<PartitionId> = hosts[0]
         .catalog()
         .view()
         .partitions()
-        .map(|info| info.group)
+        .map(|info| info.id)
         .collect();
-    for group in &groups {
-        set(&hosts, *group, "from the first").await;
+    for partition_id in &partitions {
+        set(&hosts, *partition_id, "from the first").await;
     }
     for dir in &dirs[1..] {
         let host = start(&network, config(dir.path(), JoinConfig::Join)).await;
@@ -230,8 +230,8 @@ async fn single_host_grows_to_four_and_a_drained_host_keeps_no_data() {
         .set_node_state(gone, NodeState::Removed, &operation())
         .await
         .unwrap();
-    for group in groups {
-        let partition = leader(&hosts[1..], group).await;
+    for partition_id in partitions {
+        let partition = leader(&hosts[1..], partition_id).await;
         assert_eq!(
             fields(&partition.reader(), "a"),
             [("value".to_owned(), "from the first".to_owned())]
@@ -264,8 +264,8 @@ async fn dead_host_is_replaced_and_gets_replicas_again_after_its_return() {
                 .all(|node| replicas(view, NodeId(node.id)) == 12)
     };
     let view = wait_for(&hosts[3], "replicas are evenly distributed", level).await;
-    let group = view.partitions().next().unwrap().group;
-    set(&hosts, group, "before").await;
+    let partition = view.partitions().next().unwrap().id;
+    set(&hosts, partition, "before").await;
 
     let dead = hosts.remove(0);
     let id = dead.node_id();
@@ -277,14 +277,14 @@ async fn dead_host_is_replaced_and_gets_replicas_again_after_its_return() {
             && replicas(view, id) == 0
     };
     wait_for(&hosts[0], "the dead host is replaced", without).await;
-    set(&hosts, group, "while it was away").await;
+    set(&hosts, partition, "while it was away").await;
 
     let back = start(&network, config(dirs[0].path(), JoinConfig::Expect(3))).await;
     ready(&back).await.unwrap();
     hosts.insert(0, back);
     wait_for(&hosts[0], "the returned host has replicas again", level).await;
     assert_eq!(
-        fields(&leader(&hosts, group).await.reader(), "a"),
+        fields(&leader(&hosts, partition).await.reader(), "a"),
         [("value".to_owned(), "while it was away".to_owned())]
     );
     stop_all(&network, hosts).await;

@@ -10,6 +10,7 @@ use crate::common::{copy, fields, id, increment, open};
 use futures::future::{join_all, try_join_all};
 use oprc_mesh::testing::LocalNetwork;
 use oprc_odgm::{FieldRange, JoinConfig, Odgm, OdgmConfig, OdgmError};
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::wire::{ConditionKind, PeerOperation, PeerRequest, PeerResult, RequestRebuild};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -89,14 +90,16 @@ fn damage(dir: &Path, part: &str) {
 }
 
 /// Waits until the host's replica has object `a`, and reads its fields.
-async fn read(host: &Odgm, group: u64) -> Result<(), OdgmError> {
+async fn read(host: &Odgm, partition_id: PartitionId) -> Result<(), OdgmError> {
     let end = Instant::now() + TIMEOUT;
     loop {
-        if let Some(reader) = host.partition(group).map(|partition| partition.reader())
-            && let Some(head) = reader.head(1, &id("a"))?
+        if let Some(reader) = host
+            .partition(partition_id)
+            .map(|partition| partition.reader())
+            && let Some(head) = reader.head(ClassId(1), &id("a"))?
         {
             return reader
-                .fields(1, &id("a"), &head, FieldRange::first(1, 1 << 20))
+                .fields(ClassId(1), &id("a"), &head, FieldRange::first(1, 1 << 20))
                 .map(drop);
         }
         assert!(Instant::now() < end, "the object is missing");
@@ -105,7 +108,7 @@ async fn read(host: &Odgm, group: u64) -> Result<(), OdgmError> {
 }
 
 /// Three hosts, and the partition that has a value in a blob file.
-async fn cluster(network: &LocalNetwork, dir: &Path) -> (Vec<Arc<Odgm>>, u64) {
+async fn cluster(network: &LocalNetwork, dir: &Path) -> (Vec<Arc<Odgm>>, PartitionId) {
     let hosts = join_all((0..3).map(|number| start(network, config(dir, number)))).await;
     try_join_all(hosts.iter().map(|host| host.ready()))
         .await
@@ -116,15 +119,15 @@ async fn cluster(network: &LocalNetwork, dir: &Path) -> (Vec<Arc<Odgm>>, u64) {
         .await
         .unwrap()
         .clone();
-    let group = view.partitions().next().unwrap().group;
-    set(&hosts, group, &"v".repeat(100_000)).await;
-    try_join_all(hosts.iter().map(|host| read(host, group)))
+    let partition = view.partitions().next().unwrap().id;
+    set(&hosts, partition, &"v".repeat(100_000)).await;
+    try_join_all(hosts.iter().map(|host| read(host, partition)))
         .await
         .unwrap();
     while hosts.iter().any(|host| host.catalog_voters().len() < 3) {
         sleep(Duration::from_millis(20)).await;
     }
-    (hosts, group)
+    (hosts, partition)
 }
 
 fn config(dir: &Path, number: usize) -> OdgmConfig {
@@ -137,7 +140,7 @@ fn config(dir: &Path, number: usize) -> OdgmConfig {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_host_in_turn_is_rebuilt_after_damage() {
     let (network, dir) = (LocalNetwork::new(44), tempfile::tempdir().unwrap());
-    let (mut hosts, group) = cluster(&network, dir.path()).await;
+    let (mut hosts, partition) = cluster(&network, dir.path()).await;
     let files = [("state", ".blob"), ("state", "MANIFEST"), ("log", ".log")];
     for (number, (database, file)) in files.into_iter().enumerate() {
         let (config, node) = (config(dir.path(), number), hosts[0].node_id());
@@ -146,7 +149,7 @@ async fn each_host_in_turn_is_rebuilt_after_damage() {
         let run = async {
             let host = try_start(&network, config.clone()).await?;
             if host.ready().await.is_ok() {
-                read(&host, group).await.unwrap_err();
+                read(&host, partition).await.unwrap_err();
             }
             assert!(host.health().has(ConditionKind::FileDamaged));
             let error = host.failed().await;
@@ -161,14 +164,14 @@ async fn each_host_in_turn_is_rebuilt_after_damage() {
         network.leave(node);
         let host = start(&network, config).await;
         timeout(TIMEOUT, host.ready()).await.unwrap().unwrap();
-        read(&host, group).await.unwrap();
+        read(&host, partition).await.unwrap();
         assert_eq!(host.node_id(), node);
         hosts.push(host);
         wait_for_rebuild(&hosts[2]).await;
     }
     // With one host missing, the two others are needed.
     stop(&network, hosts.remove(0)).await;
-    set(&hosts, group, "after").await;
+    set(&hosts, partition, "after").await;
     for (from, to) in [(0, 1), (1, 0)] {
         let request = PeerRequest {
             from: hosts[from].node_id().0,

@@ -16,7 +16,7 @@ const ERROR_BYTES: usize = 4_000;
 
 /// Sends a message to each of two objects of class `R`.
 async fn send_two(partition: &Partition) {
-    let sends = ["a", "b"].map(|to| outgoing("s", to, partition.group(), ""));
+    let sends = ["a", "b"].map(|to| outgoing("s", to, partition.id(), ""));
     committed(partition, with(partition, "s", sending(sends.into()))).await;
 }
 

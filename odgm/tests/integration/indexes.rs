@@ -8,6 +8,7 @@ use crate::common::{commit, committed, open, operation, revision, tag, write};
 use futures::future::join_all;
 use oprc_odgm::{Change, Commit, NewRevision, ObjectWrite, Partition};
 use oprc_types::catalog::{Class, ClassSettings, Index};
+use oprc_types::id::ClassId;
 use oprc_types::wire::{Consistency, QueryObjects, Tag};
 use tokio::time::{sleep, timeout};
 
@@ -82,7 +83,7 @@ async fn index_is_built_and_follows_its_objects() {
         .await
         .unwrap()
         .class;
-    assert_eq!(class.id, 1, "the helpers read class 1");
+    assert_eq!(class.id, ClassId(1), "the helpers read class 1");
     let partition = odgm.partitions().swap_remove(0);
     let id = |size: usize| format!("o{size:03}");
     join_all((0..OBJECTS).map(|size| set(&partition, &class, id(size), Some(size)))).await;
@@ -111,13 +112,13 @@ async fn index_is_built_and_follows_its_objects() {
         .collect();
     expected.insert(0, id(7));
     assert_eq!(by_size(&partition, &class).await, expected);
-    let group = partition.group();
+    let partition_id = partition.id();
     drop(partition);
     odgm.shutdown().await;
     drop(odgm);
 
     let odgm = open(temp.path()).await;
-    let partition = odgm.partition(group).unwrap();
+    let partition = odgm.partition(partition_id).unwrap();
     set(&partition, &class, id(9), None).await;
     expected.retain(|object| *object != id(9));
     assert_eq!(by_size(&partition, &class).await, expected);

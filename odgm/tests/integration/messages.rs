@@ -16,6 +16,7 @@ use oprc_odgm::{
 };
 use oprc_types::clock::now_ms;
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::wire::Tag;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
@@ -25,21 +26,21 @@ async fn messages_cross_partitions_and_restarts() {
     let dir = tempfile::tempdir().unwrap();
     let mut received = BTreeMap::new();
     let mut host = open(dir.path()).await;
-    let groups: Vec<u64> = host
+    let partitions: Vec<PartitionId> = host
         .partitions()
         .iter()
-        .map(|partition| partition.group())
+        .map(|partition| partition.id())
         .collect();
     let mut expected: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for round in 0..4 {
-        for (n, group) in groups.iter().take(4).enumerate() {
-            let partition = host.partition(*group).unwrap();
+        for (n, partition_id) in partitions.iter().take(4).enumerate() {
+            let partition = host.partition(*partition_id).unwrap();
             let from = format!("s{n}");
             let mut sends = Vec::new();
-            for (m, to_group) in groups.iter().take(4).enumerate() {
+            for (m, to_partition) in partitions.iter().take(4).enumerate() {
                 let to = format!("r{m}");
                 let payload = round.to_string();
-                sends.push(outgoing(&from, &to, *to_group, &payload));
+                sends.push(outgoing(&from, &to, *to_partition, &payload));
                 expected
                     .entry(format!("{from}>{to}"))
                     .or_default()
@@ -72,7 +73,7 @@ async fn timers_fire_on_time_and_can_be_replaced_and_cancelled() {
     let dir = tempfile::tempdir().unwrap();
     let host = open(dir.path()).await;
     let partition = host.partitions().remove(0);
-    let here = partition.group();
+    let here = partition.id();
     let at = |due_ms, key: &str, payload| OutgoingMessage {
         due_ms,
         key: Some(key.to_owned()),
@@ -85,7 +86,7 @@ async fn timers_fire_on_time_and_can_be_replaced_and_cancelled() {
     assert!(
         partition
             .reader()
-            .has_timer(1, &crate::common::id("s"), "d")
+            .has_timer(ClassId(1), &crate::common::id("s"), "d")
             .unwrap()
     );
     let begin = now_ms() + 3_000;
@@ -117,7 +118,7 @@ async fn timers_fire_on_time_and_can_be_replaced_and_cancelled() {
     assert!(
         !partition
             .reader()
-            .has_timer(1, &crate::common::id("s"), "a")
+            .has_timer(ClassId(1), &crate::common::id("s"), "a")
             .unwrap()
     );
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
@@ -128,7 +129,7 @@ async fn only_the_first_turn_of_a_message_takes_effect() {
     let dir = tempfile::tempdir().unwrap();
     let host = open(dir.path()).await;
     let partition = host.partitions().remove(0);
-    let here = partition.group();
+    let here = partition.id();
     committed(
         &partition,
         with(
@@ -187,7 +188,7 @@ async fn settlement_of_another_term_fails_and_the_message_remains() {
     let dir = tempfile::tempdir().unwrap();
     let host = open(dir.path()).await;
     let partition = host.partitions().remove(0);
-    let here = partition.group();
+    let here = partition.id();
     committed(
         &partition,
         with(
@@ -217,7 +218,7 @@ async fn commit_with_only_messages_does_not_change_the_object() {
     let dir = tempfile::tempdir().unwrap();
     let host = open(dir.path()).await;
     let partition = host.partitions().remove(0);
-    let here = partition.group();
+    let here = partition.id();
     committed(&partition, with(&partition, "s", MessageEffects::default())).await;
     let before = tag(&partition.reader(), "s");
     let untouched = |base, sends| {
@@ -259,7 +260,7 @@ async fn dead_letters_are_listed_in_pages_and_can_be_purged_and_retried() {
     let dir = tempfile::tempdir().unwrap();
     let host = open(dir.path()).await;
     let partition = host.partitions().remove(0);
-    let here = partition.group();
+    let here = partition.id();
     let sends = (0..40)
         .map(|n| outgoing("s", &format!("r{n:02}"), here, &n.to_string()))
         .collect();
@@ -344,18 +345,26 @@ async fn dead_letters_are_listed_in_pages_and_can_be_purged_and_retried() {
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }
 
-/// Commits on the leader of the group. Retries until it succeeds.
-async fn send_to_leader(hosts: &[Arc<Odgm>], group: u64, from: &str, sends: &[OutgoingMessage]) {
+/// Commits on the leader of the partition. Retries until it succeeds.
+async fn send_to_leader(
+    hosts: &[Arc<Odgm>],
+    partition_id: PartitionId,
+    from: &str,
+    sends: &[OutgoingMessage],
+) {
     let end = Instant::now() + TIMEOUT;
     loop {
-        let partition = leader(hosts, group).await;
+        let partition = leader(hosts, partition_id).await;
         let reply = partition
             .commit(with(&partition, from, sending(sends.to_vec())))
             .await;
         if let Ok(CommitReply::Committed(_)) = reply {
             return;
         }
-        assert!(Instant::now() < end, "no host commits in group {group}");
+        assert!(
+            Instant::now() < end,
+            "no host commits in partition {partition_id}"
+        );
         sleep(Duration::from_millis(20)).await;
     }
 }
@@ -368,34 +377,34 @@ async fn messages_are_delivered_while_hosts_stop_and_start() {
     let config = |dir: &TempDir| OdgmConfig {
         joining: JoinConfig::Expect(3),
         // Several leaders, so that messages cross hosts.
-        logs: 16,
+        groups: 16,
         ..OdgmConfig::new(dir.path())
     };
     let mut hosts = join_all(dirs.iter().map(|dir| start(&network, config(dir)))).await;
     for ready in join_all(hosts.iter().map(|host| host.ready())).await {
         ready.unwrap();
     }
-    let groups: Vec<u64> = hosts[0]
+    let partitions: Vec<PartitionId> = hosts[0]
         .catalog()
         .view()
         .partitions()
-        .map(|info| info.group)
+        .map(|info| info.id)
         .take(6)
         .collect();
-    assert_eq!(groups.len(), 6);
+    assert_eq!(partitions.len(), 6);
     let mut expected: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut received = BTreeMap::new();
     let mut count = 0;
     for round in 0..6 {
-        for (n, group) in groups.iter().enumerate() {
+        for (n, partition) in partitions.iter().enumerate() {
             let from = format!("s{n}");
-            let sends: Vec<_> = groups
+            let sends: Vec<_> = partitions
                 .iter()
                 .enumerate()
                 .map(|(m, to)| outgoing(&from, &format!("r{m}"), *to, &round.to_string()))
                 .collect();
-            send_to_leader(&hosts, *group, &from, &sends).await;
-            for m in 0..groups.len() {
+            send_to_leader(&hosts, *partition, &from, &sends).await;
+            for m in 0..partitions.len() {
                 expected
                     .entry(format!("{from}>r{m}"))
                     .or_default()
@@ -424,7 +433,7 @@ async fn large_dead_letters_are_retried_with_an_entry_each() {
     let host = open(dir.path()).await;
     let partition = host.partitions().remove(0);
     let payload = "x".repeat(600 * 1024);
-    let sends = ["a", "b", "c"].map(|to| outgoing("s", to, partition.group(), &payload));
+    let sends = ["a", "b", "c"].map(|to| outgoing("s", to, partition.id(), &payload));
     committed(&partition, with(&partition, "s", sending(sends.into()))).await;
     let term = partition.leader_term().unwrap();
     let ready = || partition.ready_entries(ReadyKey::default(), 9).unwrap();

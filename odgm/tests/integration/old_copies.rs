@@ -41,8 +41,8 @@ async fn host_with_an_old_copy_is_refused_and_one_with_its_own_directory_is_not(
         .await
         .unwrap()
         .clone();
-    let group = view.partitions().next().unwrap().group;
-    set(&hosts, group, "before").await;
+    let partition_id = view.partitions().next().unwrap().id;
+    set(&hosts, partition_id, "before").await;
     for host in &hosts {
         // Otherwise the other two may be no majority of the catalog.
         let has_all_voters = async {
@@ -59,7 +59,7 @@ async fn host_with_an_old_copy_is_refused_and_one_with_its_own_directory_is_not(
     let host = open(&network, dirs[0].path()).await;
     ready(&host).await.unwrap();
     hosts.insert(0, host);
-    set(&hosts, group, "after").await;
+    set(&hosts, partition_id, "after").await;
     stop(&network, hosts.remove(0)).await;
 
     // The others forget its write count, so that only the catalog can recognize the copy.
@@ -91,7 +91,7 @@ async fn host_with_an_old_copy_is_refused_and_one_with_its_own_directory_is_not(
     ready(&host).await.unwrap();
     assert!(!dirs[0].path().join("start-writes").exists());
     hosts.insert(0, host);
-    let partition = leader(&hosts, group).await;
+    let partition = leader(&hosts, partition_id).await;
     assert_eq!(
         fields(&partition.reader(), "a"),
         [("value".to_owned(), "after".to_owned())]

@@ -5,6 +5,7 @@ use std::time::Instant;
 use crate::common::hosts::TIMEOUT;
 use crate::common::{commit, committed, fields, open, tag, write};
 use oprc_odgm::Change;
+use oprc_types::id::PartitionId;
 use oprc_types::wire::Tag;
 use tokio::time::timeout;
 
@@ -21,13 +22,13 @@ async fn objects_survive_restarts_in_new_terms() {
             .await
             .unwrap()
             .unwrap();
-        let led: Vec<u64> = odgm
+        let led: Vec<PartitionId> = odgm
             .leadership()
             .borrow()
             .iter()
-            .map(|leads| leads.group)
+            .map(|leads| leads.partition)
             .collect();
-        assert_eq!(led, (0..=16).collect::<Vec<_>>());
+        assert_eq!(led, (0..=16).map(PartitionId).collect::<Vec<_>>());
         let mut now = Vec::new();
         for (at, partition) in odgm.partitions().into_iter().enumerate() {
             let term = partition.leader_term().unwrap();

@@ -1,4 +1,4 @@
-//! Partitions that share a log, and move to new ones while clients write.
+//! Partitions that share a group, and move to new ones while clients write.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -14,7 +14,8 @@ use oprc_odgm::{
     Change, Commit, CommitOutcome, CommitReply, JoinConfig, Odgm, OdgmConfig, Partition,
 };
 use oprc_types::catalog::CatalogView;
-use oprc_types::wire::{AuditedOperation, Consistency, SplitLog, Tag};
+use oprc_types::id::{ClassId, GroupId, PartitionId};
+use oprc_types::wire::{AuditedOperation, Consistency, SplitGroup, Tag};
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -26,22 +27,22 @@ pub(crate) fn config(dir: &Path, joining: JoinConfig) -> OdgmConfig {
     }
 }
 
-/// Three hosts whose partitions share one log, and their directories.
+/// Three hosts whose partitions share one group, and their directories.
 async fn three_hosts(network: &LocalNetwork) -> (Vec<Arc<Odgm>>, Vec<TempDir>) {
-    hosts_with_logs(network, 1).await
+    hosts_with_groups(network, 1).await
 }
 
-/// Three hosts and their directories. With 0 logs, each partition has its own.
-pub(crate) async fn hosts_with_logs(
+/// Three hosts and their directories. With 0 groups, each partition has its own.
+pub(crate) async fn hosts_with_groups(
     network: &LocalNetwork,
-    logs: u32,
+    groups: u32,
 ) -> (Vec<Arc<Odgm>>, Vec<TempDir>) {
     let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
     let started = dirs.iter().map(|dir| {
         start(
             network,
             OdgmConfig {
-                logs,
+                groups,
                 ..config(dir.path(), JoinConfig::Expect(3))
             },
         )
@@ -68,30 +69,33 @@ pub(crate) async fn wait_for(
     view.unwrap().clone()
 }
 
-pub(crate) fn logs(view: &CatalogView) -> BTreeSet<u64> {
-    view.partitions().map(|info| info.log).collect()
+pub(crate) fn groups(view: &CatalogView) -> BTreeSet<GroupId> {
+    view.partitions().map(|info| info.group).collect()
 }
 
-/// Whether no partition moves, neither between hosts nor between logs.
+/// Whether no partition moves, neither between hosts nor between groups.
 pub(crate) fn is_settled(view: &CatalogView) -> bool {
     !view.grids.is_empty()
         && view
             .partitions()
-            .all(|info| info.is_settled() && !info.is_changing_log())
+            .all(|info| info.is_settled() && !info.is_changing_group())
 }
 
-/// Splits a log, and waits until the partitions have moved.
-pub(crate) async fn split(hosts: &[Arc<Odgm>], log: u64) {
+/// Splits a group, and waits until the partitions have moved.
+pub(crate) async fn split(hosts: &[Arc<Odgm>], group: GroupId) {
     let view = wait_for(&hosts[0], "settled", is_settled).await;
-    let before = logs(&view).len();
-    let partitions = view.partitions().filter(|info| info.log == log).count() as u64;
+    let before = groups(&view).len();
+    let partitions = view.partitions().filter(|info| info.group == group).count() as u64;
     hosts[1]
         .catalog()
-        .split_log(SplitLog { log, partitions }, &AuditedOperation::default())
+        .split_group(
+            SplitGroup { group, partitions },
+            &AuditedOperation::default(),
+        )
         .await
         .unwrap();
     wait_for(&hosts[0], "the log is split", |view| {
-        is_settled(view) && logs(view).len() == before + 1
+        is_settled(view) && groups(view).len() == before + 1
     })
     .await;
 }
@@ -101,14 +105,14 @@ pub(crate) async fn split(hosts: &[Arc<Odgm>], log: u64) {
 pub(crate) struct Writers {
     stop: Arc<AtomicBool>,
     /// The number of increments of each partition's object.
-    tasks: BTreeMap<u64, JoinHandle<u64>>,
+    tasks: BTreeMap<PartitionId, JoinHandle<u64>>,
 }
 
 impl Writers {
     pub(crate) fn start(hosts: &[Arc<Odgm>]) -> Self {
         let stop = Arc::<AtomicBool>::default();
         let view = hosts[0].catalog().view();
-        let write = |partition: u64| {
+        let write = |partition: PartitionId| {
             let hosts = hosts.to_vec();
             let stop = stop.clone();
             tokio::spawn(async move {
@@ -122,7 +126,7 @@ impl Writers {
         };
         let tasks = view
             .partitions()
-            .map(|info| (info.group, write(info.group)))
+            .map(|info| (info.id, write(info.id)))
             .collect();
         Self { stop, tasks }
     }
@@ -135,23 +139,27 @@ impl Writers {
             assert!(count > 0, "partition {partition} has accepted nothing");
             increment(hosts, partition, count + 1).await;
             let leader = leader(hosts, partition).await;
-            let head = leader.reader().head(1, &id("counter")).unwrap().unwrap();
+            let head = leader
+                .reader()
+                .head(ClassId(1), &id("counter"))
+                .unwrap()
+                .unwrap();
             assert_eq!(head.tag.version, count + 1, "partition {partition}");
         }
     }
 }
 
-async fn leader(hosts: &[Arc<Odgm>], partition: u64) -> Arc<Partition> {
+async fn leader(hosts: &[Arc<Odgm>], partition: PartitionId) -> Arc<Partition> {
     crate::common::hosts::leader(hosts, partition).await
 }
 
-async fn increment(hosts: &[Arc<Odgm>], partition: u64, nth: u64) {
+async fn increment(hosts: &[Arc<Odgm>], partition: PartitionId, nth: u64) {
     let end = Instant::now() + TIMEOUT;
     loop {
         let leader = leader(hosts, partition).await;
         // It may have lost the leadership since.
         if let Ok(term) = leader.leader_term() {
-            let head = leader.reader().head(1, &id("counter")).unwrap();
+            let head = leader.reader().head(ClassId(1), &id("counter")).unwrap();
             let commit = increment_of(term, head.map(|head| head.tag).unwrap_or_default(), nth);
             if let Ok(CommitReply::Committed(_) | CommitReply::Duplicate(_)) =
                 leader.commit(commit).await
@@ -170,7 +178,7 @@ async fn increment(hosts: &[Arc<Odgm>], partition: u64, nth: u64) {
 fn increment_of(term: u64, base: Tag, nth: u64) -> Commit {
     Commit {
         term,
-        class: 1,
+        class: ClassId(1),
         revision: 1,
         object: "counter".into(),
         base,
@@ -190,9 +198,9 @@ async fn partitions_get_logs_of_their_own_while_clients_write() {
     let network = LocalNetwork::new(1);
     let (hosts, _dirs) = three_hosts(&network).await;
     let view = wait_for(&hosts[0], "settled", is_settled).await;
-    assert_eq!((logs(&view).len(), view.partitions().count()), (1, 16));
+    assert_eq!((groups(&view).len(), view.partitions().count()), (1, 16));
     let writers = Writers::start(&hosts);
-    while logs(&hosts[0].catalog().view()).len() < 16 {
+    while groups(&hosts[0].catalog().view()).len() < 16 {
         let view = wait_for(&hosts[0], "settled", is_settled).await;
         split(&hosts, shared_log(&view).unwrap()).await;
     }
@@ -208,33 +216,37 @@ async fn query_reads_only_the_partitions_of_one_log() {
     split(&hosts, shared_log(&view).unwrap()).await;
     let view = hosts[0].catalog().view();
     let first = view.partitions().next().unwrap();
-    let same_log: Vec<u64> = view
+    let same_group: Vec<PartitionId> = view
         .partitions()
-        .filter(|info| info.log == first.log)
-        .map(|info| info.group)
+        .filter(|info| info.group == first.group)
+        .map(|info| info.id)
         .collect();
-    assert_eq!(same_log.len(), 8);
-    // The partitions that a host reads together with the first one, once it has both logs.
-    let read_by = |host: &Odgm, consistency| -> Option<Vec<u64>> {
+    assert_eq!(same_group.len(), 8);
+    // The partitions that a host reads together with the first one, once it has both groups.
+    let read_by = |host: &Odgm, consistency| -> Option<Vec<PartitionId>> {
         let all = host.partitions();
         let [first, others @ ..] = &all[..] else {
             return None;
         };
         let reader = first.query_reader(others, consistency);
-        let groups = all.iter().map(|partition| partition.group());
-        (all.len() == 16).then(|| groups.filter(|group| reader.includes(*group)).collect())
+        let partitions = all.iter().map(|partition| partition.id());
+        (all.len() == 16).then(|| {
+            partitions
+                .filter(|partition_id| reader.includes(*partition_id))
+                .collect()
+        })
     };
     let end = Instant::now() + TIMEOUT;
     loop {
-        let hosts_with = |consistency, groups: &[u64]| {
+        let hosts_with = |consistency, partitions: &[PartitionId]| {
             let reads = hosts.iter().filter_map(|host| read_by(host, consistency));
-            reads.filter(|read| read == groups).count()
+            reads.filter(|read| read == partitions).count()
         };
         // Only the leader adds partitions to a read that is not stale.
         let found = [
-            hosts_with(Consistency::Stale, &same_log),
-            hosts_with(Consistency::Lease, &same_log),
-            hosts_with(Consistency::Lease, &same_log[..1]),
+            hosts_with(Consistency::Stale, &same_group),
+            hosts_with(Consistency::Lease, &same_group),
+            hosts_with(Consistency::Lease, &same_group[..1]),
         ];
         if found == [3, 1, 2] {
             break;
@@ -245,10 +257,10 @@ async fn query_reads_only_the_partitions_of_one_log() {
     join_all(hosts.into_iter().map(|host| stop(&network, host))).await;
 }
 
-/// A log that several partitions share.
-fn shared_log(view: &CatalogView) -> Option<u64> {
-    let users = |log: u64| view.partitions().filter(|info| info.log == log).count();
-    logs(view).into_iter().find(|log| users(*log) > 1)
+/// A group that several partitions share.
+fn shared_log(view: &CatalogView) -> Option<GroupId> {
+    let users = |group: GroupId| view.partitions().filter(|info| info.group == group).count();
+    groups(view).into_iter().find(|group| users(*group) > 1)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -257,13 +269,13 @@ async fn split_is_completed_although_the_leader_of_the_log_fails() {
     let (mut hosts, dirs) = three_hosts(&network).await;
     let view = wait_for(&hosts[0], "settled", is_settled).await;
     let first = view.partitions().next().unwrap();
-    let split = SplitLog {
-        log: first.log,
-        partitions: 16,
+    let split = SplitGroup {
+        group: first.group,
+        partitions: PartitionId(16),
     };
-    let number = leader(&hosts, first.group).await;
+    let number = leader(&hosts, first.id).await;
     let leads = |host: &Arc<Odgm>| {
-        host.partition(first.group)
+        host.partition(first.id)
             .is_some_and(|partition| Arc::ptr_eq(&partition, &number))
     };
     let leading = hosts.iter().position(leads).unwrap();
@@ -273,13 +285,13 @@ async fn split_is_completed_although_the_leader_of_the_log_fails() {
     let writers = Writers::start(&hosts);
     hosts[0]
         .catalog()
-        .split_log(split, &AuditedOperation::default())
+        .split_group(split, &AuditedOperation::default())
         .await
         .unwrap();
     // The failed host may have proposed the split, and applied it.
     stop(&network, failed).await;
     wait_for(&hosts[0], "the log is split", |view| {
-        is_settled(view) && logs(view).len() == 2
+        is_settled(view) && groups(view).len() == 2
     })
     .await;
     let back = start(&network, config(dirs[leading].path(), JoinConfig::Join)).await;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::common::{commit, id, write};
 use oprc_odgm::{Change, CommitReply, Odgm, OdgmConfig, Partition};
+use oprc_types::id::ClassId;
 
 /// Commits to one object in a loop until `stop` is set.
 async fn write_until_stopped(
@@ -18,7 +19,7 @@ async fn write_until_stopped(
 ) {
     let mut base = partition
         .reader()
-        .head(1, &id(&object))
+        .head(ClassId(1), &id(&object))
         .unwrap()
         .map(|head| head.tag)
         .unwrap_or_default();

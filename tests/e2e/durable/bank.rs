@@ -42,7 +42,7 @@ async fn transfers_through_crashes(name: &str, kind: TransferKind) {
         bank.progress(TRANSFERS).await;
         if kind == TransferKind::Atomic && kill == KILLS / 2 {
             assert!(cross_partition_commits(&server).await > 0);
-            split_log(&server).await;
+            split_group(&server).await;
         }
         // The moment is random, so that each step of a transfer is hit.
         tokio::time::sleep(Duration::from_millis(rng.random_range(0..50))).await;
@@ -55,7 +55,7 @@ async fn transfers_through_crashes(name: &str, kind: TransferKind) {
 }
 
 /// Splits the only log, and waits until there are two.
-async fn split_log(server: &Server) {
+async fn split_group(server: &Server) {
     let command = &["cluster", "split", "default/0"];
     eventually("the split begins", || async {
         (server.cli(command).await.code == 0).then_some(())

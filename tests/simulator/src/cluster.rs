@@ -9,7 +9,7 @@ use oprc_mesh::Mesh;
 use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Target};
 use oprc_odgm::{JoinConfig, Odgm, OdgmConfig};
 use oprc_types::catalog::CatalogView;
-use oprc_types::id::NodeId;
+use oprc_types::id::{NodeId, PartitionId};
 use oprc_types::wire::{Answer, Op};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -149,7 +149,7 @@ impl Cluster {
     }
 
     /// The highest term of the catalog and of each partition among the running hosts.
-    pub(crate) fn terms(&self) -> BTreeMap<u64, u64> {
+    pub(crate) fn terms(&self) -> BTreeMap<PartitionId, u64> {
         let mut terms = BTreeMap::new();
         for odgm in self.hosts.values().filter_map(HostMachine::odgm) {
             let partitions = odgm
@@ -157,7 +157,7 @@ impl Cluster {
                 .into_iter()
                 .map(|partition| partition.status());
             for replica in partitions.chain([odgm.catalog_status()]) {
-                let term = terms.entry(replica.group).or_default();
+                let term = terms.entry(replica.partition).or_default();
                 *term = replica.term.max(*term);
             }
         }

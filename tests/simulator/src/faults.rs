@@ -5,7 +5,8 @@ use std::time::Duration;
 use oprc_mesh::cluster_client::Target;
 use oprc_odgm::JoinConfig;
 use oprc_types::catalog::NodeState;
-use oprc_types::wire::{Op, SetHost, SplitLog};
+use oprc_types::id::GroupId;
+use oprc_types::wire::{Op, SetHost, SplitGroup};
 use rand::seq::IndexedRandom as _;
 use rand::{random_bool, random_range};
 
@@ -173,16 +174,16 @@ pub(crate) fn replace_host(cluster: &mut Cluster, old: MachineId) {
 
 /// Splits a Raft group with several partitions into two.
 pub(crate) fn split_group(cluster: &mut Cluster) {
-    let logs: Vec<u64> = cluster
+    let groups: Vec<GroupId> = cluster
         .catalog()
         .partitions()
-        .map(|info| info.log)
+        .map(|info| info.group)
         .collect();
-    let log = pick(&logs);
-    let partitions = logs.iter().filter(|other| **other == log).count() as u64;
+    let group = pick(&groups);
+    let partitions = groups.iter().filter(|other| **other == group).count() as u64;
     if partitions > 1 {
-        tracing::info!(log, "splitting a group");
-        change_catalog(cluster, Op::SplitLog(SplitLog { log, partitions }));
+        tracing::info!(log = group.0, "splitting a group");
+        change_catalog(cluster, Op::SplitGroup(SplitGroup { group, partitions }));
     }
 }
 

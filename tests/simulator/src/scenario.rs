@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use oprc_odgm::OdgmConfig;
 use oprc_types::catalog::CATALOG_GROUP;
+use oprc_types::id::GroupId;
 use oprc_types::wire::{Health, Severity};
 use rand::{random_bool, random_range};
 
@@ -53,13 +54,13 @@ pub(crate) fn run(hosts: Option<u32>, dir: &Path, guest_dir: &Path) -> Summary {
     let is_large = hosts > 5;
     let config = OdgmConfig {
         partitions: Some(if is_large { hosts } else { 4 }),
-        logs: if is_large { hosts } else { pick(&[1, 1, 2]) },
+        groups: if is_large { hosts } else { pick(&[1, 1, 2]) },
         checkpoint_entries: pick(&[15, 40, 20_000]),
         replace_after: pick(&[Duration::from_secs(4), Duration::from_mins(5)]),
         ..OdgmConfig::new(dir)
     };
     let latency = Duration::from_millis(pick(&[0, 0, 0, 0, 5, 25, 100]));
-    tracing::info!(hosts, ?latency, config.logs, config.checkpoint_entries, ?config.replace_after);
+    tracing::info!(hosts, ?latency, config.groups, config.checkpoint_entries, ?config.replace_after);
     let world = World::default();
     world.network.lock().latency = latency;
     let cluster = Cluster::start(world, hosts, config, guest_dir);
@@ -112,7 +113,7 @@ impl Scenario {
         let is_placed = |cluster: &Cluster| {
             cluster.catalog().partitions().all(|info| {
                 let is_desired = |node| info.desired_nodes.contains(node);
-                info.founded && info.next_log == 0 && info.current_nodes.iter().all(is_desired)
+                info.founded && info.next_group == 0 && info.current_nodes.iter().all(is_desired)
             })
         };
         let has_ended = self.cluster.run_until(5 * RECOVERY_MAX, is_placed);
@@ -224,11 +225,11 @@ impl Scenario {
         self.cluster.run_for(STEADY);
         let before = self.cluster.terms();
         self.cluster.run_for(STEADY);
-        for (group, term) in self.cluster.terms() {
-            let elections = term.saturating_sub(*before.get(&group).unwrap_or(&term));
+        for (partition, term) in self.cluster.terms() {
+            let elections = term.saturating_sub(*before.get(&partition).unwrap_or(&term));
             assert!(
                 elections <= ELECTIONS_MAX,
-                "group {group} has had {elections} elections in {STEADY:?} without a new fault"
+                "the group of partition {partition} has had {elections} elections in {STEADY:?} without a new fault"
             );
         }
     }
@@ -296,11 +297,11 @@ impl Scenario {
 
     /// Has the hosts compare their checksums, as `oprc cluster verify` does, until all replicas of each group have reported one.
     fn compare_replicas(&mut self) {
-        let mut groups: BTreeSet<u64> = self
+        let mut groups: BTreeSet<GroupId> = self
             .cluster
             .catalog()
             .partitions()
-            .map(|info| info.log)
+            .map(|info| info.group)
             .collect();
         groups.insert(CATALOG_GROUP);
         let deadline = clock::now() + 3 * RECOVERY_MAX;

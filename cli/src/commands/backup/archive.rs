@@ -12,7 +12,7 @@ use std::time::Duration;
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oprc_gateway::documents::{MarkDocument, MarkedLog};
-use oprc_types::id::Digest;
+use oprc_types::id::{Digest, GroupId};
 use reqwest::Method;
 use serde_json::json;
 use tokio::sync::Mutex;
@@ -310,7 +310,7 @@ impl Archiver {
         logs: &[MarkedLog],
         digests: &mut Vec<String>,
     ) -> Result<(), RoundError> {
-        let archived: HashMap<u64, &LogState> =
+        let archived: HashMap<GroupId, &LogState> =
             start.logs.iter().map(|state| (state.log, state)).collect();
         let mut file = Vec::new();
         for log in logs {

@@ -12,6 +12,7 @@ use clap::Args;
 use futures::TryStreamExt as _;
 use indicatif::ProgressBar;
 use oprc_odgm::{OdgmConfig, OdgmError, ReplayedLogs, RestoredCluster};
+use oprc_types::id::GroupId;
 
 use crate::arguments::past_time::PastTime;
 use crate::backup_store::{
@@ -170,7 +171,7 @@ impl SelectedBackup {
         let failed = |error| self.failed(error);
         let cluster = RestoredCluster::begin(OdgmConfig::new(data_dir), Duration::ZERO).await;
         let cluster = cluster.map_err(failed)?;
-        let logs: Vec<u64> = mark.logs.iter().map(|log| log.log).collect();
+        let logs: Vec<GroupId> = mark.logs.iter().map(|log| log.log).collect();
         let steps = self.manifest.pieces().count() + segments.len();
         let progress = output::step_progress("replaying", steps as u64);
         for log in self
@@ -202,7 +203,7 @@ impl SelectedBackup {
         progress: &ProgressBar,
         failed: impl Fn(OdgmError) -> Failure,
     ) -> Result<()> {
-        let mut state = cluster.begin_log(log.log).await.map_err(&failed)?;
+        let mut state = cluster.begin_group(log.log).await.map_err(&failed)?;
         let mut pieces = self.store.read_all(log.digests());
         while let Some(piece) = pieces.try_next().await? {
             state.add(piece).await.map_err(&failed)?;
@@ -237,7 +238,7 @@ async fn check_mark_age(store: &BackupStore, plan: &ReplayPlan<'_>, time: PastTi
         Some(last) => store.segment(last).await?.mark,
         None => store.manifest(&plan.base.name).await?,
     };
-    let indexes = |mark: Manifest| -> BTreeMap<u64, u64> {
+    let indexes = |mark: Manifest| -> BTreeMap<GroupId, u64> {
         mark.logs.iter().map(|log| (log.log, log.index)).collect()
     };
     if indexes(mark) == indexes(store.segment(next).await?.mark) {
@@ -327,6 +328,7 @@ async fn verify_segment(
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use oprc_types::catalog::CATALOG_GROUP;
     use oprc_types::id::Digest;
 
     use super::*;
@@ -341,7 +343,7 @@ mod tests {
             created_at_ms: time_ms,
             origin: Origin { cluster, time_ms },
             logs: vec![LogState {
-                log: 0,
+                log: CATALOG_GROUP,
                 term: 1,
                 index,
                 pieces: Vec::new(),

@@ -3,7 +3,7 @@
 use futures::TryStreamExt as _;
 use oprc_odgm::{BackupObjects, ObjectPart, OdgmError};
 use oprc_types::catalog::CATALOG_GROUP;
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassId, ClassName};
 
 use super::point_in_time::SelectedBackup;
 use crate::arguments::address::Address;
@@ -55,7 +55,7 @@ async fn class_number(
     manifest: &Manifest,
     class: &ClassName,
     failed: impl Fn(OdgmError) -> Failure,
-) -> Result<Option<u64>> {
+) -> Result<Option<ClassId>> {
     let catalog = manifest.logs.iter().filter(|log| log.log == CATALOG_GROUP);
     for piece in catalog.flat_map(|log| &log.pieces) {
         let number =

@@ -42,10 +42,10 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<()> {
     output::line(&format!("other hosts of the cluster: {names}"))?;
     if !args.discard_other_hosts {
         let ends = host.log_ends().map_err(failed)?.into_iter();
-        let rows = ends.map(|(log, (term, index))| {
-            let name = match log {
+        let rows = ends.map(|(group, (term, index))| {
+            let name = match group {
                 CATALOG_GROUP => "(catalog)".to_owned(),
-                _ => log.to_string(),
+                _ => group.to_string(),
             };
             [name, term.to_string(), index.to_string()]
         });

@@ -9,6 +9,7 @@ use oprc_gateway::documents::{
     PartitionDocument, ReplicaDocument, VerificationDocument,
 };
 use oprc_types::catalog::CATALOG_GROUP;
+use oprc_types::id::GroupId;
 use oprc_types::wire::ConditionKind;
 use serde::Serialize;
 
@@ -46,7 +47,7 @@ struct GroupResult {
     grid: String,
     partition: Option<usize>,
     /// The number of the Raft group.
-    group: u64,
+    group: GroupId,
     result: String,
     /// The hosts that the result is about.
     nodes: Vec<String>,
@@ -123,7 +124,7 @@ async fn wait(
 }
 
 /// The Raft group of a partition, such as `default/3`, or of the `catalog`.
-fn find_group(cluster: &ClusterDocument, name: &str) -> Option<u64> {
+fn find_group(cluster: &ClusterDocument, name: &str) -> Option<GroupId> {
     if name == "catalog" {
         return Some(CATALOG_GROUP);
     }
@@ -165,7 +166,7 @@ impl GroupResult {
 
 /// The results of all groups, that of the catalog first.
 fn results(cluster: &ClusterDocument, begun: &[BegunVerification]) -> Vec<GroupResult> {
-    let result = |grid: &str, partition: Option<usize>, group: u64, state: &GroupDocument| {
+    let result = |grid: &str, partition: Option<usize>, group: GroupId, state: &GroupDocument| {
         let begun = begun.iter().find(|item| item.group == group);
         let hosts = state.replicas.iter().map(|replica| replica.node.clone());
         let damaged: Vec<_> = hosts.filter(|id| is_damaged(cluster, id)).collect();
@@ -260,7 +261,12 @@ mod tests {
         let names = ["catalog", "default/0", "default/3", "default/4"];
         assert_eq!(
             names.map(|name| find_group(&cluster, name)),
-            [Some(0), Some(1), Some(4), None]
+            [
+                Some(CATALOG_GROUP),
+                Some(GroupId(1)),
+                Some(GroupId(4)),
+                None
+            ]
         );
         let results = results(&cluster, &begun);
         let lines: Vec<_> = table(&results).lines().map(str::to_owned).collect();

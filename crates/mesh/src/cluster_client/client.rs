@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use oprc_types::catalog::{CatalogView, Class};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{ClassName, NodeId};
+use oprc_types::id::{ClassName, NodeId, PartitionId};
 use oprc_types::limits::DEADLINE_MS_DEFAULT;
 use oprc_types::wire::{Answer, Op};
 use tokio::sync::watch;
@@ -84,7 +84,7 @@ impl ClusterClient {
             let route = match redirect.take() {
                 Some(node) => Route::Host {
                     node,
-                    group: self.group(target),
+                    partition: self.partition(target),
                 },
                 None => self.route(target, &catalog, attempt),
             };
@@ -105,8 +105,8 @@ impl ClusterClient {
                 Route::Host { .. } if sent >= deadline => {
                     return Err(retries.final_problem(deadline_passed()));
                 }
-                Route::Host { node, group } => {
-                    match self.attempt(node, group, request, deadline).await {
+                Route::Host { node, partition } => {
+                    match self.attempt(node, partition, request, deadline).await {
                         Ok(answer) => return Ok(answer),
                         Err(problem) => {
                             retries.record_duration(node, sent.elapsed());
@@ -231,36 +231,36 @@ impl ClusterClient {
         is_known.await
     }
 
-    /// Sends the operation to one host. The directory learns from the result whether the host leads `group`.
+    /// Sends the operation to one host. The directory learns from the result whether the host leads `partition`.
     async fn attempt(
         &self,
         node: NodeId,
-        group: Option<u64>,
+        partition: Option<PartitionId>,
         request: ClusterRequest,
         deadline: Instant,
     ) -> Result<Answer, Problem> {
         let response = pin!(self.mesh.call(node, request.op, deadline));
-        let Some(group) = group else {
+        let Some(partition) = partition else {
             return response.await;
         };
         let result = if request.idempotency == Idempotency::None {
             response.await
         } else {
-            self.while_leading(node, group, response).await
+            self.while_leading(node, partition, response).await
         };
         match &result {
-            Ok(_) => self.directory().record_success(group, node),
-            Err(problem) => self.directory().record_failure(group, node, problem),
+            Ok(_) => self.directory().record_success(partition, node),
+            Err(problem) => self.directory().record_failure(partition, node, problem),
         }
         result
     }
 
-    /// Waits for the response of `node` until another host is known to lead `group`. The old leader may hang,
+    /// Waits for the response of `node` until another host is known to lead `partition`. The old leader may hang,
     /// and the new one can serve the operation.
     async fn while_leading(
         &self,
         node: NodeId,
-        group: u64,
+        partition: PartitionId,
         mut response: Pin<&mut impl Future<Output = Result<Answer, Problem>>>,
     ) -> Result<Answer, Problem> {
         loop {
@@ -271,7 +271,7 @@ impl ClusterClient {
             }
             if self
                 .directory()
-                .leader(group)
+                .leader(partition)
                 .is_some_and(|leader| leader != node)
             {
                 let detail = format!(
@@ -293,14 +293,14 @@ impl ClusterClient {
     }
 
     fn route(&self, target: Target<'_>, catalog: &CatalogView, attempt: usize) -> Route {
-        let leader = |group| self.directory().leader(group);
+        let leader = |partition| self.directory().leader(partition);
         route(target, catalog, &self.alive.borrow(), leader, attempt)
     }
 
-    /// The group whose leader serves `target`.
-    fn group(&self, target: Target<'_>) -> Option<u64> {
+    /// The partition whose leader serves `target`.
+    fn partition(&self, target: Target<'_>) -> Option<PartitionId> {
         match self.route(target, &self.directory().catalog(), 0) {
-            Route::Host { group, .. } => group,
+            Route::Host { partition, .. } => partition,
             Route::NoHost | Route::UnknownClass => None,
         }
     }

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use oprc_types::catalog::{CATALOG_GROUP, CatalogView, PartitionInfo};
-use oprc_types::id::{ClassName, NodeId, ObjectId};
+use oprc_types::catalog::{CATALOG_PARTITION, CatalogView, PartitionInfo};
+use oprc_types::id::{ClassName, NodeId, ObjectId, PartitionId};
 use oprc_types::wire::Consistency;
 
 /// What an operation is for. This determines which hosts can serve it.
@@ -14,17 +14,17 @@ use oprc_types::wire::Consistency;
 pub enum Target<'a> {
     /// An object: the leader of its partition.
     Object(&'a ClassName, &'a ObjectId),
-    /// A partition of the class's grid, by its group: the leader.
-    Partition(&'a ClassName, u64),
-    /// Any partition, by its group: the leader.
-    Group(u64),
+    /// A partition of the class's grid: the leader.
+    ClassPartition(&'a ClassName, PartitionId),
+    /// Any partition: the leader.
+    Partition(PartitionId),
     /// An asynchronous call of an object or a function, by its id: the leader of the partition that stores
     /// it.
     Invocation(&'a ClassName, Option<&'a ObjectId>, &'a str),
     /// A stale read of an object: any replica of its partition.
     ObjectReplica(&'a ClassName, &'a ObjectId),
-    /// A stale read of a partition of the class's grid, by its group: any replica.
-    PartitionReplica(&'a ClassName, u64),
+    /// A stale read of a partition of the class's grid: any replica.
+    PartitionReplica(&'a ClassName, PartitionId),
     /// A function of the class: any host.
     Function(&'a ClassName),
     /// The catalog: its leader, or any host while the leader is not known.
@@ -47,10 +47,16 @@ impl<'a> Target<'a> {
     }
 
     /// The target of a read of a partition.
-    pub fn partition_read(class: &'a ClassName, group: u64, consistency: Consistency) -> Self {
+    pub fn partition_read(
+        class: &'a ClassName,
+        partition: PartitionId,
+        consistency: Consistency,
+    ) -> Self {
         match consistency {
-            Consistency::Stale => Self::PartitionReplica(class, group),
-            Consistency::Lease | Consistency::Linearizable => Self::Partition(class, group),
+            Consistency::Stale => Self::PartitionReplica(class, partition),
+            Consistency::Lease | Consistency::Linearizable => {
+                Self::ClassPartition(class, partition)
+            }
         }
     }
 
@@ -59,11 +65,11 @@ impl<'a> Target<'a> {
         match self {
             Self::Object(class, _)
             | Self::Invocation(class, ..)
-            | Self::Partition(class, _)
+            | Self::ClassPartition(class, _)
             | Self::ObjectReplica(class, _)
             | Self::PartitionReplica(class, _)
             | Self::Function(class) => Some(class),
-            Self::Catalog | Self::Node(_) | Self::Group(_) => None,
+            Self::Catalog | Self::Node(_) | Self::Partition(_) => None,
         }
     }
 
@@ -77,8 +83,8 @@ impl<'a> Target<'a> {
             | Self::Catalog => true,
             Self::Object(..)
             | Self::Invocation(..)
-            | Self::Partition(..)
-            | Self::Group(_)
+            | Self::ClassPartition(..)
+            | Self::Partition(_)
             | Self::Node(_) => false,
         }
     }
@@ -89,8 +95,8 @@ impl<'a> Target<'a> {
 pub(super) enum Route {
     Host {
         node: NodeId,
-        /// The Raft group that the host should lead; `None` if any replica or host can serve the operation.
-        group: Option<u64>,
+        /// The partition that the host should lead; `None` if any replica or host can serve the operation.
+        partition: Option<PartitionId>,
     },
     /// No host that can serve it is alive.
     NoHost,
@@ -98,13 +104,13 @@ pub(super) enum Route {
     UnknownClass,
 }
 
-/// Chooses the host for `target`. `leader` returns the known leader of a group. `attempt` counts the
+/// Chooses the host for `target`. `leader` returns the known leader of a partition. `attempt` counts the
 /// attempts: if several hosts come into question, each attempt uses another one.
 pub(super) fn route(
     target: Target<'_>,
     catalog: &CatalogView,
     alive: &BTreeSet<NodeId>,
-    leader: impl Fn(u64) -> Option<NodeId>,
+    leader: impl Fn(PartitionId) -> Option<NodeId>,
     attempt: usize,
 ) -> Route {
     if target
@@ -113,27 +119,30 @@ pub(super) fn route(
     {
         return Route::UnknownClass;
     }
-    let to_leader = |group| {
-        leader(group).map(|node| Route::Host {
+    let to_leader = |partition_id| {
+        leader(partition_id).map(|node| Route::Host {
             node,
-            group: Some(group),
+            partition: Some(partition_id),
         })
     };
     match (target, find_partition(target, catalog)) {
-        (Target::Node(node), _) => Route::Host { node, group: None },
+        (Target::Node(node), _) => Route::Host {
+            node,
+            partition: None,
+        },
         (Target::Function(_), _) => nth_host(&alive.iter().copied(), attempt, None),
-        (Target::Catalog, _) => to_leader(CATALOG_GROUP)
+        (Target::Catalog, _) => to_leader(CATALOG_PARTITION)
             .unwrap_or_else(|| nth_host(&alive.iter().copied(), attempt, None)),
         (_, None) => Route::NoHost,
         (Target::ObjectReplica(..) | Target::PartitionReplica(..), Some(partition)) => {
             nth_host(&live_replicas(partition, alive), attempt, None)
         }
         // without a known leader any replica will do: one that does not lead names the leader
-        (_, Some(partition)) => to_leader(partition.group).unwrap_or_else(|| {
+        (_, Some(partition)) => to_leader(partition.id).unwrap_or_else(|| {
             nth_host(
                 &live_replicas(partition, alive),
                 attempt,
-                Some(partition.group),
+                Some(partition.id),
             )
         }),
     }
@@ -148,13 +157,14 @@ fn find_partition<'a>(target: Target<'_>, catalog: &'a CatalogView) -> Option<&'
         Target::Invocation(name, object, id) => {
             catalog.locate_call(catalog.class(name.as_str())?, name, object, id)
         }
-        Target::Partition(name, group) | Target::PartitionReplica(name, group) => {
+        Target::ClassPartition(name, partition_id)
+        | Target::PartitionReplica(name, partition_id) => {
             let grid = catalog.grid(&catalog.class(name.as_str())?.grid)?;
             grid.partitions
                 .iter()
-                .find(|partition| partition.group == group)
+                .find(|partition| partition.id == partition_id)
         }
-        Target::Group(group) => catalog.partition(group),
+        Target::Partition(partition_id) => catalog.partition(partition_id),
         Target::Function(_) | Target::Catalog | Target::Node(_) => None,
     }
 }
@@ -171,13 +181,13 @@ fn live_replicas(
 fn nth_host(
     hosts: &(impl Iterator<Item = NodeId> + Clone),
     attempt: usize,
-    group: Option<u64>,
+    partition: Option<PartitionId>,
 ) -> Route {
     let count = hosts.clone().count().max(1);
     hosts
         .clone()
         .nth(attempt % count)
-        .map_or(Route::NoHost, |node| Route::Host { node, group })
+        .map_or(Route::NoHost, |node| Route::Host { node, partition })
 }
 
 #[cfg(test)]
@@ -186,16 +196,16 @@ mod tests {
     use super::*;
     use oprc_types::catalog::{Class, Grid};
 
-    fn host(node: u64, group: Option<u64>) -> Route {
+    fn host(node: u64, partition: Option<PartitionId>) -> Route {
         Route::Host {
             node: NodeId(node),
-            group,
+            partition,
         }
     }
 
     fn catalog() -> CatalogView {
-        let partition = |group, slot_first, slot_last, nodes: &[u64]| PartitionInfo {
-            group,
+        let partition = |id, slot_first, slot_last, nodes: &[u64]| PartitionInfo {
+            id: PartitionId(id),
             slot_first,
             slot_last,
             desired_nodes: nodes.to_vec(),
@@ -225,7 +235,7 @@ mod tests {
     #[test]
     fn operation_on_object_goes_to_its_partitions_leader() {
         let class = ClassName::parse("Counter").unwrap();
-        let object = ObjectId::parse("alice").unwrap(); // slot 2906: group 2
+        let object = ObjectId::parse("alice").unwrap(); // slot 2906: partition 2
         let alive = BTreeSet::from([NodeId(1), NodeId(2), NodeId(3)]);
         let target = Target::Object(&class, &object);
         let routed = |leader: Option<u64>, alive: &BTreeSet<NodeId>, attempt| {
@@ -233,17 +243,17 @@ mod tests {
                 target,
                 &catalog(),
                 alive,
-                |group| leader.filter(|_| group == 2).map(NodeId),
+                |partition| leader.filter(|_| partition == 2).map(NodeId),
                 attempt,
             )
         };
-        assert_eq!(routed(Some(3), &alive, 0), host(3, Some(2)));
+        assert_eq!(routed(Some(3), &alive, 0), host(3, Some(PartitionId(2))));
         // without a known leader, the attempts go to the live replicas in turn
-        assert_eq!(routed(None, &alive, 0), host(2, Some(2)));
-        assert_eq!(routed(None, &alive, 1), host(3, Some(2)));
+        assert_eq!(routed(None, &alive, 0), host(2, Some(PartitionId(2))));
+        assert_eq!(routed(None, &alive, 1), host(3, Some(PartitionId(2))));
         assert_eq!(
             routed(None, &BTreeSet::from([NodeId(3)]), 0),
-            host(3, Some(2))
+            host(3, Some(PartitionId(2)))
         );
         assert_eq!(routed(None, &BTreeSet::from([NodeId(1)]), 0), Route::NoHost);
     }
@@ -251,14 +261,14 @@ mod tests {
     #[test]
     fn stale_reads_are_distributed_over_live_replicas() {
         let class = ClassName::parse("Counter").unwrap();
-        let object = ObjectId::parse("alice").unwrap(); // slot 2906: group 2, replicas on 2 and 3
+        let object = ObjectId::parse("alice").unwrap(); // slot 2906: partition 2, replicas on 2 and 3
         let alive = BTreeSet::from([NodeId(1), NodeId(2), NodeId(3)]);
         let routed = |target, alive: &BTreeSet<NodeId>, attempt| {
             route(target, &catalog(), alive, |_| Some(NodeId(3)), attempt)
         };
         for target in [
             Target::object_read(&class, &object, Consistency::Stale),
-            Target::partition_read(&class, 2, Consistency::Stale),
+            Target::partition_read(&class, PartitionId(2), Consistency::Stale),
         ] {
             assert!(target.has_many_hosts());
             let hosts: Vec<_> = (0..3)
@@ -272,7 +282,7 @@ mod tests {
         }
         for consistency in [Consistency::Lease, Consistency::Linearizable] {
             let target = Target::object_read(&class, &object, consistency);
-            assert_eq!(routed(target, &alive, 0), host(3, Some(2)));
+            assert_eq!(routed(target, &alive, 0), host(3, Some(PartitionId(2))));
         }
     }
 
@@ -287,22 +297,28 @@ mod tests {
                 target,
                 &catalog(),
                 &alive,
-                |group| (group == 0).then_some(NodeId(2)),
+                |partition| (partition == CATALOG_PARTITION).then_some(NodeId(2)),
                 attempt,
             )
         };
         assert_eq!(routed(Target::Function(&class), 0), host(1, None));
         assert_eq!(routed(Target::Function(&class), 1), host(2, None));
-        assert_eq!(routed(Target::Catalog, 0), host(2, Some(0)));
+        assert_eq!(routed(Target::Catalog, 0), host(2, Some(CATALOG_PARTITION)));
         assert_eq!(routed(Target::Node(NodeId(9)), 0), host(9, None));
-        assert_eq!(routed(Target::Partition(&class, 1), 1), host(2, Some(1)));
-        assert_eq!(routed(Target::Partition(&class, 9), 0), Route::NoHost);
-        assert_eq!(routed(Target::Group(1), 1), host(2, Some(1)));
-        assert_eq!(routed(Target::Group(9), 0), Route::NoHost);
+        assert_eq!(
+            routed(Target::ClassPartition(&class, 1), 1),
+            host(2, Some(PartitionId(1)))
+        );
+        assert_eq!(routed(Target::ClassPartition(&class, 9), 0), Route::NoHost);
+        assert_eq!(
+            routed(Target::Partition(1), 1),
+            host(2, Some(PartitionId(1)))
+        );
+        assert_eq!(routed(Target::Partition(9), 0), Route::NoHost);
         for target in [
             Target::Function(&other),
             Target::Object(&other, &object),
-            Target::Partition(&other, 1),
+            Target::ClassPartition(&other, 1),
         ] {
             assert_eq!(routed(target, 0), Route::UnknownClass);
         }

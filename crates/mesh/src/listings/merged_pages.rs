@@ -4,6 +4,7 @@
 use futures::StreamExt as _;
 use futures::stream;
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::PartitionId;
 use oprc_types::limits::PAGE_BYTES_MAX;
 
 use super::listing_merge::{ListingItem, ListingMerge, MergeStep, NoProgress};
@@ -29,7 +30,7 @@ pub struct ItemPage<T> {
 /// What one host has read from some partitions together.
 pub struct PartialAnswer<A> {
     /// The partitions.
-    pub groups: Vec<u64>,
+    pub partitions: Vec<PartitionId>,
     /// A page or a count of their objects.
     pub answer: A,
 }
@@ -43,10 +44,10 @@ pub struct PartialAnswer<A> {
 /// # Errors
 /// Those of `fetch`; `internal` if the pages of a set do not advance.
 pub async fn merge_pages<T, E, F>(
-    mut sets: Vec<Vec<u64>>,
+    mut sets: Vec<Vec<PartitionId>>,
     after: &T::Position,
     limit: usize,
-    fetch: impl Fn(Vec<u64>, T::Position, u32) -> F,
+    fetch: impl Fn(Vec<PartitionId>, T::Position, u32) -> F,
 ) -> Result<ItemPage<T>, E>
 where
     T: ListingItem,
@@ -73,7 +74,7 @@ where
         };
         rounds += 1;
         let wanted = limit - merged.len();
-        let share = |set: &[u64]| match missing.len() {
+        let share = |set: &[PartitionId]| match missing.len() {
             1 => wanted,
             _ => wanted.min(2 * wanted * set.len() / partitions + SPARE_ITEMS),
         };
@@ -103,24 +104,25 @@ where
 /// Adds the pages of a set to the merge. The first part replaces the set, and the others become new sets.
 fn add_pages<T: ListingItem>(
     merge: &mut ListingMerge<T>,
-    sets: &mut Vec<Vec<u64>>,
+    sets: &mut Vec<Vec<PartitionId>>,
     set: usize,
     parts: Vec<PartialAnswer<ItemPage<T>>>,
 ) -> Result<(), Problem> {
     let after = merge.after(set).clone();
-    for (number, PartialAnswer { groups, answer }) in parts.into_iter().enumerate() {
+    for (number, PartialAnswer { partitions, answer }) in parts.into_iter().enumerate() {
         let part = if number == 0 {
-            sets[set] = groups;
+            sets[set] = partitions;
             set
         } else {
-            sets.push(groups);
+            sets.push(partitions);
             merge.add_partition(after.clone())
         };
         merge
             .add_page(part, answer.items, answer.more)
             .map_err(|NoProgress| {
-                let groups = &sets[part];
-                let detail = format!("the listing of the partitions {groups:?} does not advance");
+                let partitions = &sets[part];
+                let detail =
+                    format!("the listing of the partitions {partitions:?} does not advance");
                 Problem::new(Code::Internal, detail)
             })?;
     }
@@ -184,18 +186,20 @@ mod tests {
             (PAGE_BYTES_MAX / 4 - 1, 5),
         ] {
             let size = &Rc::new(bytes);
-            let fetch = |groups: Vec<u64>, _, _| async move {
-                if groups == [1] {
+            let fetch = |partitions: Vec<PartitionId>, _, _| async move {
+                if partitions == [PartitionId(1)] {
                     pending::<()>().await;
                 }
                 let answer = ItemPage {
-                    items: vec![Item(groups[0], size.clone())],
+                    items: vec![Item(partitions[0].0, size.clone())],
                     more: true,
                     stale_ms: None,
                 };
-                Ok::<_, Problem>(vec![PartialAnswer { groups, answer }])
+                Ok::<_, Problem>(vec![PartialAnswer { partitions, answer }])
             };
-            let sets = (1..=256).map(|group| vec![group]).collect();
+            let sets = (1..=256)
+                .map(|partition| vec![PartitionId(partition)])
+                .collect();
             let mut page = Box::pin(merge_pages(sets, &0, 10, fetch));
             for _ in 0..256 {
                 assert!(page.as_mut().now_or_never().is_none());

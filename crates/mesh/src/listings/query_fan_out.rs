@@ -1,14 +1,15 @@
-//! Sends a query to the partitions of a class with one request for each log.
+//! Sends a query to the partitions of a class with one request for each group.
 //!
-//! The catalog says which partitions share a log, but it may be out of date. So the host decides: it reads the first partition
-//! of a request together with those that still share its log, and names the others. These get a request of their own.
+//! The catalog says which partitions share a group, but it may be out of date. So the host decides: it reads the first partition
+//! of a request together with those that still share its group, and names the others. These get a request of their own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use bytes::Bytes;
 use oprc_types::catalog::Grid;
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::{GroupId, PartitionId};
 use oprc_types::wire::{QueryCount, QueryMatch, QueryObjects, QueryPage};
 
 use super::merged_pages::{ItemPage, PartialAnswer, merge_pages};
@@ -16,28 +17,32 @@ use super::merged_pages::{ItemPage, PartialAnswer, merge_pages};
 /// The answer of a host to [`QueryObjects`].
 pub trait QueryAnswer {
     /// See [`QueryPage::skipped`].
-    fn skipped(&self) -> &[u64];
+    fn skipped(&self) -> &[PartitionId];
 }
 
 impl QueryAnswer for QueryPage {
-    fn skipped(&self) -> &[u64] {
+    fn skipped(&self) -> &[PartitionId] {
         &self.skipped
     }
 }
 
 impl QueryAnswer for QueryCount {
-    fn skipped(&self) -> &[u64] {
+    fn skipped(&self) -> &[PartitionId] {
         &self.skipped
     }
 }
 
 /// The partitions of a grid, in sets that one request of this query can read. No set is empty.
-pub fn partition_sets(grid: &Grid, query: &QueryObjects) -> Vec<Vec<u64>> {
-    let mut sets: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
+pub fn partition_sets(grid: &Grid, query: &QueryObjects) -> Vec<Vec<PartitionId>> {
+    if query.is_scan {
+        let ids: BTreeSet<_> = grid.partitions.iter().map(|info| info.id).collect();
+        return ids.into_iter().map(|id| vec![id]).collect();
+    }
+
+    let mut sets: BTreeMap<GroupId, Vec<PartitionId>> = BTreeMap::new();
     for info in &grid.partitions {
         // The limits of a scan bound the time and the memory of one request only if it reads one partition.
-        let set = if query.is_scan { info.group } else { info.log };
-        sets.entry(set).or_default().push(info.group);
+        sets.entry(info.group).or_default().push(info.id);
     }
     sets.into_values().collect()
 }
@@ -50,7 +55,7 @@ pub fn partition_sets(grid: &Grid, query: &QueryObjects) -> Vec<Vec<u64>> {
 /// Those of `send`; `internal` if a host skips all partitions.
 pub async fn read_partitions<A, E, F>(
     mut query: QueryObjects,
-    send: impl Fn(u64, QueryObjects) -> F,
+    send: impl Fn(PartitionId, QueryObjects) -> F,
 ) -> Result<Vec<PartialAnswer<A>>, E>
 where
     A: QueryAnswer,
@@ -58,17 +63,18 @@ where
     F: Future<Output = Result<A, E>>,
 {
     let mut parts = Vec::new();
-    while let Some(&first) = query.groups.first() {
+    while let Some(&first) = query.partitions.first() {
         let answer = send(first, query.clone()).await?;
-        let (skipped, groups): (Vec<u64>, Vec<u64>) = mem::take(&mut query.groups)
-            .into_iter()
-            .partition(|group| answer.skipped().contains(group));
-        if groups.is_empty() {
+        let (skipped, partitions): (Vec<PartitionId>, Vec<PartitionId>) =
+            mem::take(&mut query.partitions)
+                .into_iter()
+                .partition(|partition| answer.skipped().contains(partition));
+        if partitions.is_empty() {
             let detail = format!("a host has read none of the partitions {skipped:?} for a query");
             return Err(Problem::new(Code::Internal, detail).into());
         }
-        query.groups = skipped;
-        parts.push(PartialAnswer { groups, answer });
+        query.partitions = skipped;
+        parts.push(PartialAnswer { partitions, answer });
     }
     Ok(parts)
 }
@@ -81,18 +87,18 @@ where
 /// Those of [`read_partitions`] and [`merge_pages`].
 pub async fn find_page<E, F>(
     plan: &QueryObjects,
-    sets: Vec<Vec<u64>>,
+    sets: Vec<Vec<PartitionId>>,
     after: &Bytes,
     limit: usize,
-    send: impl Fn(u64, QueryObjects) -> F + Copy,
+    send: impl Fn(PartitionId, QueryObjects) -> F + Copy,
 ) -> Result<ItemPage<QueryMatch>, E>
 where
     E: From<Problem>,
     F: Future<Output = Result<QueryPage, E>>,
 {
-    let fetch = move |groups, after, limit| {
+    let fetch = move |partitions, after, limit| {
         let query = QueryObjects {
-            groups,
+            partitions,
             after,
             limit,
             ..plan.clone()
@@ -107,7 +113,7 @@ where
 
 fn item_page(part: PartialAnswer<QueryPage>) -> PartialAnswer<ItemPage<QueryMatch>> {
     PartialAnswer {
-        groups: part.groups,
+        partitions: part.partitions,
         answer: ItemPage {
             items: part.answer.items,
             more: part.answer.more,
@@ -133,7 +139,7 @@ mod tests {
     const OBJECTS: u8 = 40;
 
     /// Hosts that return up to `items` objects at once. Object `n` has the position `[n]`, and the partition
-    /// `n % PARTITIONS`. Their log is split into two before the request with the number `split_at`.
+    /// `n % PARTITIONS`. Their group is split into two before the request with the number `split_at`.
     struct Hosts {
         items: usize,
         value_bytes: usize,
@@ -153,11 +159,11 @@ mod tests {
             }
         }
 
-        fn answer(&self, first: u64, query: &QueryObjects) -> QueryPage {
+        fn answer(&self, first: PartitionId, query: &QueryObjects) -> QueryPage {
             let is_split = self.requests.replace(self.requests.get() + 1) >= self.split_at;
-            let groups = query.groups.iter().copied();
-            let (read, skipped): (Vec<u64>, Vec<u64>) =
-                groups.partition(|group| !is_split || group % 2 == first % 2);
+            let partitions = query.partitions.iter().copied();
+            let (read, skipped): (Vec<PartitionId>, Vec<PartitionId>) =
+                partitions.partition(|partition| !is_split || partition.0 % 2 == first.0 % 2);
             let mut found = (0..OBJECTS)
                 .filter(|n| read.contains(&(u64::from(*n) % PARTITIONS)) && query.after < vec![*n])
                 .map(|n| QueryMatch {
@@ -192,9 +198,9 @@ mod tests {
 
     #[test]
     fn partitions_of_a_log_are_one_set_unless_they_are_scanned() {
-        let partition = |(group, log)| PartitionInfo {
-            group,
-            log,
+        let partition = |(partition_id, group)| PartitionInfo {
+            id: PartitionId(partition_id),
+            group: GroupId(group),
             ..PartitionInfo::default()
         };
         let grid = Grid {
@@ -260,17 +266,17 @@ mod tests {
 
     #[tokio::test]
     async fn answers_are_freed_while_a_slow_log_is_awaited() {
-        const LOGS: u8 = 100;
-        let buffers: Vec<Bytes> = (0..LOGS)
-            .map(|log| {
-                [vec![0, log, 1, log], vec![0; PAGE_BYTES_MAX / 8]]
+        const GROUPS: u8 = 100;
+        let buffers: Vec<Bytes> = (0..GROUPS)
+            .map(|group| {
+                [vec![0, group, 1, group], vec![0; PAGE_BYTES_MAX / 8]]
                     .concat()
                     .into()
             })
             .collect();
-        // As after decoding, both objects of a log share one buffer. The first one is small, and belongs to the page.
-        let answer = |log: u64| {
-            let buffer = &buffers[log as usize];
+        // As after decoding, both objects of a group share one buffer. The first one is small, and belongs to the page.
+        let answer = |group: u64| {
+            let buffer = &buffers[group as usize];
             let found = |position, value| QueryMatch {
                 position,
                 fields: vec![Field {
@@ -287,26 +293,30 @@ mod tests {
             }
         };
         let (finish, slow) = tokio::sync::watch::channel(false);
-        let send = |log, _| {
+        let send = |PartitionId(group), _| {
             let mut slow = slow.clone();
             async move {
-                slow.wait_for(|is_done| *is_done || log != 0).await.unwrap();
-                Ok::<_, Problem>(answer(log))
+                slow.wait_for(|is_done| *is_done || group != 0)
+                    .await
+                    .unwrap();
+                Ok::<_, Problem>(answer(group))
             }
         };
-        let sets = (0..LOGS).map(|log| vec![log.into()]).collect();
+        let sets = (0..GROUPS)
+            .map(|group| vec![PartitionId(group.into())])
+            .collect();
         let plan = QueryObjects::default();
         let start = Bytes::new();
         let mut page = Box::pin(find_page(&plan, sets, &start, 1_000, send));
-        for _ in 0..LOGS {
+        for _ in 0..GROUPS {
             assert!(futures::FutureExt::now_or_never(page.as_mut()).is_none());
         }
         assert!(buffers.iter().all(Bytes::is_unique));
         finish.send_replace(true);
         let page = page.await.unwrap();
         let positions: Vec<_> = page.items.iter().map(|found| &found.position[..]).collect();
-        let small = (0..LOGS).map(|log| [0, log]);
-        let expected: Vec<_> = small.chain((0..8).map(|log| [1, log])).collect();
+        let small = (0..GROUPS).map(|group| [0, group]);
+        let expected: Vec<_> = small.chain((0..8).map(|group| [1, group])).collect();
         assert_eq!(positions, expected);
         assert!(page.more);
     }
@@ -314,12 +324,12 @@ mod tests {
     #[tokio::test]
     async fn host_that_skips_all_partitions_is_an_error() {
         let query = QueryObjects {
-            groups: vec![1, 2],
+            partitions: vec![PartitionId(1), PartitionId(2)],
             ..QueryObjects::default()
         };
         let send = |_, query: QueryObjects| {
             ready(Ok::<_, Problem>(QueryCount {
-                skipped: query.groups,
+                skipped: query.partitions,
                 ..QueryCount::default()
             }))
         };

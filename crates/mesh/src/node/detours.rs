@@ -1,7 +1,7 @@
 //! Finds detours: live hosts that forward calls to members to which this process has no link.
 //!
 //! The process reads the catalog of each such member through one live host after another. An answer proves the detour, and names the
-//! groups that the member leads. Calls use only proven detours: one that was forwarded to a dead host would end with an unknown outcome.
+//! partitions that the member leads. Calls use only proven detours: one that was forwarded to a dead host would end with an unknown outcome.
 
 use std::collections::BTreeSet;
 use std::sync::Weak;

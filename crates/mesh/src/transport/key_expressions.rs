@@ -5,7 +5,7 @@
 //! | `oprc/n/<node>/call` | requests to a node, and their cancellation |
 //! | `oprc/r/<inbox>` | replies to a process |
 //! | `oprc/n/<node>/u`, `/d`, `/b` | datagrams to a node: urgent, data, bulk |
-//! | `oprc/n/<node>/leads` | announcements of the groups that a node leads |
+//! | `oprc/n/<node>/leads` | announcements of the partitions that a node leads |
 //! | `oprc/n/<node>/catalog` | announcements of a catalog revision |
 //! | `oprc/n/<node>/alive/<inbox>` | liveliness token of a process |
 //! | `oprc/v/<router>/...` | the same through a router |
@@ -57,7 +57,7 @@ pub(crate) enum Route {
     Replies(String),
     /// Datagrams to a node.
     Datagrams(NodeId, Priority),
-    /// The groups that the node leads, for all subscribers.
+    /// The partitions that the node leads, for all subscribers.
     Leaders(NodeId),
     /// The newest catalog revision of the node, for all subscribers.
     Catalog(NodeId),

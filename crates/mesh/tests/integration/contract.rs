@@ -9,7 +9,7 @@ use oprc_mesh::cluster_client::ClusterClient;
 use oprc_mesh::{Mesh, MeshConfig, OperationHandler};
 use oprc_types::catalog::CatalogView;
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::NodeId;
+use oprc_types::id::{NodeId, PartitionId};
 use oprc_types::wire::{
     Answer, CatalogRead, Leadership, ListVersions, NodeStatus, Op, ReadField, ReadStatus,
 };
@@ -20,7 +20,7 @@ use crate::common::exclusive_zenoh;
 
 const NODE: NodeId = NodeId(7);
 const LEADERSHIP: Leadership = Leadership {
-    group: 3,
+    partition: PartitionId(3),
     term: 5,
     node: NODE.0,
 };
@@ -190,16 +190,16 @@ async fn gateway_learns_catalog_and_leaders() {
         .await
         .expect("the catalog")
         .unwrap();
-    assert_eq!(gateway.directory().leader(LEADERSHIP.group), Some(NODE));
+    assert_eq!(gateway.directory().leader(LEADERSHIP.partition), Some(NODE));
 
     // leaders are announced
     host.announce_leader(Leadership {
-        group: 4,
+        partition: PartitionId(4),
         term: 1,
         node: NODE.0,
     });
     let arrived = async {
-        while gateway.directory().leader(4).is_none() {
+        while gateway.directory().leader(PartitionId(4)).is_none() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
@@ -240,7 +240,7 @@ async fn restarted_host_is_found_again() {
 
 async fn until_leader_is(mesh: &Mesh, leader: Option<NodeId>) {
     let known = async {
-        while mesh.directory().leader(LEADERSHIP.group) != leader {
+        while mesh.directory().leader(LEADERSHIP.partition) != leader {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };

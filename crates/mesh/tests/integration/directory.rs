@@ -8,14 +8,14 @@ use oprc_mesh::cluster_client::{ClusterClient, ClusterRequest, Idempotency, Targ
 use oprc_mesh::{Mesh, MeshConfig, OperationHandler};
 use oprc_types::catalog::{CatalogView, Grid, Node, PartitionInfo};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::NodeId;
+use oprc_types::id::{NodeId, PartitionId};
 use oprc_types::wire::{Answer, CatalogRead, Leadership, NodeStatus, Op, ReadStatus};
 use tokio::time::Instant;
 
 use crate::common::{eventually, exclusive_zenoh, free_endpoint, soon};
 
 const LEADER: Leadership = Leadership {
-    group: 7,
+    partition: PartitionId(7),
     term: 1,
     node: 2,
 };
@@ -30,7 +30,7 @@ struct Member {
 impl OperationHandler for Member {
     fn handle(&self, op: Op, _deadline: Instant) -> BoxFuture<'_, Result<Answer, Problem>> {
         let partition = PartitionInfo {
-            group: LEADER.group,
+            id: LEADER.partition,
             current_nodes: vec![1, 2, 3],
             ..PartitionInfo::default()
         };
@@ -134,7 +134,7 @@ async fn gateway_calls_the_leader_through_a_follower_or_is_cut_off() {
         idempotency: Idempotency::None,
     };
     client
-        .call(Target::Group(LEADER.group), soon(30_000), request)
+        .call(Target::Partition(LEADER.partition), soon(30_000), request)
         .await
         .unwrap();
     assert!(!directory.is_alive(NodeId(LEADER.node)));

@@ -7,6 +7,7 @@ use super::*;
 use crate::metrics::cardinality_limit::{OUTCOMES, SOURCES_MAX};
 use crate::metrics::{MetricSource, MetricsPage, SERIES_LIMITS};
 use oprc_types::catalog::{Class, Method};
+use oprc_types::id::ClassId;
 
 const NAMES: CallMetricNames = CallMetricNames {
     counts: ("calls", "Calls."),
@@ -57,7 +58,7 @@ fn class(name: &str, methods: usize, revision: u64) -> Class {
     };
     let methods = (0..methods).map(method).collect();
     Class {
-        id: 1,
+        id: ClassId(1),
         name: name.to_owned(),
         revision,
         methods,
@@ -197,7 +198,7 @@ async fn methods_beyond_the_limit_are_counted_as_overflow() {
     let others = view(
         2,
         vec![Class {
-            id: 2,
+            id: ClassId(2),
             ..class("B", 1, 2)
         }],
     );
@@ -259,7 +260,7 @@ fn recent_calls_are_listed_by_method_with_their_errors() {
         vec![
             class("A", 2, 1),
             Class {
-                id: 2,
+                id: ClassId(2),
                 ..class("B", 1, 1)
             },
         ],

@@ -9,6 +9,7 @@ use super::cardinality_limit::{OVERFLOW, SeriesBudget};
 use super::histogram::Histogram;
 use super::method_metrics::{MethodMetrics, SizeMetrics};
 use oprc_types::catalog::{CatalogView, Class, ClassList};
+use oprc_types::id::ClassId;
 
 /// The classes of one revision, by name.
 #[derive(Debug, Default)]
@@ -22,7 +23,7 @@ pub(super) struct MethodRegistry {
 /// The metrics of one class.
 #[derive(Debug)]
 pub(super) struct ClassEntry {
-    id: u64,
+    id: ClassId,
     revision: u64,
     /// Sorted by name.
     methods: Box<[Arc<MethodEntry>]>,

@@ -1,6 +1,6 @@
 //! Teams: the classes that keys with the same `deploy` scopes have deployed.
 //!
-//! A key for a prefix can create many classes. If each had a share of hosts and logs, the key could multiply its shares.
+//! A key for a prefix can create many classes. If each had a share of hosts and groups, the key could multiply its shares.
 
 use sha2::{Digest as _, Sha256};
 

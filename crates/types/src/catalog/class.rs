@@ -2,14 +2,14 @@
 
 use super::settings::{ClassSettings, Colocation};
 use super::state_shape::StateShape;
-use crate::id::{ClassName, ObjectId, prefix_slot, slot};
+use crate::id::{ClassId, ClassName, ObjectId, prefix_slot, slot};
 
 /// One revision of a deployed class.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Class {
     /// Its number, never used for another class; part of every storage key.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
+    #[prost(message, required, tag = "1")]
+    pub id: ClassId,
     /// Its name.
     #[prost(string, tag = "2")]
     pub name: String,

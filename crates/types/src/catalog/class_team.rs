@@ -1,4 +1,4 @@
-//! The team of a class, whose shares of hosts and logs the class uses.
+//! The team of a class, whose shares of hosts and groups the class uses.
 
 use super::class_access::ClassAccess;
 use super::settings::ClassSettings;

@@ -13,7 +13,7 @@ mod class_use;
 mod declarations;
 mod deployment_limits;
 mod method_names;
-mod partition_logs;
+mod partition_groups;
 mod public_methods;
 mod redundancy;
 mod settings;
@@ -41,6 +41,6 @@ pub use settings::{
 pub use state_shape::{STATE_VERSION_FIELD, StateShape, UPGRADE_METHOD, stored_state_version};
 pub use suspension::HTTP_HANDLER_METHOD;
 pub use view::{
-    CATALOG_GROUP, CLUSTER_VERSION, CatalogView, Founding, Grid, HostStart, Node, NodeState,
-    PartitionInfo, Suspension,
+    CATALOG_GROUP, CATALOG_PARTITION, CLUSTER_VERSION, CatalogView, Founding, Grid, HostStart,
+    Node, NodeState, PartitionInfo, Suspension,
 };

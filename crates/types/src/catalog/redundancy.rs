@@ -150,7 +150,7 @@ mod tests {
                 cluster: 7,
                 expect,
                 replicas,
-                logs: 1,
+                groups: 1,
                 partitions: 16,
             });
             Redundancy::of(&view, |_| true, |_, _| false).with_one_copy

@@ -4,16 +4,19 @@ use super::class::Class;
 use super::class_list::ClassList;
 use super::settings::Schedule;
 use crate::access::ApiKey;
-use crate::id::{ClassName, NodeId, ObjectId, function_call_slot};
+use crate::id::{ClassName, GroupId, NodeId, ObjectId, PartitionId, function_call_slot};
 
 /// The version of everything that hosts store and replicate: data directories, log entries and how they are applied, snapshots,
 /// backups and archives. A program refuses data and hosts of any other version.
 ///
 /// Unreleased builds have used the lower numbers.
-pub const CLUSTER_VERSION: u32 = 18;
+pub const CLUSTER_VERSION: u32 = 19;
 
 /// The Raft group of the catalog itself.
-pub const CATALOG_GROUP: u64 = 0;
+pub const CATALOG_GROUP: GroupId = GroupId(0);
+
+/// Stands for the catalog where leaders and replicas are listed by partition. No grid has it.
+pub const CATALOG_PARTITION: PartitionId = PartitionId(0);
 
 /// One revision of the catalog. `view_encoding.rs` has the tags of its fields.
 ///
@@ -62,9 +65,9 @@ pub struct Founding {
     /// Replicas of each partition of the grid `default`, if there are enough hosts.
     #[prost(uint32, tag = "3")]
     pub replicas: u32,
-    /// Number of logs that the partitions of the grid `default` share at first.
+    /// Number of groups that the partitions of the grid `default` share at first.
     #[prost(uint32, tag = "4")]
-    pub logs: u32,
+    pub groups: u32,
     /// Number of partitions of the default grid.
     #[prost(uint32, tag = "5")]
     pub partitions: u32,
@@ -138,13 +141,13 @@ pub struct Grid {
     pub partitions: Vec<PartitionInfo>,
 }
 
-/// A range of slots, and the placement of the log that orders the commits to its objects. Partitions with the same log
+/// A range of slots, and the placement of the group that orders the commits to its objects. Partitions with the same group
 /// have the same placement.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PartitionInfo {
-    /// The partition's number, unique in the cluster and never [`CATALOG_GROUP`].
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    /// Its id; never [`CATALOG_PARTITION`].
+    #[prost(message, required, tag = "1")]
+    pub id: PartitionId,
     /// The first slot of its range.
     #[prost(uint32, tag = "2")]
     pub slot_first: u32,
@@ -168,12 +171,12 @@ pub struct PartitionInfo {
     /// effect.
     #[prost(uint64, tag = "8")]
     pub placement_version: u64,
-    /// The Raft group of its log. No partition has the same number.
-    #[prost(uint64, tag = "9")]
-    pub log: u64,
-    /// The log that the partition moves to while its log is split; otherwise 0.
-    #[prost(uint64, tag = "10")]
-    pub next_log: u64,
+    /// The Raft group that orders its commits.
+    #[prost(message, required, tag = "9")]
+    pub group: GroupId,
+    /// The group that the partition moves to while its group is split.
+    #[prost(message, optional, tag = "10")]
+    pub next_group: Option<GroupId>,
 }
 
 impl CatalogView {
@@ -203,15 +206,15 @@ impl CatalogView {
         self.grids.iter().flat_map(|grid| &grid.partitions)
     }
 
-    /// The partition of a Raft group.
-    pub fn partition(&self, group: u64) -> Option<&PartitionInfo> {
-        self.partitions().find(|partition| partition.group == group)
+    /// The partition with this id.
+    pub fn partition(&self, id: PartitionId) -> Option<&PartitionInfo> {
+        self.partitions().find(|partition| partition.id == id)
     }
 
-    /// The grid that has the partition of a Raft group.
-    pub fn grid_of(&self, group: u64) -> Option<&Grid> {
-        let has_group = |grid: &&Grid| grid.partitions.iter().any(|info| info.group == group);
-        self.grids.iter().find(has_group)
+    /// The grid that has the partition with this id.
+    pub fn grid_of(&self, partition: PartitionId) -> Option<&Grid> {
+        let has_partition = |grid: &&Grid| grid.partitions.iter().any(|info| info.id == partition);
+        self.grids.iter().find(has_partition)
     }
 
     /// The partition that stores `object` of `class`.

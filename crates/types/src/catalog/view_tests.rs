@@ -2,13 +2,14 @@
 
 use super::*;
 use crate::catalog::{ClassSettings, Colocation, Method, Param};
+use crate::id::PartitionId;
 use crate::limits::SLOTS;
 
 fn grid_of(partitions: u32) -> Grid {
     let bound = |n: u32| n * u32::from(SLOTS) / partitions;
     let partitions = (0..partitions)
         .map(|n| PartitionInfo {
-            group: u64::from(n) + 1,
+            id: PartitionId(u64::from(n) + 1),
             slot_first: bound(n),
             slot_last: bound(n + 1) - 1,
             desired_nodes: vec![1],
@@ -39,7 +40,7 @@ fn objects_with_a_common_prefix_are_colocated_if_their_classes_say_so() {
         grids: vec![grid_of(256)],
         ..CatalogView::default()
     };
-    let group = |name: &str, colocate: Colocation, id: &str| {
+    let partition = |name: &str, colocate: Colocation, id: &str| {
         let settings = ClassSettings {
             colocate: colocate as i32,
             ..ClassSettings::default()
@@ -51,17 +52,20 @@ fn objects_with_a_common_prefix_are_colocated_if_their_classes_say_so() {
         };
         view.locate(&class, &name.parse().unwrap(), &id.parse().unwrap())
             .unwrap()
-            .group
+            .id
     };
-    let shared = group("Account", Colocation::Prefix, "eu:alice");
-    assert_eq!(group("Account", Colocation::Prefix, "eu:bob"), shared);
-    assert_eq!(group("Statement", Colocation::Prefix, "eu:2026"), shared);
-    assert_ne!(group("Account", Colocation::Prefix, "us:alice"), shared);
-    assert_ne!(
-        group("Account", Colocation::None, "eu:alice"),
-        group("Account", Colocation::None, "eu:bob")
+    let shared = partition("Account", Colocation::Prefix, "eu:alice");
+    assert_eq!(partition("Account", Colocation::Prefix, "eu:bob"), shared);
+    assert_eq!(
+        partition("Statement", Colocation::Prefix, "eu:2026"),
+        shared
     );
-    let alone = |colocate| group("Account", colocate, "alice");
+    assert_ne!(partition("Account", Colocation::Prefix, "us:alice"), shared);
+    assert_ne!(
+        partition("Account", Colocation::None, "eu:alice"),
+        partition("Account", Colocation::None, "eu:bob")
+    );
+    let alone = |colocate| partition("Account", colocate, "alice");
     assert_eq!(
         alone(Colocation::Prefix),
         alone(Colocation::None),

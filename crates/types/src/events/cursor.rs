@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
+use crate::id::{ClassId, PartitionId};
 use crate::limits::GRID_PARTITIONS_MAX;
 
 const VERSION: u8 = 1;
@@ -14,14 +15,14 @@ const ID_BYTES_MAX: usize = (GRID_PARTITIONS_MAX as usize * 20 + 16) * 4 / 3;
 /// A position in the event logs of some partitions.
 ///
 /// Its text is the id of an event, which is opaque to clients. It is the base64url form of a version, the
-/// number of the class, and two numbers for each partition: the difference of its group to the previous one,
+/// number of the class, and two numbers for each partition: the difference of its id to the previous one,
 /// and the number of its last event.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EventCursor {
     /// The number of the class. A class that is deployed after a purge has the same name but other events.
-    pub class: u64,
-    /// The number of the last event, by the Raft group of the partition.
-    pub positions: BTreeMap<u64, u64>,
+    pub class: ClassId,
+    /// The number of the last event, by partition.
+    pub positions: BTreeMap<PartitionId, u64>,
 }
 
 /// The text is not the id of an event.
@@ -31,22 +32,22 @@ pub struct InvalidCursor;
 
 impl EventCursor {
     /// A position in one partition.
-    pub fn single(class: u64, group: u64, seq: u64) -> Self {
+    pub fn single(class: ClassId, partition: PartitionId, seq: u64) -> Self {
         Self {
             class,
-            positions: BTreeMap::from([(group, seq)]),
+            positions: BTreeMap::from([(partition, seq)]),
         }
     }
 
     /// The position as the id of an event.
     pub fn id(&self) -> String {
         let mut bytes = vec![VERSION];
-        write_varint(&mut bytes, self.class);
+        write_varint(&mut bytes, self.class.0);
         let mut before = 0;
-        for (group, seq) in &self.positions {
-            write_varint(&mut bytes, group - before);
+        for (partition, seq) in &self.positions {
+            write_varint(&mut bytes, partition.0 - before);
             write_varint(&mut bytes, *seq);
-            before = *group;
+            before = partition.0;
         }
         URL_SAFE_NO_PAD.encode(bytes)
     }
@@ -61,17 +62,20 @@ impl EventCursor {
         }
         let bytes = URL_SAFE_NO_PAD.decode(id).map_err(|_| InvalidCursor)?;
         let mut rest = bytes.strip_prefix(&[VERSION]).ok_or(InvalidCursor)?;
-        let class = read_varint(&mut rest)?;
+        let class = ClassId(read_varint(&mut rest)?);
         let mut positions = BTreeMap::new();
         let mut before: u64 = 0;
         while !rest.is_empty() {
-            let group = before
+            let partition = before
                 .checked_add(read_varint(&mut rest)?)
                 .ok_or(InvalidCursor)?;
-            if positions.insert(group, read_varint(&mut rest)?).is_some() {
+            if positions
+                .insert(PartitionId(partition), read_varint(&mut rest)?)
+                .is_some()
+            {
                 return Err(InvalidCursor);
             }
-            before = group;
+            before = partition;
         }
         if positions.is_empty() {
             Err(InvalidCursor)
@@ -114,11 +118,16 @@ mod tests {
 
     #[test]
     fn ids_are_short_and_never_change() {
-        assert_eq!(EventCursor::single(1, 3, 300).id(), "AQEDrAI");
-        let positions: BTreeMap<u64, u64> = (1..=16).map(|group| (group, 1_000_000)).collect();
+        assert_eq!(
+            EventCursor::single(ClassId(1), PartitionId(3), 300).id(),
+            "AQEDrAI"
+        );
+        let positions: BTreeMap<PartitionId, u64> = (1..=16)
+            .map(|partition| (PartitionId(partition), 1_000_000))
+            .collect();
         assert!(
             EventCursor {
-                class: 1,
+                class: ClassId(1),
                 positions
             }
             .id()
@@ -157,7 +166,8 @@ mod tests {
         #[test]
         fn cursor_survives_round_trip(class: u64, positions: BTreeMap<u64, u64>) {
             prop_assume!(!positions.is_empty());
-            let cursor = EventCursor { class, positions };
+            let positions = positions.into_iter().map(|(id, seq)| (PartitionId(id), seq));
+            let cursor = EventCursor { class: ClassId(class), positions: positions.collect() };
             prop_assert_eq!(EventCursor::parse(&cursor.id()), Ok(cursor));
         }
     }

@@ -1,9 +1,10 @@
-//! Backups: each host keeps the states of the logs that it leads, as of one time, and clients read them in pieces.
+//! Backups: each host keeps the states of the groups that it leads, as of one time, and clients read them in pieces.
 //! An archiver reads the entries after them, from one mark to the next.
 
 use bytes::Bytes;
 
 use super::empty::Empty;
+use crate::id::GroupId;
 
 /// A step of a backup on one host.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -22,7 +23,7 @@ pub enum BackupStep {
     /// Commit nothing until the next step, but for a second at most.
     #[prost(message, tag = "10")]
     Pause(PauseCommits),
-    /// Keep the states of the logs that the host leads, and commit again. All hosts must have paused before.
+    /// Keep the states of the groups that the host leads, and commit again. All hosts must have paused before.
     #[prost(message, tag = "11")]
     KeepStates(KeepStates),
     /// Read a piece of a kept state.
@@ -58,12 +59,12 @@ pub struct PauseForMark {}
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct MarkStates {}
 
-/// Reads the records of a log's state that follow a key.
+/// Reads the records of a group's state that follow a key.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ReadPiece {
-    /// The Raft group of the log.
-    #[prost(uint64, tag = "1")]
-    pub log: u64,
+    /// The Raft group.
+    #[prost(message, required, tag = "1")]
+    pub group: GroupId,
     /// The last key of the piece before; empty for the first piece.
     #[prost(bytes = "bytes", tag = "2")]
     pub after: Bytes,
@@ -103,20 +104,20 @@ pub enum BackupStepResult {
 /// The states that a host keeps for a backup.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct KeptStates {
-    /// The logs that it leads.
+    /// The groups that it leads.
     #[prost(message, repeated, tag = "1")]
-    pub logs: Vec<KeptState>,
+    pub groups: Vec<KeptState>,
     /// Absent if it does not lead the catalog.
     #[prost(message, optional, tag = "2")]
     pub catalog: Option<KeptCatalog>,
 }
 
-/// The state of one log.
+/// The state of one group.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct KeptState {
     /// The Raft group.
-    #[prost(uint64, tag = "1")]
-    pub log: u64,
+    #[prost(message, required, tag = "1")]
+    pub group: GroupId,
     /// The term of the last entry that the state contains.
     #[prost(uint64, tag = "2")]
     pub term: u64,
@@ -128,9 +129,9 @@ pub struct KeptState {
 /// What else belongs to a backup, by its state of the catalog.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct KeptCatalog {
-    /// The Raft groups of all logs, that of the catalog included.
-    #[prost(uint64, repeated, tag = "1")]
-    pub logs: Vec<u64>,
+    /// All Raft groups, that of the catalog included.
+    #[prost(message, repeated, tag = "1")]
+    pub groups: Vec<GroupId>,
     /// The digests of all components.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub components: Vec<Bytes>,
@@ -159,9 +160,9 @@ pub struct StatePiece {
 /// Reads the first entries of a range of a log.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ReadEntries {
-    /// The Raft group of the log.
-    #[prost(uint64, tag = "1")]
-    pub log: u64,
+    /// The Raft group.
+    #[prost(message, required, tag = "1")]
+    pub group: GroupId,
     /// The index of the first entry of the range.
     #[prost(uint64, tag = "2")]
     pub first: u64,
@@ -196,8 +197,8 @@ pub struct PinEntries {
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct LogPosition {
     /// The Raft group.
-    #[prost(uint64, tag = "1")]
-    pub log: u64,
+    #[prost(message, required, tag = "1")]
+    pub group: GroupId,
     /// The index of the entry.
     #[prost(uint64, tag = "2")]
     pub index: u64,

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::calls::WaitingCaller;
 use super::invocations::InvocationState;
 use super::jobs::JobKind;
+use crate::id::PartitionId;
 
 /// Where the calls of a listing are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
@@ -42,8 +43,8 @@ pub struct ListCalls {
     #[prost(string, optional, tag = "3")]
     pub object: Option<String>,
     /// The partition, if there is no object.
-    #[prost(uint64, tag = "4")]
-    pub group: u64,
+    #[prost(message, required, tag = "4")]
+    pub partition: PartitionId,
     /// Only calls after this [`ListedCall::position`]; empty for the first page.
     #[prost(bytes = "bytes", tag = "5")]
     pub after: Bytes,
@@ -120,8 +121,8 @@ pub struct PurgeInbox {
     #[prost(string, tag = "1")]
     pub class: String,
     /// The partition.
-    #[prost(uint64, tag = "2")]
-    pub group: u64,
+    #[prost(message, required, tag = "2")]
+    pub partition: PartitionId,
 }
 
 /// The result of [`PurgeInbox`].

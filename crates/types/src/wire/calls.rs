@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::Consistency;
-use crate::id::{ClassName, IdError, MethodName, ObjectId};
+use crate::id::{ClassId, ClassName, IdError, MethodName, ObjectId};
 use crate::text::SharedText;
 
 /// The encoding of a payload.
@@ -77,8 +77,8 @@ pub struct Invoke {
     pub sending_class: String,
     /// The [number](crate::catalog::Class::id) of the class that the caller may use; 0 for any class with the name.
     /// After a purge, the name can have another owner. The host then answers `not-found`.
-    #[prost(uint64, tag = "20")]
-    pub class_id: u64,
+    #[prost(message, required, tag = "20")]
+    pub class_id: ClassId,
     /// The caller has only the scope `call` for the class, or is the code of another team. The method must still be public
     /// when it runs. A trap or an exceeded limit is the outcome of such an asynchronous call, and causes no retry.
     #[prost(bool, tag = "21")]

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::object_locks::TurnEffects;
 use crate::error::Problem;
+use crate::id::PartitionId;
 
 /// Identifies a dead letter within its partition and class. Later ones have larger ids.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
@@ -22,9 +23,9 @@ pub struct ListDeadLetters {
     /// The receiving class.
     #[prost(string, tag = "1")]
     pub class: String,
-    /// The Raft group of the partition.
-    #[prost(uint64, tag = "2")]
-    pub group: u64,
+    /// The partition.
+    #[prost(message, required, tag = "2")]
+    pub partition: PartitionId,
     /// Only dead letters after this one.
     #[prost(message, optional, tag = "3")]
     pub after: Option<DeadLetterId>,
@@ -97,9 +98,9 @@ pub struct ChangeDeadLetters {
     /// The receiving class.
     #[prost(string, tag = "1")]
     pub class: String,
-    /// The Raft group of the partition.
-    #[prost(uint64, tag = "2")]
-    pub group: u64,
+    /// The partition.
+    #[prost(message, required, tag = "2")]
+    pub partition: PartitionId,
     /// The dead letters; empty for all. A retry of all leaves out those of released turns.
     #[prost(message, repeated, tag = "3")]
     pub letters: Vec<DeadLetterId>,

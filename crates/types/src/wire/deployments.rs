@@ -2,6 +2,7 @@
 
 use super::classes::Deployed;
 use crate::error::{Code, Execution, Problem};
+use crate::id::ClassId;
 
 /// When a deployment began. The catalog rejects the deployment if its class has a later change.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -10,8 +11,8 @@ pub struct DeploymentStart {
     #[prost(uint64, tag = "1")]
     pub revision: u64,
     /// The number of the class in that revision; 0 if it had none.
-    #[prost(uint64, tag = "2")]
-    pub class_id: u64,
+    #[prost(message, required, tag = "2")]
+    pub class_id: ClassId,
     /// The clock of the host, in milliseconds since the Unix epoch. It orders concurrent deployments.
     #[prost(uint64, tag = "3")]
     pub at_ms: u64,

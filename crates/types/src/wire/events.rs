@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{Condition, Field, Tag, TaskRun};
+use crate::id::{ClassId, PartitionId};
 
 /// The event of one commit. Events of a partition are numbered from 1 without gaps, in the order of their
 /// commits.
@@ -30,8 +31,8 @@ pub struct Event {
     #[prost(message, repeated, tag = "7")]
     pub emitted: Vec<Emitted>,
     /// The number of the object's class.
-    #[prost(uint64, tag = "8")]
-    pub class: u64,
+    #[prost(message, required, tag = "8")]
+    pub class: ClassId,
     /// The values of the changed fields. They are not stored: the leader adds them if the reader requests them
     /// with [`ReadEvents::values`].
     #[prost(message, optional, tag = "9")]
@@ -139,9 +140,9 @@ impl FieldAction {
 /// Reads events of a class from the leader of a partition, oldest first.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ReadEvents {
-    /// The Raft group of the partition.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    /// The partition.
+    #[prost(message, required, tag = "1")]
+    pub partition: PartitionId,
     /// The name of the class.
     #[prost(string, tag = "2")]
     pub class: String,

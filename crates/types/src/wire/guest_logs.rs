@@ -1,5 +1,7 @@
 //! Output of guests, which hosts keep for a while.
 
+use crate::id::ClassId;
+
 /// Reads the output of a class's guests on one host.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ReadLogs {
@@ -19,8 +21,8 @@ pub struct ReadLogs {
     #[prost(uint64, tag = "5")]
     pub wait_ms: u64,
     /// The number of the class, or 0 if it is unknown. Lines of earlier classes with this name are not returned.
-    #[prost(uint64, tag = "6")]
-    pub class_id: u64,
+    #[prost(message, required, tag = "6")]
+    pub class_id: ClassId,
 }
 
 /// The result of [`ReadLogs`].

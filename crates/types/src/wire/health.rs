@@ -3,6 +3,8 @@
 //! A component reports a condition through its own state, which the grid of the host reads: the failure latch, the level of the
 //! disk, the quarantine of a replica. Leadership, status, readiness and metrics all follow from the result.
 
+use crate::id::GroupId;
+
 /// What is wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
@@ -119,8 +121,8 @@ pub struct HealthCondition {
     #[prost(enumeration = "ConditionKind", tag = "1")]
     pub kind: i32,
     /// The Raft group whose replica is concerned; `None` for the whole host.
-    #[prost(uint64, optional, tag = "2")]
-    pub group: Option<u64>,
+    #[prost(message, optional, tag = "2")]
+    pub group: Option<GroupId>,
     /// A clause for operators, such as "its disk has only 90 MiB left".
     #[prost(string, tag = "3")]
     pub detail: String,
@@ -136,7 +138,7 @@ pub struct Health {
 
 impl Health {
     /// Adds a condition of the replica of `group`, or with `None` of the whole host.
-    pub fn add(&mut self, kind: ConditionKind, group: Option<u64>, detail: impl Into<String>) {
+    pub fn add(&mut self, kind: ConditionKind, group: Option<GroupId>, detail: impl Into<String>) {
         self.conditions.push(HealthCondition {
             kind: kind as i32,
             group,
@@ -155,7 +157,7 @@ impl Health {
     }
 
     /// The highest severity among the conditions of the whole host, and those of the replica of `group`.
-    pub fn severity(&self, group: Option<u64>) -> Severity {
+    pub fn severity(&self, group: Option<GroupId>) -> Severity {
         let applies = |one: &&HealthCondition| one.group.is_none() || one.group == group;
         let conditions = self.conditions.iter().filter(applies);
         let severities = conditions.map(|one| one.kind().severity());

@@ -1,9 +1,10 @@
-//! Requests between hosts: founding and joining a cluster, catalog changes, and messages between groups.
+//! Requests between hosts: founding and joining a cluster, catalog changes, and messages between partitions.
 
 use bytes::Bytes;
 
 use super::{ChecksumRead, Deployed, ReadChecksum, SendState};
 use crate::catalog::HostStart;
+use crate::id::{GroupId, PartitionId};
 
 /// A request of one host to another.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -43,7 +44,7 @@ pub enum PeerOperation {
     /// answered by [`LeaveGroup`] if it may.
     #[prost(message, tag = "13")]
     Leave(LeaveGroup),
-    /// Accept messages from an outbox of the requesting host. Sent to the group's leader, answered by
+    /// Accept messages from an outbox of the requesting host. Sent to the partition's leader, answered by
     /// [`Delivered`].
     #[prost(message, tag = "14")]
     Deliver(Deliver),
@@ -144,15 +145,15 @@ pub struct Proposed {
     pub deployed: Option<Box<Deployed>>,
 }
 
-/// Messages from the outbox of one group to another group.
+/// Messages from the outbox of one partition to another partition.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Deliver {
-    /// The sending group.
-    #[prost(uint64, tag = "1")]
-    pub from_group: u64,
-    /// The receiving group.
-    #[prost(uint64, tag = "2")]
-    pub to_group: u64,
+    /// The sending partition.
+    #[prost(message, required, tag = "1")]
+    pub from_partition: PartitionId,
+    /// The receiving partition.
+    #[prost(message, required, tag = "2")]
+    pub to_partition: PartitionId,
     /// The number of the first message; the others follow without gaps.
     #[prost(uint64, tag = "3")]
     pub first_number: u64,
@@ -173,7 +174,7 @@ impl Deliver {
         self.messages.iter().map(Bytes::len).sum::<usize>() <= Self::SMALL_BYTES_MAX
     }
 
-    /// A delivery between the same groups that only asks for the high-water mark.
+    /// A delivery between the same partitions that only asks for the high-water mark.
     #[must_use]
     pub fn probe(&self) -> Self {
         Self {
@@ -184,7 +185,7 @@ impl Deliver {
     }
 }
 
-/// How many messages a group has accepted from another one.
+/// How many messages a partition has accepted from another one.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Delivered {
     /// The number of the last accepted message. All before it were accepted too.
@@ -196,8 +197,8 @@ pub struct Delivered {
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct LeaveGroup {
     /// The Raft group.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    #[prost(message, required, tag = "1")]
+    pub group: GroupId,
 }
 
 /// Asks for permits to delete the damaged databases of the requesting host.
@@ -210,17 +211,17 @@ pub struct RebuildPermits {
     /// Permits for groups that the replying host leads.
     #[prost(message, repeated, tag = "1")]
     pub permits: Vec<RebuildPermit>,
-    /// The logs that the requesting host may have replicas of. Only together with the permit for the catalog.
-    #[prost(uint64, repeated, tag = "2")]
-    pub assigned_logs: Vec<u64>,
+    /// The groups that the requesting host may have replicas of. Only together with the permit for the catalog.
+    #[prost(message, repeated, tag = "2")]
+    pub assigned_groups: Vec<GroupId>,
 }
 
 /// An entry that was proposed after the request, and that a majority has stored without the requesting host.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct RebuildPermit {
     /// The Raft group.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    #[prost(message, required, tag = "1")]
+    pub group: GroupId,
     /// The leader of the term.
     #[prost(uint64, tag = "2")]
     pub leader: u64,

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::Header;
+use crate::id::ClassId;
 
 /// An HTTP request to the handler of a class.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -44,8 +45,8 @@ pub struct HandleHttp {
     #[prost(bool, tag = "12")]
     pub can_stream: bool,
     /// See [`super::Invoke::class_id`]. The cookies of the request and of its response belong to this class.
-    #[prost(uint64, tag = "13")]
-    pub class_id: u64,
+    #[prost(message, required, tag = "13")]
+    pub class_id: ClassId,
 }
 
 /// An HTTP header with any value.

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::dead_letters::DeadLetterId;
 use super::jobs::{JobKind, StepKind};
 use crate::error::Problem;
+use crate::id::PartitionId;
 
 /// Lists one page of the tasks or workflows of an object, or of a class in one partition.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -19,8 +20,8 @@ pub struct ListJobs {
     #[prost(string, optional, tag = "3")]
     pub object: Option<String>,
     /// The partition, if there is no object.
-    #[prost(uint64, tag = "4")]
-    pub group: u64,
+    #[prost(message, required, tag = "4")]
+    pub partition: PartitionId,
     /// Only jobs after this [`Job::position`]; empty for the first page.
     #[prost(bytes = "bytes", tag = "5")]
     pub after: Bytes,
@@ -105,9 +106,9 @@ pub struct Job {
     /// The dead letter that the workflow has become.
     #[prost(message, optional, tag = "12")]
     pub dead: Option<DeadLetterId>,
-    /// The Raft group of its partition.
-    #[prost(uint64, tag = "13")]
-    pub group: u64,
+    /// Its partition.
+    #[prost(message, required, tag = "13")]
+    pub partition: PartitionId,
 }
 
 /// What a [`Job`] is doing.

@@ -87,7 +87,7 @@ pub use job_listings::{
 pub use jobs::{Failure, JobKind, Outcome, OutcomeKind, StepKind, TaskRun};
 pub use nodes::{
     CatalogRead, LeaderAnnouncement, Leadership, NodeStatus, ReadCatalog, ReadStatus,
-    ReplicaStatus, SetHost, SplitLog, StalledReplica,
+    ReplicaStatus, SetHost, SplitGroup, StalledReplica,
 };
 pub use object_locks::{
     ChangeObjectLock, EffectState, ListObjectLocks, ObjectLockAction, ObjectLockPage,

@@ -4,6 +4,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Health, Verification};
 use crate::catalog::{CatalogView, ClassList, NodeState};
+use crate::id::{ClassId, GroupId, PartitionId};
 
 /// Reads the catalog and the leaders.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -45,15 +46,15 @@ pub struct CatalogRead {
     /// The catalog.
     #[prost(message, required, tag = "1")]
     pub catalog: CatalogView,
-    /// The groups that the answering host leads.
+    /// The partitions that the answering host leads.
     #[prost(message, repeated, tag = "2")]
     pub leaderships: Vec<Leadership>,
     /// Present if the catalog has only the changed classes: the checksum of the names and revisions of all classes.
     #[prost(fixed64, optional, tag = "3")]
     pub classes_checksum: Option<u64>,
     /// With the checksum: the ids of all classes, in the order of their names. The reader removes its other classes.
-    #[prost(uint64, repeated, tag = "4")]
-    pub class_ids: Vec<u64>,
+    #[prost(message, repeated, tag = "4")]
+    pub class_ids: Vec<ClassId>,
     /// The host has not caught up with the catalog since its start, so a class that the answer lacks may be deployed.
     #[prost(bool, tag = "5")]
     pub is_catching_up: bool,
@@ -103,24 +104,24 @@ pub struct SetHost {
     pub state: i32,
 }
 
-/// Lets half of the partitions that share a log move to a new one, on the same hosts.
+/// Lets half of the partitions that share a group move to a new one, on the same hosts.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct SplitLog {
-    /// The log's number.
-    #[prost(uint64, tag = "1")]
-    pub log: u64,
+pub struct SplitGroup {
+    /// The group's number.
+    #[prost(message, required, tag = "1")]
+    pub group: GroupId,
     /// The number of its partitions before the split. With another number, nothing happens, so that the request can be
     /// repeated.
     #[prost(uint64, tag = "2")]
     pub partitions: u64,
 }
 
-/// A node leads a group. Leaders announce this.
+/// A node leads a partition. Leaders announce this.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, prost::Message)]
 pub struct Leadership {
-    /// The Raft group.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    /// The partition, or [`crate::catalog::CATALOG_PARTITION`] for the catalog.
+    #[prost(message, required, tag = "1")]
+    pub partition: PartitionId,
     /// The term in which it leads.
     #[prost(uint64, tag = "2")]
     pub term: u64,
@@ -129,22 +130,22 @@ pub struct Leadership {
     pub node: u64,
 }
 
-/// A host announces that it leads a group. The first fields are those of [`Leadership`].
+/// A host announces that it leads a partition. The first fields are those of [`Leadership`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct LeaderAnnouncement {
-    /// The Raft group.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    /// The partition, or [`crate::catalog::CATALOG_PARTITION`] for the catalog.
+    #[prost(message, required, tag = "1")]
+    pub partition: PartitionId,
     /// The term in which it leads.
     #[prost(uint64, tag = "2")]
     pub term: u64,
     /// The leader.
     #[prost(uint64, tag = "3")]
     pub node: u64,
-    /// The cluster of the group; 0 if the sender does not know it yet.
+    /// The cluster of the partition; 0 if the sender does not know it yet.
     #[prost(uint64, tag = "4")]
     pub cluster: u64,
-    /// The hosts whose replicas of the group do not catch up. While there are any, the leader repeats the announcement.
+    /// The hosts whose replicas of the partition do not catch up. While there are any, the leader repeats the announcement.
     #[prost(uint64, repeated, tag = "5")]
     pub stalled: Vec<u64>,
 }
@@ -156,7 +157,7 @@ pub struct ReadStatus {}
 /// The state of one host.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct NodeStatus {
-    /// Its replicas, in group order.
+    /// Its replicas, in partition order.
     #[prost(message, repeated, tag = "1")]
     pub replicas: Vec<ReplicaStatus>,
     /// What is wrong with it and its replicas.
@@ -204,8 +205,8 @@ pub struct NodeStatus {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct StalledReplica {
     /// The Raft group.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    #[prost(message, required, tag = "1")]
+    pub group: GroupId,
     /// The host.
     #[prost(uint64, tag = "2")]
     pub node: u64,
@@ -214,9 +215,9 @@ pub struct StalledReplica {
 /// The state of one replica of a partition.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ReplicaStatus {
-    /// The Raft group.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    /// The partition, or [`crate::catalog::CATALOG_PARTITION`] for the catalog.
+    #[prost(message, required, tag = "1")]
+    pub partition: PartitionId,
     /// Its current term.
     #[prost(uint64, tag = "2")]
     pub term: u64,
@@ -265,7 +266,7 @@ mod tests {
     fn only_changed_classes_are_sent_also_after_a_removal() {
         let view = |revision, classes: &[(&str, u64)]| {
             let class = |&(name, revision): &(&str, u64)| Class {
-                id: u64::MAX - u64::from(name.as_bytes()[0]),
+                id: ClassId(u64::MAX - u64::from(name.as_bytes()[0])),
                 name: name.to_owned(),
                 revision,
                 ..Class::default()

@@ -2,6 +2,7 @@
 
 use super::WaitingCaller;
 use crate::error::Problem;
+use crate::id::PartitionId;
 
 /// Lists turns that hold objects of a class in one partition.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -9,9 +10,9 @@ pub struct ListObjectLocks {
     /// The class.
     #[prost(string, tag = "1")]
     pub class: String,
-    /// The Raft group of the partition. Ignored if `object` is set.
-    #[prost(uint64, tag = "2")]
-    pub group: u64,
+    /// The partition. Ignored if `object` is set.
+    #[prost(message, required, tag = "2")]
+    pub partition: PartitionId,
     /// Only objects after this id.
     #[prost(string, tag = "3")]
     pub after: String,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::Consistency;
+use crate::id::{ClassId, PartitionId};
 
 /// Reads an object with all its fields.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -79,8 +80,8 @@ pub struct WriteObject {
     #[prost(enumeration = "Consistency", tag = "9")]
     pub consistency: i32,
     /// See [`super::Invoke::class_id`].
-    #[prost(uint64, tag = "10")]
-    pub class_id: u64,
+    #[prost(message, required, tag = "10")]
+    pub class_id: ClassId,
     /// When some of `fields` expire, in milliseconds since the Unix epoch.
     #[prost(btree_map = "string, uint64", tag = "11")]
     pub expires_at_ms: BTreeMap<String, u64>,
@@ -170,8 +171,8 @@ pub struct ReadField {
     #[prost(uint64, tag = "5")]
     pub revision: u64,
     /// See [`super::Invoke::class_id`].
-    #[prost(uint64, tag = "6")]
-    pub class_id: u64,
+    #[prost(message, required, tag = "6")]
+    pub class_id: ClassId,
 }
 
 /// The value of a field.
@@ -213,8 +214,8 @@ pub struct ListFields {
     #[prost(uint64, tag = "7")]
     pub revision: u64,
     /// See [`super::Invoke::class_id`].
-    #[prost(uint64, tag = "8")]
-    pub class_id: u64,
+    #[prost(message, required, tag = "8")]
+    pub class_id: ClassId,
 }
 
 /// A page of fields.
@@ -240,9 +241,9 @@ pub struct ListObjects {
     /// The name of the class.
     #[prost(string, tag = "1")]
     pub class: String,
-    /// The Raft group of the partition.
-    #[prost(uint64, tag = "2")]
-    pub group: u64,
+    /// The partition.
+    #[prost(message, required, tag = "2")]
+    pub partition: PartitionId,
     /// Only ids with this prefix.
     #[prost(string, tag = "3")]
     pub prefix: String,
@@ -259,8 +260,8 @@ pub struct ListObjects {
     #[prost(uint64, tag = "7")]
     pub revision: u64,
     /// See [`super::Invoke::class_id`].
-    #[prost(uint64, tag = "8")]
-    pub class_id: u64,
+    #[prost(message, required, tag = "8")]
+    pub class_id: ClassId,
 }
 
 /// A page of objects.

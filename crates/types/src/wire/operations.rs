@@ -20,7 +20,7 @@ use super::host_to_host::{PeerRequest, PeerResponse};
 use super::http::{HandleHttp, HttpResponse, ReadResponse, ResponsePiece, WriteUpload};
 use super::invocations::{Invocation, ReadInvocation, Submit};
 use super::job_listings::{JobPage, JobRequest, ListJobs, Timeline};
-use super::nodes::{CatalogRead, NodeStatus, ReadCatalog, ReadStatus, SetHost, SplitLog};
+use super::nodes::{CatalogRead, NodeStatus, ReadCatalog, ReadStatus, SetHost, SplitGroup};
 use super::object_locks::{ChangeObjectLock, ListObjectLocks, ObjectLockPage, ObjectLockStatus};
 use super::objects::{
     FieldPage, FieldRead, ListFields, ListObjects, Object, ObjectAddress, ObjectPage, ReadField,
@@ -142,9 +142,9 @@ pub enum Op {
     /// Wait until an object is free.
     #[prost(message, tag = "85")]
     AwaitObject(AwaitObject),
-    /// Split the log of several partitions.
+    /// Split the group of several partitions.
     #[prost(message, tag = "86")]
-    SplitLog(SplitLog),
+    SplitGroup(SplitGroup),
     /// Change the catalog, and record that in the audit log; answered like the operation that it contains.
     #[prost(message, tag = "90")]
     Audited(Box<AuditedRequest>),
@@ -169,10 +169,10 @@ pub enum Op {
     /// Read the configuration of a class, without its secrets.
     #[prost(message, tag = "97")]
     ReadConfig(ReadConfig),
-    /// Find one page of a class's objects in the partitions of one log by the values of their fields.
+    /// Find one page of a class's objects in the partitions of one group by the values of their fields.
     #[prost(message, tag = "98")]
     QueryObjects(QueryObjects),
-    /// Count the objects in the partitions of one log that a query finds.
+    /// Count the objects in the partitions of one group that a query finds.
     #[prost(message, tag = "99")]
     CountObjects(QueryObjects),
     /// Read the next piece of an HTTP handler's response.
@@ -347,9 +347,9 @@ pub enum Answer {
     /// Of [`Op::AwaitObject`].
     #[prost(message, tag = "85")]
     ObjectFree(Empty),
-    /// Of [`Op::SplitLog`].
+    /// Of [`Op::SplitGroup`].
     #[prost(message, tag = "86")]
-    LogSplit(Revision),
+    GroupSplit(Revision),
     /// Of [`Op::RecordOperation`]: the record is durable.
     #[prost(message, tag = "91")]
     OperationRecorded(Empty),

@@ -25,8 +25,8 @@ use super::{
     ReadCatalog, ReadChecksum, ReadChunk, ReadConfig, ReadDecision, ReadDeployment, ReadEntries,
     ReadEvents, ReadField, ReadInvocation, ReadLogs, ReadPiece, ReadResponse, ReadResponseHead,
     ReadStatistics, ReadStatus, ReadWorkflow, RebuildPermits, RemoveClass, RequestRebuild,
-    ResponsePiece, Revision, Rollback, SendState, SetHost, SplitLog, StatePiece, Submit, Timeline,
-    TimerPage, Transaction, TransactionRequest, TransactionResult, TransactionStep,
+    ResponsePiece, Revision, Rollback, SendState, SetHost, SplitGroup, StatePiece, Submit,
+    Timeline, TimerPage, Transaction, TransactionRequest, TransactionResult, TransactionStep,
     TransactionStepResult, WriteObject, WriteUpload, Written,
 };
 use crate::access::ChangeKey;
@@ -146,7 +146,7 @@ protocol! {
     Transaction(TransactionRequest) => Transaction(TransactionResult),
     VerifyReplicas(BeginVerification) => VerificationsBegun(BegunVerifications),
     AwaitObject(AwaitObject) => ObjectFree(Empty),
-    SplitLog(SplitLog) => LogSplit(Revision),
+    SplitGroup(SplitGroup) => GroupSplit(Revision),
     RecordOperation(AuditedOperation) => OperationRecorded(Empty),
     ReadAuditLog(ReadAuditLog) => AuditLog(AuditPage),
     ListTimers(ListTimers) => Timers(TimerPage),

@@ -4,17 +4,18 @@ use bytes::Bytes;
 
 use super::{Consistency, Field, ObjectEntry};
 use crate::catalog::Index;
+use crate::id::{ClassId, PartitionId};
 
-/// Finds one page of a class's objects in the partitions of one log, in the order of an index.
+/// Finds one page of a class's objects in the partitions of one group, in the order of an index.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct QueryObjects {
     /// The name of the class.
     #[prost(string, tag = "1")]
     pub class: String,
-    /// The partitions. The host reads the first one, and those of the others that share its log: see
+    /// The partitions. The host reads the first one, and those of the others that share its group: see
     /// [`QueryPage::skipped`]. A scan reads only the first one.
-    #[prost(uint64, repeated, tag = "2")]
-    pub groups: Vec<u64>,
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: Vec<PartitionId>,
     /// The index to read, as the caller knows it.
     #[prost(message, required, tag = "3")]
     pub index: Index,
@@ -43,8 +44,8 @@ pub struct QueryObjects {
     #[prost(bool, tag = "11")]
     pub is_scan: bool,
     /// See [`super::Invoke::class_id`].
-    #[prost(uint64, tag = "12")]
-    pub class_id: u64,
+    #[prost(message, required, tag = "12")]
+    pub class_id: ClassId,
 }
 
 /// Compares a field of an object with a value.
@@ -100,10 +101,10 @@ pub struct QueryPage {
     /// objects for a scan.
     #[prost(bool, tag = "4")]
     pub is_built: bool,
-    /// Requested partitions that the host has not read, for example because they have moved to another log. The caller
+    /// Requested partitions that the host has not read, for example because they have moved to another group. The caller
     /// requests them again. The first partition of a request is never among them.
-    #[prost(uint64, repeated, tag = "5")]
-    pub skipped: Vec<u64>,
+    #[prost(message, repeated, tag = "5")]
+    pub skipped: Vec<PartitionId>,
 }
 
 /// An object that a query has found.
@@ -152,6 +153,6 @@ pub struct QueryCount {
     #[prost(bool, tag = "4")]
     pub is_built: bool,
     /// See [`QueryPage::skipped`].
-    #[prost(uint64, repeated, tag = "5")]
-    pub skipped: Vec<u64>,
+    #[prost(message, repeated, tag = "5")]
+    pub skipped: Vec<PartitionId>,
 }

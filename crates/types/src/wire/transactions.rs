@@ -7,6 +7,7 @@
 use super::calls::{Invoke, Invoked, TurnAge};
 use super::empty::Empty;
 use crate::error::Problem;
+use crate::id::{ClassId, PartitionId};
 
 /// A request of a transaction between two hosts.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -25,9 +26,9 @@ pub struct Transaction {
     /// Random, in hexadecimal digits.
     #[prost(string, tag = "1")]
     pub id: String,
-    /// The Raft group of the partition that decides.
-    #[prost(uint64, tag = "2")]
-    pub coordinator: u64,
+    /// The partition that decides.
+    #[prost(message, required, tag = "2")]
+    pub coordinator: PartitionId,
     /// The host that runs the method.
     #[prost(uint64, tag = "3")]
     pub node: u64,
@@ -67,12 +68,12 @@ pub enum TransactionStep {
 /// A partition in the own grid of a removed class.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct DrainPartition {
-    /// The Raft group of the partition.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    /// The partition.
+    #[prost(message, required, tag = "1")]
+    pub partition: PartitionId,
     /// The number of the class.
-    #[prost(uint64, tag = "2")]
-    pub class: u64,
+    #[prost(message, required, tag = "2")]
+    pub class: ClassId,
     /// A revision of the catalog in which the class is removed.
     #[prost(uint64, tag = "3")]
     pub revision: u64,
@@ -81,9 +82,9 @@ pub struct DrainPartition {
 /// The objects of one partition that a transaction has called.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Branch {
-    /// The Raft group of the partition.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    /// The partition.
+    #[prost(message, required, tag = "1")]
+    pub partition: PartitionId,
     /// A random number. A host that lost the branch begins another one.
     #[prost(fixed64, tag = "2")]
     pub id: u64,
@@ -151,9 +152,9 @@ pub struct BranchPrepared {
 /// Ends a branch.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct FinishBranch {
-    /// The Raft group of the partition.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    /// The partition.
+    #[prost(message, required, tag = "1")]
+    pub partition: PartitionId,
     /// Commit its changes. Otherwise they are dropped.
     #[prost(bool, tag = "2")]
     pub is_committed: bool,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::id::NodeId;
+use crate::id::{GroupId, NodeId};
 
 /// Begins to verify the replicas of all groups that the host leads, or of one group with a trusted replica.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -16,8 +16,8 @@ pub struct BeginVerification {
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct TrustedReplica {
     /// The Raft group.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    #[prost(message, required, tag = "1")]
+    pub group: GroupId,
     /// The host.
     #[prost(uint64, tag = "2")]
     pub node: u64,
@@ -27,8 +27,8 @@ pub struct TrustedReplica {
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ReadChecksum {
     /// The Raft group.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    #[prost(message, required, tag = "1")]
+    pub group: GroupId,
     /// The index of the entry.
     #[prost(uint64, tag = "2")]
     pub index: u64,
@@ -55,16 +55,16 @@ pub struct ChecksumRead {
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct SendState {
     /// The Raft group.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    #[prost(message, required, tag = "1")]
+    pub group: GroupId,
 }
 
 /// The checksums of a group's replicas after the same log entry.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Verification {
     /// The Raft group.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    #[prost(message, required, tag = "1")]
+    pub group: GroupId,
     /// The index of the entry.
     #[prost(uint64, tag = "2")]
     pub index: u64,
@@ -112,8 +112,8 @@ pub enum VerificationResult {
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct QuarantinedReplica {
     /// The Raft group.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    #[prost(message, required, tag = "1")]
+    pub group: GroupId,
     /// The index of the entry after which the state differed.
     #[prost(uint64, tag = "2")]
     pub index: u64,

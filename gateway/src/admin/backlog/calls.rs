@@ -4,7 +4,7 @@
 
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::access::{Action, JWT_CALLER_PREFIX, KEY_CALLER_PREFIX};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassName, ObjectId, PartitionId};
 use oprc_types::invocation_id::split_invocation_id;
 use oprc_types::wire::{CallListing, ListCalls, ListedCall, PurgeInbox};
 use prost::Message as _;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::pager::Pager;
-use crate::admin::requests::{partition_groups, send_changes};
+use crate::admin::requests::{partition_ids, send_changes};
 use crate::audit::record;
 use crate::auth::{Caller, Permission};
 use crate::context::Context;
@@ -178,26 +178,28 @@ async fn list(
     listing: CallListing,
     page: &PageParams,
 ) -> CallsResult {
-    let (kind, groups) = match (listing, object) {
+    let (kind, partitions) = match (listing, object) {
         // a message to a function stays in the partition of its sender, which can be in any grid
-        (_, None) => (ListingKind::ClassInbox, partition_groups(context).await?),
+        (_, None) => (ListingKind::ClassInbox, partition_ids(context).await?),
         // the object selects its partition
-        (CallListing::Inbox, _) => (ListingKind::ObjectInbox, vec![0]),
-        (CallListing::Mailbox, _) => (ListingKind::Mailbox, vec![0]),
-        (CallListing::Outcomes, _) => (ListingKind::Outcome, vec![0]),
+        (CallListing::Inbox, _) => (ListingKind::ObjectInbox, vec![PartitionId::default()]),
+        (CallListing::Mailbox, _) => (ListingKind::Mailbox, vec![PartitionId::default()]),
+        (CallListing::Outcomes, _) => (ListingKind::Outcome, vec![PartitionId::default()]),
     };
-    let mut pager = Pager::new(kind, page, groups)?;
+    let mut pager = Pager::new(kind, page, partitions)?;
     while let Some(read) = pager.next_read() {
         let list = |revision| ListCalls {
             listing: listing as i32,
             class: class.to_string(),
             object: object.map(ObjectId::to_string),
-            group: read.group,
+            partition: read.partition,
             after: read.after.clone(),
             limit: read.limit,
             revision,
         };
-        let target = object.map_or(Target::Group(read.group), |id| Target::Object(class, id));
+        let target = object.map_or(Target::Partition(read.partition), |id| {
+            Target::Object(class, id)
+        });
         let (state, deadline) = (&context.state, context.deadline.at);
         let found = state
             .call(target, deadline, Idempotency::Safe, list)
@@ -206,7 +208,7 @@ async fn list(
         let item = |call: ListedCall| (call.position.clone(), document(call));
         let bytes = found.encoded_len();
         let items = found.items.into_iter().map(item).collect();
-        pager.add(read.group, bytes, found.more, items);
+        pager.add(read.partition, bytes, found.more, items);
     }
     Ok(Json(pager.finish()))
 }
@@ -227,16 +229,16 @@ pub(crate) async fn purge_inbox(
     context: Context,
     Path(class): Path<ClassName>,
 ) -> Result<Json<PurgedCount>> {
-    let op = |group| PurgeInbox {
+    let op = |partition| PurgeInbox {
         class: class.to_string(),
-        group,
+        partition,
     };
-    let groups = partition_groups(&context).await?;
+    let partitions = partition_ids(&context).await?;
     // the audit log gets one record for all partitions
     record(&context, &op(0)).await?;
-    let requests = groups
+    let requests = partitions
         .into_iter()
-        .map(|group| (Target::Group(group), op(group)));
+        .map(|partition| (Target::Partition(partition), op(partition)));
     let answers = send_changes(&context, requests.collect()).await?;
     let count = answers.iter().map(|purged| purged.count).sum();
     // Messages can wait for a class that is not deployed. Without any, its name is probably mistyped.

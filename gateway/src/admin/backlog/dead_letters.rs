@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use oprc_mesh::cluster_client::Target;
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassName, PartitionId};
 use oprc_types::json::string_bytes;
 use oprc_types::limits::FIELD_VALUE_BYTES_MAX;
 use oprc_types::wire::{ChangeDeadLetters, DeadLetter, DeadLetterId, ListDeadLetters};
@@ -19,18 +19,18 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::pager::Pager;
 use super::turn_effects::TurnEffectsDocument;
-use crate::admin::requests::{partition_groups, send, send_changes};
+use crate::admin::requests::{partition_ids, send, send_changes};
 use crate::admin::text::non_empty;
 use crate::audit::record;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
 use crate::http::{Json, Listing, ListingKind, PageParams, Path, Query, other_listing};
 
-/// The id of a dead letter in the cluster: the group of its partition and its id there. As text
-/// `GROUP-INDEX-NTH`, in hexadecimal.
+/// The id of a dead letter in the cluster: the partition and its id there. As text
+/// `PARTITION-INDEX-NTH`, in hexadecimal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct GlobalDeadLetterId {
-    pub(super) group: u64,
+    pub(super) partition: PartitionId,
     pub(super) local: DeadLetterId,
 }
 
@@ -38,14 +38,18 @@ impl GlobalDeadLetterId {
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('-');
         let mut number = || u64::from_str_radix(parts.next()?, 16).ok();
-        let (group, index, position) = (number()?, number()?, number()?.try_into().ok()?);
+        let (partition, index, position) = (
+            PartitionId(number()?),
+            number()?,
+            number()?.try_into().ok()?,
+        );
         let local = DeadLetterId { index, position };
-        Some(Self { group, local }).filter(|id| id.text() == text)
+        Some(Self { partition, local }).filter(|id| id.text() == text)
     }
 
     pub(super) fn text(self) -> String {
         let DeadLetterId { index, position } = self.local;
-        format!("{:x}-{index:x}-{position:x}", self.group)
+        format!("{:x}-{index:x}-{position:x}", self.partition.0)
     }
 }
 
@@ -127,10 +131,10 @@ impl PayloadDocument {
 }
 
 impl DeadLetterDocument {
-    fn new(group: u64, letter: DeadLetter) -> Self {
+    fn new(partition: PartitionId, letter: DeadLetter) -> Self {
         let (local, object) = (letter.id, letter.from_object);
         Self {
-            id: GlobalDeadLetterId { group, local }.text(),
+            id: GlobalDeadLetterId { partition, local }.text(),
             message: letter.message,
             object: non_empty(letter.object),
             method: letter.method,
@@ -162,23 +166,28 @@ pub(crate) async fn list(
     Path(class): Path<ClassName>,
     Query(page): Query<PageParams>,
 ) -> Result<Json<Listing<DeadLetterDocument>>> {
-    let groups = partition_groups(&context).await?;
-    let mut pager = Pager::new(ListingKind::DeadLetter, &page, groups)?;
+    let partitions = partition_ids(&context).await?;
+    let mut pager = Pager::new(ListingKind::DeadLetter, &page, partitions)?;
     while let Some(read) = pager.next_read() {
-        let group = read.group;
+        let partition = read.partition;
         let after = (!read.after.is_empty()).then(|| DeadLetterId::decode(read.after));
         let op = ListDeadLetters {
             class: class.to_string(),
-            group,
+            partition,
             after: after.transpose().map_err(|_| other_listing())?,
             limit: read.limit,
         };
-        let found = send(&context, Target::Group(group), op).await?;
+        let found = send(&context, Target::Partition(partition), op).await?;
         let position = |letter: &DeadLetter| letter.id.encode_to_vec().into();
-        let item = |letter| (position(&letter), DeadLetterDocument::new(group, letter));
+        let item = |letter| {
+            (
+                position(&letter),
+                DeadLetterDocument::new(partition, letter),
+            )
+        };
         let bytes = found.encoded_len();
         let items = found.items.into_iter().map(item).collect();
-        pager.add(group, bytes, found.more, items);
+        pager.add(partition, bytes, found.more, items);
     }
     Ok(Json(pager.finish()))
 }
@@ -236,21 +245,21 @@ async fn change(
         let invalid = || ApiError::invalid(format!("{text:?} is not the id of a dead letter"));
         ids.push(GlobalDeadLetterId::parse(text).ok_or_else(invalid)?);
     }
-    let op = |group, letters| ChangeDeadLetters {
+    let op = |partition, letters| ChangeDeadLetters {
         class: class.to_string(),
-        group,
+        partition,
         letters,
         purge,
     };
-    let groups = partition_groups(context).await?;
+    let partitions = partition_ids(context).await?;
     // the audit log gets one record for all partitions
     record(context, &op(0, ids.iter().map(|id| id.local).collect())).await?;
     let mut requests = Vec::new();
-    for group in groups {
-        let in_group = ids.iter().filter(|id| id.group == group);
-        let letters: Vec<_> = in_group.map(|id| id.local).collect();
+    for partition in partitions {
+        let in_partition = ids.iter().filter(|id| id.partition == partition);
+        let letters: Vec<_> = in_partition.map(|id| id.local).collect();
         if !letters.is_empty() || ids.is_empty() {
-            requests.push((Target::Group(group), op(group, letters)));
+            requests.push((Target::Partition(partition), op(partition, letters)));
         }
     }
     let answers = send_changes(context, requests).await?;
@@ -266,7 +275,7 @@ mod tests {
     #[test]
     fn only_the_canonical_form_of_an_id_is_accepted() {
         let id = GlobalDeadLetterId {
-            group: 17,
+            partition: PartitionId(17),
             local: DeadLetterId {
                 index: u64::MAX,
                 position: 255,
@@ -315,7 +324,7 @@ mod tests {
         let problem = |error: &str| {
             let mut letter = DeadLetter::default();
             letter.problem.error = error.to_owned();
-            serde_json::to_string(&DeadLetterDocument::new(1, letter).problem).unwrap()
+            serde_json::to_string(&DeadLetterDocument::new(PartitionId(1), letter).problem).unwrap()
         };
         assert!(problem("[1,  1.50]").ends_with(r#""error":[1,  1.50]}"#));
         assert!(!problem("[1, ...").contains("error"));

@@ -87,7 +87,7 @@ pub struct SignalDocument {
 
 impl From<Job> for JobDocument {
     fn from(job: Job) -> Self {
-        let group = job.group;
+        let partition = job.partition;
         Self {
             state: job.state().as_str().to_owned(),
             object: job.object,
@@ -103,7 +103,7 @@ impl From<Job> for JobDocument {
                 .map(|problem| format!("{} ({})", problem.detail, problem.kind().as_str())),
             dead_letter: job
                 .dead
-                .map(|local| GlobalDeadLetterId { group, local }.text()),
+                .map(|local| GlobalDeadLetterId { partition, local }.text()),
         }
     }
 }

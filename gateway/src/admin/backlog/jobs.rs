@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use oprc_mesh::cluster_client::{Idempotency, Target};
-use oprc_types::id::{ClassName, FieldKey, ObjectId};
+use oprc_types::id::{ClassName, FieldKey, ObjectId, PartitionId};
 use oprc_types::wire::{CancelJob, Job, JobKind, JobRequest, ListJobs, ReadWorkflow};
 use prost::Message as _;
 use serde::Deserialize;
@@ -79,27 +79,29 @@ async fn list(
     };
     let (view, deployed) = context.find_class(class).await?;
     let partitions = grid_of(&view, &deployed)?.partitions.iter();
-    let groups = match object {
-        Some(_) => vec![0], // the object selects its partition
-        None => partitions.map(|partition| partition.group).collect(),
+    let partition_ids = match object {
+        Some(_) => vec![PartitionId::default()], // the object selects its partition
+        None => partitions.map(|partition| partition.id).collect(),
     };
-    let mut pager = Pager::new(listing, page, groups)?;
+    let mut pager = Pager::new(listing, page, partition_ids)?;
     while let Some(read) = pager.next_read() {
         let op = ListJobs {
             kind: kind as i32,
             class: class.to_string(),
             object: object.map(ObjectId::to_string),
-            group: read.group,
+            partition: read.partition,
             after: read.after,
             limit: read.limit,
             revision: deployed.revision,
         };
-        let target = object.map_or(Target::Group(read.group), |id| Target::Object(class, id));
+        let target = object.map_or(Target::Partition(read.partition), |id| {
+            Target::Object(class, id)
+        });
         let found = send(context, target, op).await?;
         let item = |job: Job| (job.position.clone(), JobDocument::from(job));
         let bytes = found.encoded_len();
         let items = found.items.into_iter().map(item).collect();
-        pager.add(read.group, bytes, found.more, items);
+        pager.add(read.partition, bytes, found.more, items);
     }
     Ok(Json(pager.finish()))
 }

@@ -109,21 +109,21 @@ pub(crate) async fn list(
 ) -> Result<Json<Listing<ObjectLockDocument>>> {
     let (view, deployed) = context.find_class(&class).await?;
     let partitions = grid_of(&view, &deployed)?.partitions.iter();
-    let groups = partitions.map(|partition| partition.group).collect();
-    let mut pager = Pager::new(ListingKind::ObjectLock, &page, groups)?;
+    let partition_ids = partitions.map(|partition| partition.id).collect();
+    let mut pager = Pager::new(ListingKind::ObjectLock, &page, partition_ids)?;
     while let Some(read) = pager.next_read() {
         let op = ListObjectLocks {
             class: class.to_string(),
-            group: read.group,
+            partition: read.partition,
             after: String::from_utf8(read.after.into()).map_err(|_| other_listing())?,
             limit: read.limit,
             object: None,
         };
-        let found = send(&context, Target::Group(read.group), op).await?;
+        let found = send(&context, Target::Partition(read.partition), op).await?;
         let item = |turn: ObjectLockStatus| (turn.object.clone().into(), turn.into());
         let bytes = found.encoded_len();
         let items = found.items.into_iter().map(item).collect();
-        pager.add(read.group, bytes, found.more, items);
+        pager.add(read.partition, bytes, found.more, items);
     }
     Ok(Json(pager.finish()))
 }

@@ -1,9 +1,10 @@
-//! Fills a page of a listing from several partitions, in the order of their Raft groups.
+//! Fills a page of a listing from several partitions, in the order of their ids.
 //!
-//! The cursor is the group of a partition and a position there, whose form depends on the listing. A page reads each partition at most
+//! The cursor is a partition and a position there, whose form depends on the listing. A page reads each partition at most
 //! once, also if large items end the partition's answer early. This bounds the work of a request.
 
 use bytes::Bytes;
+use oprc_types::id::PartitionId;
 use oprc_types::limits::PAGE_BYTES_MAX;
 
 use crate::error::Result;
@@ -11,7 +12,7 @@ use crate::http::{Listing, ListingKind, PageParams, other_listing, page_token};
 
 /// What to read from one partition.
 pub(super) struct PartitionRead {
-    pub(super) group: u64,
+    pub(super) partition: PartitionId,
     /// Only items after this position; empty for all.
     pub(super) after: Bytes,
     pub(super) limit: u32,
@@ -21,10 +22,10 @@ pub(super) struct PartitionRead {
 pub(super) struct Pager<T> {
     kind: ListingKind,
     limit: usize,
-    /// The groups that are left to read, the next one last.
-    groups: Vec<u64>,
-    /// The group and position of the last item, on this page or on the one before.
-    last: (u64, Bytes),
+    /// The partitions that are left to read, the next one last.
+    partitions: Vec<PartitionId>,
+    /// The partition and position of the last item, on this page or on the one before.
+    last: (PartitionId, Bytes),
     items: Vec<T>,
     bytes: usize,
     /// The page has ended before the listing.
@@ -32,27 +33,30 @@ pub(super) struct Pager<T> {
 }
 
 impl<T> Pager<T> {
-    /// Begins the page that `params` select, of a listing over the partitions with these `groups`.
+    /// Begins the page that `params` select, of a listing over `partitions`.
     ///
     /// # Errors
     /// `invalid` for the limit or the cursor.
     pub(super) fn new(
         kind: ListingKind,
         params: &PageParams,
-        mut groups: Vec<u64>,
+        mut partitions: Vec<PartitionId>,
     ) -> Result<Self> {
-        let mut last = (0, Bytes::new());
+        let mut last = (PartitionId::default(), Bytes::new());
         if let Some(cursor) = &params.cursor {
             let bytes = page_token::decode_position(kind, cursor)?;
-            let (group, position) = bytes.split_first_chunk().ok_or_else(other_listing)?;
-            last = (u64::from_be_bytes(*group), position.to_vec().into());
+            let (partition, position) = bytes.split_first_chunk().ok_or_else(other_listing)?;
+            last = (
+                PartitionId(u64::from_be_bytes(*partition)),
+                position.to_vec().into(),
+            );
         }
-        groups.retain(|group| *group >= last.0);
-        groups.sort_unstable_by(|one, other| other.cmp(one));
+        partitions.retain(|partition| *partition >= last.0);
+        partitions.sort_unstable_by(|one, other| other.cmp(one));
         Ok(Self {
             kind,
             limit: params.limit()?,
-            groups,
+            partitions,
             last,
             items: Vec::new(),
             bytes: 0,
@@ -62,11 +66,11 @@ impl<T> Pager<T> {
 
     /// The next partition to read; `None` if the page is complete.
     pub(super) fn next_read(&mut self) -> Option<PartitionRead> {
-        let group = self.groups.pop()?;
+        let partition = self.partitions.pop()?;
         self.more |= self.items.len() >= self.limit || self.bytes >= PAGE_BYTES_MAX;
-        let after = (group == self.last.0).then(|| self.last.1.clone());
+        let after = (partition == self.last.0).then(|| self.last.1.clone());
         (!self.more).then(|| PartitionRead {
-            group,
+            partition,
             after: after.unwrap_or_default(),
             limit: (self.limit - self.items.len()) as u32,
         })
@@ -74,9 +78,15 @@ impl<T> Pager<T> {
 
     /// Adds the items of a partition, each with its position. `bytes` is the size of the answer, and `more` tells whether the
     /// partition has further items.
-    pub(super) fn add(&mut self, group: u64, bytes: usize, more: bool, items: Vec<(Bytes, T)>) {
+    pub(super) fn add(
+        &mut self,
+        partition: PartitionId,
+        bytes: usize,
+        more: bool,
+        items: Vec<(Bytes, T)>,
+    ) {
         for (position, item) in items {
-            self.last = (group, position);
+            self.last = (partition, position);
             self.items.push(item);
         }
         self.bytes += bytes;
@@ -84,7 +94,8 @@ impl<T> Pager<T> {
     }
 
     pub(super) fn finish(self) -> Listing<T> {
-        let position = [&self.last.0.to_be_bytes()[..], &self.last.1].concat();
+        let (partition, position) = &self.last;
+        let position = [&partition.0.to_be_bytes()[..], position].concat();
         let has_next = self.more && !self.items.is_empty();
         let next = has_next.then(|| page_token::encode_position(self.kind, &position));
         Listing::with_cursor(self.items, next)
@@ -102,13 +113,18 @@ mod tests {
     /// A page of a listing in which partitions 1 and 3 have the items 1 to 3, and partition 2 has none.
     fn page(params: &str) -> Value {
         let params = query(params).unwrap();
-        let mut pager = Pager::new(ListingKind::ObjectLock, &params, vec![3, 1, 2]).unwrap();
+        let mut pager = Pager::new(
+            ListingKind::ObjectLock,
+            &params,
+            vec![PartitionId(3), PartitionId(1), PartitionId(2)],
+        )
+        .unwrap();
         while let Some(read) = pager.next_read() {
             let first = read.after.first().map_or(1, |last| last + 1);
-            let mut found = (first..=3).filter(|_| read.group != 2);
-            let item = |n| (Bytes::from(vec![n]), 10 * read.group + u64::from(n));
+            let mut found = (first..=3).filter(|_| read.partition != 2);
+            let item = |n| (Bytes::from(vec![n]), 10 * read.partition.0 + u64::from(n));
             let items = found.by_ref().take(read.limit as usize).map(item).collect();
-            pager.add(read.group, 0, found.next().is_some(), items);
+            pager.add(read.partition, 0, found.next().is_some(), items);
         }
         json!(pager.finish())
     }

@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 use crate::context::Context;
 use crate::error::Result;
 use crate::rest::objects::listing::grid_of;
-use crate::rest::objects::query::query_log;
+use crate::rest::objects::query::query_group;
 
 /// How long a description waits for partitions without a leader.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -77,11 +77,11 @@ async fn read_state(context: &Context, name: &ClassName, grid: &Grid, index: &In
         consistency: context.state.consistency(None) as i32,
         ..QueryObjects::default()
     };
-    let send = |group, query| query_log(context, name, group, query);
+    let send = |partition, query| query_group(context, name, partition, query);
     let mut queries = Vec::new();
-    for groups in partition_sets(grid, &plan) {
+    for partitions in partition_sets(grid, &plan) {
         let plan = plan.clone();
-        queries.push(read_partitions(QueryObjects { groups, ..plan }, send));
+        queries.push(read_partitions(QueryObjects { partitions, ..plan }, send));
     }
     let mut answers = stream::iter(queries).buffer_unordered(PARALLEL_QUERIES_MAX);
     let mut state = IndexState::Ready;

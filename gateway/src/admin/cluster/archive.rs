@@ -6,7 +6,7 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::NodeId;
+use oprc_types::id::{GroupId, NodeId};
 use oprc_types::wire::{LogPosition, MarkStates, PauseForMark, PinEntries, ReadEntries};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
@@ -33,7 +33,8 @@ pub(crate) struct PinRequest {
 #[serde(deny_unknown_fields)]
 struct ArchivedEntry {
     /// The Raft group; 0 is the catalog.
-    log: u64,
+    #[schema(value_type = u64)]
+    log: GroupId,
     /// The index of the entry.
     index: u64,
 }
@@ -56,7 +57,7 @@ pub(crate) async fn mark(context: Context) -> Result<Json<MarkDocument>> {
 #[utoipa::path(put, path = "/api/v1/cluster/archive", operation_id = "pinLogEntries", request_body = PinRequest,
     responses((status = 204, description = "The hosts keep them for ten minutes.")))]
 pub(crate) async fn pin(context: Context, Json(request): Json<PinRequest>) -> Result<StatusCode> {
-    let position = |ArchivedEntry { log, index }| LogPosition { log, index };
+    let position = |ArchivedEntry { log, index }| LogPosition { group: log, index };
     let archived = request.logs.into_iter().map(position).collect();
     let pin = operation(0, PinEntries { archived });
     let mut failure = Problem::new(Code::Unavailable, "no host is reachable");
@@ -77,7 +78,8 @@ pub(crate) struct EntryRange {
     #[param(pattern = "^[0-9A-Fa-f]{1,16}$")]
     host: String,
     /// The log.
-    log: u64,
+    #[param(value_type = u64)]
+    log: GroupId,
     /// The index of the first entry.
     first: u64,
     /// The index of the last entry.
@@ -98,7 +100,7 @@ pub(crate) async fn read(context: Context, Query(range): Query<EntryRange>) -> R
         return Err(ApiError::invalid("`first` must be at most `last`"));
     }
     let step = ReadEntries {
-        log: range.log,
+        group: range.log,
         first: range.first,
         last: range.last,
         term_before: range.term,

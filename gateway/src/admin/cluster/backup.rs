@@ -13,9 +13,9 @@ use futures::future::ready;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use oprc_mesh::Directory;
 use oprc_mesh::cluster_client::Target;
-use oprc_types::catalog::CATALOG_GROUP;
+use oprc_types::catalog::CATALOG_PARTITION;
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::{Digest, NodeId};
+use oprc_types::id::{Digest, GroupId, NodeId};
 use oprc_types::wire::{
     ChunkRead, InBackup, KeepStates, KeptState, KeptStates, Operation, PauseCommits, ReadChunk,
     ReadPiece,
@@ -35,7 +35,7 @@ use crate::http::{Json, OCTETS, Octets, Query, Segment, bytes, header_value};
 /// than its longest pause.
 pub(super) const STEP_MAX: Duration = Duration::from_millis(800);
 
-/// Attempts to get the states of all logs. A log may have no leader at the moment, or be split.
+/// Attempts to get the states of all groups. A group may have no leader at the moment, or be split.
 const ATTEMPTS_MAX: u32 = 5;
 
 /// Mean pause between two attempts. It is random, so that two backups that have blocked each other do not meet again.
@@ -75,7 +75,8 @@ pub struct MarkDocument {
 #[schema(as = BackupLog)]
 pub struct MarkedLog {
     /// The Raft group; 0 is the catalog.
-    pub log: u64,
+    #[schema(value_type = u64)]
+    pub log: GroupId,
     /// The host that keeps the state.
     pub host: String,
     /// The term of the last entry that the state contains.
@@ -109,14 +110,14 @@ pub(super) fn operation<S>(backup: u64, step: S) -> InBackup<S> {
     InBackup { backup, step }
 }
 
-/// The leaders of all logs, or all reachable hosts if a leader is unknown. Commits wait for the slowest of these hosts, so mere followers
+/// The leaders of all groups, or all reachable hosts if a leader is unknown. Commits wait for the slowest of these hosts, so mere followers
 /// are left out. A wrong guess only fails the attempt, because the state of a log is then missing.
 fn hosts_to_pause(directory: &Directory) -> BTreeSet<NodeId> {
     let catalog = directory.catalog();
-    let groups = catalog.partitions().map(|partition| partition.group);
-    let leaders: Option<_> = groups
-        .chain([CATALOG_GROUP])
-        .map(|group| directory.leader(group))
+    let partitions = catalog.partitions().map(|partition| partition.id);
+    let leaders: Option<_> = partitions
+        .chain([CATALOG_PARTITION])
+        .map(|partition_id| directory.leader(partition_id))
         .collect();
     leaders.unwrap_or_else(|| directory.reachable_nodes())
 }
@@ -132,32 +133,41 @@ pub(super) async fn take_states(
     // Another host may pause too late. Then its states would be of a later time.
     answers.retain(|(_, answer)| answer.is_ok());
     let paused = answers.into_iter().map(|(host, _)| host).collect();
-    let (mut logs, mut catalog) = (BTreeMap::new(), None);
+    let (mut groups, mut catalog) = (BTreeMap::new(), None);
     let mut failure = Problem::new(Code::Unavailable, "a log has no leader at the moment");
     for (host, answer) in ask_hosts(context, paused, report, STEP_MAX).await {
         match answer {
             Ok(kept) => {
                 let document = |state: &KeptState| MarkedLog {
-                    log: state.log,
+                    log: state.group,
                     host: host.to_string(),
                     term: state.term,
                     index: state.index,
                 };
-                logs.extend(kept.logs.iter().map(|state| (state.log, document(state))));
+                groups.extend(
+                    kept.groups
+                        .iter()
+                        .map(|state| (state.group, document(state))),
+                );
                 catalog = catalog.or(kept.catalog);
             }
             Err(problem) => failure = problem,
         }
     }
-    let complete = catalog.filter(|catalog| catalog.logs.iter().all(|log| logs.contains_key(log)));
+    let complete = catalog.filter(|catalog| {
+        catalog
+            .groups
+            .iter()
+            .all(|group| groups.contains_key(group))
+    });
     let hint = "`oprc status` shows the hosts and the leaders of all logs";
     let catalog = complete.ok_or_else(|| failure.hint(hint))?;
-    logs.retain(|log, _| catalog.logs.contains(log));
+    groups.retain(|group, _| catalog.groups.contains(group));
     Ok(MarkDocument {
         cluster: format!("{:016x}", catalog.cluster),
         time_ms: catalog.time_ms,
         cluster_version: catalog.cluster_version,
-        logs: logs.into_values().collect(),
+        logs: groups.into_values().collect(),
         components: catalog.components.iter().map(|bytes| hex(bytes)).collect(),
     })
 }
@@ -172,7 +182,8 @@ pub(crate) struct PieceParams {
     #[param(pattern = "^[0-9A-Fa-f]{1,16}$")]
     host: Option<String>,
     /// The log.
-    log: Option<u64>,
+    #[param(value_type = Option<u64>)]
+    log: Option<GroupId>,
     /// The digest of a component.
     #[param(pattern = "^[0-9a-f]{64}$")]
     component: Option<String>,
@@ -223,7 +234,11 @@ async fn read_state(context: &Context, params: PieceParams) -> Result<Response> 
         Some(digest) => Bytes::copy_from_slice(digest.parse::<Digest>()?.as_bytes()),
         None => Bytes::new(),
     };
-    let step = ReadPiece { log, after, known };
+    let step = ReadPiece {
+        group: log,
+        after,
+        known,
+    };
     let (mesh, deadline) = (&context.state.mesh, context.deadline.at);
     let piece = mesh
         .request(host, operation(backup, step), deadline)
@@ -264,6 +279,7 @@ mod tests {
     use std::sync::Arc;
 
     use oprc_types::catalog::{CatalogView, Grid, PartitionInfo};
+    use oprc_types::id::PartitionId;
 
     use super::*;
 
@@ -271,7 +287,7 @@ mod tests {
     fn followers_pause_only_while_a_leader_is_unknown() {
         let directory = Directory::default();
         let partitions = vec![PartitionInfo {
-            group: 7,
+            id: PartitionId(7),
             ..PartitionInfo::default()
         }];
         directory.update_catalog(Arc::new(CatalogView {
@@ -283,9 +299,9 @@ mod tests {
             ..CatalogView::default()
         }));
         (1..=3).for_each(|node| directory.add_live_node(NodeId(node)));
-        directory.record_success(7, NodeId(1));
+        directory.record_success(PartitionId(7), NodeId(1));
         assert_eq!(hosts_to_pause(&directory), [1, 2, 3].map(NodeId).into());
-        directory.record_success(CATALOG_GROUP, NodeId(2));
+        directory.record_success(CATALOG_PARTITION, NodeId(2));
         assert_eq!(hosts_to_pause(&directory), [1, 2].map(NodeId).into());
     }
 }

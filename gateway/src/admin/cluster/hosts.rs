@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use oprc_mesh::cluster_client::Idempotency;
 use oprc_types::catalog::{CatalogView, Node, NodeState};
-use oprc_types::id::NodeId;
+use oprc_types::id::{GroupId, NodeId, PartitionId};
 use oprc_types::wire::{NodeStatus, ReadStatus, SetHost};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -87,18 +87,18 @@ pub(super) async fn read_statuses(context: &Context, hosts: BTreeSet<NodeId>) ->
         .collect()
 }
 
-/// The size in bytes of each log that a host has measured. Each partition counts with its largest replica: hosts compact
+/// The size in bytes of each group that a host has measured. Each partition counts with its largest replica: hosts compact
 /// at different times, and any of them can become the leader.
-pub(super) fn log_sizes(view: &CatalogView, reported: &Reports) -> HashMap<u64, u64> {
-    let mut largest: HashMap<u64, Option<u64>> = HashMap::new();
+pub(super) fn group_sizes(view: &CatalogView, reported: &Reports) -> HashMap<GroupId, u64> {
+    let mut largest: HashMap<PartitionId, Option<u64>> = HashMap::new();
     for replica in reported.values().flat_map(|status| &status.replicas) {
-        let bytes = largest.entry(replica.group).or_default();
+        let bytes = largest.entry(replica.partition).or_default();
         *bytes = replica.size_bytes.max(*bytes);
     }
     let mut sizes = HashMap::new();
     for info in view.partitions() {
-        if let Some(Some(bytes)) = largest.get(&info.group) {
-            *sizes.entry(info.log).or_default() += bytes;
+        if let Some(Some(bytes)) = largest.get(&info.id) {
+            *sizes.entry(info.group).or_default() += bytes;
         }
     }
     sizes

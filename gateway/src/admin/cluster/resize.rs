@@ -6,7 +6,8 @@ use axum::http::StatusCode;
 use oprc_mesh::cluster_client::Idempotency;
 use oprc_types::catalog::{CatalogView, PartitionInfo};
 use oprc_types::error::Code;
-use oprc_types::wire::SplitLog;
+use oprc_types::id::GroupId;
+use oprc_types::wire::SplitGroup;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -28,7 +29,8 @@ pub(crate) struct SplitParams {
 #[schema(as = BegunSplit)]
 pub struct BegunSplitDocument {
     /// The number of the log that is split.
-    pub log: u64,
+    #[schema(value_type = u64)]
+    pub log: GroupId,
     /// The number of partitions that shared it. Half of them move to a new log.
     pub partitions: u64,
 }
@@ -41,11 +43,14 @@ pub(crate) async fn split(
     Query(params): Query<SplitParams>,
 ) -> Result<(StatusCode, Json<BegunSplitDocument>)> {
     let view = context.state.catalog();
-    let log = find_partition(&view, &params.partition)?.log;
-    let partitions = view.partitions().filter(|info| info.log == log).count() as u64;
-    let op = SplitLog { log, partitions };
+    let group = find_partition(&view, &params.partition)?.group;
+    let partitions = view.partitions().filter(|info| info.group == group).count() as u64;
+    let op = SplitGroup { group, partitions };
     change_catalog(&context, op, Idempotency::Idempotent).await?;
-    let begun = BegunSplitDocument { log, partitions };
+    let begun = BegunSplitDocument {
+        log: group,
+        partitions,
+    };
     Ok((StatusCode::ACCEPTED, Json(begun)))
 }
 

@@ -4,8 +4,10 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use oprc_types::catalog::{CatalogView, Grid, Node, NodeState, Redundancy};
-use oprc_types::id::NodeId;
+use oprc_types::catalog::{
+    CATALOG_GROUP, CATALOG_PARTITION, CatalogView, Grid, Node, NodeState, Redundancy,
+};
+use oprc_types::id::{GroupId, NodeId, PartitionId};
 use oprc_types::wire::{
     ConditionKind, HealthCondition, NodeStatus, ReplicaStatus, Severity, StalledReplica,
 };
@@ -13,14 +15,12 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::broken_links::BrokenLinks;
-use super::hosts::{Reports, log_sizes, read_statuses};
+use super::hosts::{Reports, group_sizes, read_statuses};
 use super::verify::VerificationDocument;
 use crate::admin::text::non_empty;
 use crate::context::Context;
 use crate::http::Json;
 
-/// The Raft group of the catalog.
-const CATALOG_GROUP: u64 = 0;
 /// The reason of a host that others refuse.
 const OLD_COPY: &str = "it has started from an old copy of its data directory, and is refused";
 /// The reason of a live host without a report.
@@ -140,7 +140,8 @@ pub struct GridDocument {
 #[schema(as = Log)]
 pub struct LogDocument {
     /// The number of its Raft group.
-    pub group: u64,
+    #[schema(value_type = u64)]
+    pub group: GroupId,
     /// The grid of its partitions.
     pub grid: String,
     /// The indexes of its partitions in the grid.
@@ -163,10 +164,12 @@ pub struct PartitionDocument {
     #[serde(rename = "partition")]
     pub index: usize,
     /// The Raft group of its log. Partitions with the same group share the log, so they have the same leader.
-    pub group: u64,
+    #[schema(value_type = u64)]
+    pub group: GroupId,
     /// The Raft group of the log that it moves to; absent unless its log is being split.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub next_group: Option<u64>,
+    #[schema(value_type = Option<u64>)]
+    pub next_group: Option<GroupId>,
     #[serde(flatten)]
     pub status: GroupDocument,
 }
@@ -213,7 +216,7 @@ pub(crate) async fn read(context: Context) -> Json<ClusterDocument> {
     let alive = context.state.live_hosts();
     let reported = read_statuses(&context, alive.clone()).await;
     let view = context.state.mesh.directory().last_known_catalog();
-    let known_leader = |group| context.state.mesh.directory().leader(group);
+    let known_leader = |partition| context.state.mesh.directory().leader(partition);
     let is_alive = |node| alive.contains(&node);
     let mut cluster = cluster_document(&view, is_alive, &reported, known_leader);
     for forwarded in &alive - &context.state.mesh.directory().live_nodes() {
@@ -230,7 +233,7 @@ fn cluster_document(
     view: &CatalogView,
     is_alive: impl Fn(NodeId) -> bool,
     reported: &Reports,
-    known_leader: impl Fn(u64) -> Option<NodeId>,
+    known_leader: impl Fn(PartitionId) -> Option<NodeId>,
 ) -> ClusterDocument {
     let old_copies = reported.values().flat_map(|status| &status.old_copies);
     let old_copies: HashSet<NodeId> = old_copies.map(|node| NodeId(*node)).collect();
@@ -258,14 +261,14 @@ fn cluster_document(
     let hosts = view.nodes.iter().map(|node| NodeId(node.id));
     let hosts = hosts.filter(|node| reported.contains_key(node));
     let replica = |node| reported.get(&node)?.catalog.as_ref();
-    let leader = known_leader(CATALOG_GROUP);
+    let leader = known_leader(CATALOG_PARTITION);
     let catalog = group_document(CATALOG_GROUP, hosts, replica, reported, leader);
 
     let stalled = stalled_replicas(&partitions);
     let redundancy = Redundancy::of(view, is_alive, |partition, node| {
         let keeps_up = |node: &NodeId| {
-            stores_data(reported.get(node), partition.log)
-                && !stalled.contains(&(partition.log, node.to_string()))
+            stores_data(reported.get(node), partition.group)
+                && !stalled.contains(&(partition.group, node.to_string()))
         };
         let replicas = partition.current_nodes.iter().copied().map(NodeId);
         !keeps_up(&node) || broken_links.counts_as_lost(node, replicas.filter(keeps_up))
@@ -289,22 +292,22 @@ fn cluster_document(
 fn partition_documents(
     view: &CatalogView,
     reported: &Reports,
-    known_leader: impl Fn(u64) -> Option<NodeId>,
+    known_leader: impl Fn(PartitionId) -> Option<NodeId>,
 ) -> Vec<PartitionDocument> {
     let mut partitions = Vec::new();
     for grid in &view.grids {
         for (index, info) in grid.partitions.iter().enumerate() {
             let replica = |node| {
                 let replicas = &reported.get(&node)?.replicas;
-                replicas.iter().find(|replica| replica.group == info.group)
+                replicas.iter().find(|replica| replica.partition == info.id)
             };
-            let (log, hosts) = (info.log, info.replica_hosts());
+            let (group, hosts) = (info.group, info.replica_hosts());
             partitions.push(PartitionDocument {
                 grid: grid.name.clone(),
                 index,
-                group: log,
-                next_group: Some(info.next_log).filter(|log| *log != 0),
-                status: group_document(log, hosts, replica, reported, known_leader(info.group)),
+                group: group,
+                next_group: info.next_group,
+                status: group_document(group, hosts, replica, reported, known_leader(info.id)),
             });
         }
     }
@@ -327,7 +330,7 @@ fn exceeded_quotas(reported: &Reports) -> Vec<String> {
 }
 
 /// The log and the host of each stalled replica.
-fn stalled_replicas(partitions: &[PartitionDocument]) -> HashSet<(u64, String)> {
+fn stalled_replicas(partitions: &[PartitionDocument]) -> HashSet<(GroupId, String)> {
     let mut stalled = HashSet::new();
     for PartitionDocument { group, status, .. } in partitions {
         let replicas = status.replicas.iter().filter(|replica| replica.stalled);
@@ -348,13 +351,13 @@ fn log_documents(
     partitions: &[PartitionDocument],
     reported: &Reports,
 ) -> Vec<LogDocument> {
-    let commits: HashMap<u64, u64> = reported
+    let commits: HashMap<PartitionId, u64> = reported
         .iter()
         .flat_map(|(node, status)| led_by(node.0, status))
-        .map(|replica| (replica.group, replica.commits_per_minute))
+        .map(|replica| (replica.partition, replica.commits_per_minute))
         .collect();
-    let sizes = log_sizes(view, reported);
-    let mut logs: BTreeMap<u64, LogDocument> = BTreeMap::new();
+    let sizes = group_sizes(view, reported);
+    let mut logs: BTreeMap<GroupId, LogDocument> = BTreeMap::new();
     for (info, partition) in view.partitions().zip(partitions) {
         let log = logs.entry(partition.group).or_insert_with(|| LogDocument {
             group: partition.group,
@@ -365,7 +368,7 @@ fn log_documents(
             size_bytes: sizes.get(&partition.group).copied(),
         });
         log.partitions.push(partition.index);
-        log.commits_per_minute += commits.get(&info.group).copied().unwrap_or(0);
+        log.commits_per_minute += commits.get(&info.id).copied().unwrap_or(0);
     }
     logs.into_values().collect()
 }
@@ -426,7 +429,7 @@ fn node_document(
 /// The conditions that a host reports for its replica of `group`, or with `None` for itself.
 fn conditions(
     status: Option<&NodeStatus>,
-    group: Option<u64>,
+    group: Option<GroupId>,
 ) -> impl Iterator<Item = &HealthCondition> {
     let all = status
         .into_iter()
@@ -435,13 +438,13 @@ fn conditions(
 }
 
 /// Whether a host has reported its status, and no condition keeps its replica of `group` from storing new data.
-fn stores_data(status: Option<&NodeStatus>, group: u64) -> bool {
+fn stores_data(status: Option<&NodeStatus>, group: GroupId) -> bool {
     status.is_some_and(|status| status.health.severity(Some(group)) < Severity::ReadOnly)
 }
 
 /// The state of the group with replicas on `hosts`. `replica` returns the status that a host reported of its replica.
 fn group_document<'s>(
-    group: u64,
+    group: GroupId,
     hosts: impl Iterator<Item = NodeId>,
     replica: impl Fn(NodeId) -> Option<&'s ReplicaStatus>,
     reported: &Reports,

@@ -1,6 +1,7 @@
 //! Documents of the cluster, from reports of the hosts.
 
-use oprc_types::catalog::PartitionInfo;
+use oprc_types::catalog::{CATALOG_PARTITION, PartitionInfo};
+use oprc_types::id::{GroupId, PartitionId};
 use oprc_types::wire::{Health, ReplicaChecksum, Verification};
 use serde_json::json;
 
@@ -8,7 +9,7 @@ use super::*;
 
 fn status(leader: u64, term: u64, last: u64, applied: u64) -> NodeStatus {
     let replica = ReplicaStatus {
-        group: 7,
+        partition: PartitionId(7),
         term,
         leader,
         last_index: last,
@@ -17,7 +18,7 @@ fn status(leader: u64, term: u64, last: u64, applied: u64) -> NodeStatus {
         size_bytes: None,
     };
     let catalog = Some(ReplicaStatus {
-        group: CATALOG_GROUP,
+        partition: CATALOG_PARTITION,
         ..replica.clone()
     });
     NodeStatus {
@@ -35,8 +36,8 @@ fn view() -> CatalogView {
     };
     let nodes = vec![1, 2, 3];
     let info = PartitionInfo {
-        group: 7,
-        log: 7,
+        id: PartitionId(7),
+        group: GroupId(7),
         slot_last: 4_095,
         desired_nodes: nodes,
         ..PartitionInfo::default()
@@ -115,23 +116,23 @@ fn nodes_show_the_state_from_the_catalog() {
 fn log_has_the_commits_of_its_partitions_from_their_leaders() {
     let mut view = view();
     let info = PartitionInfo {
-        log: 9,
+        group: GroupId(9),
         ..view.grids[0].partitions[0].clone()
     };
-    let partition = |group| PartitionInfo {
-        group,
+    let partition = |id| PartitionInfo {
+        id: PartitionId(id),
         ..info.clone()
     };
     view.grids[0].partitions = vec![
         partition(7),
         PartitionInfo {
-            log: 8,
+            group: GroupId(8),
             ..partition(8)
         },
         partition(10),
     ];
-    let replica = |group, commits_per_minute, size_bytes| ReplicaStatus {
-        group,
+    let replica = |partition_id, commits_per_minute, size_bytes| ReplicaStatus {
+        partition: partition_id,
         leader: 2,
         commits_per_minute,
         size_bytes,
@@ -174,7 +175,7 @@ fn partition_names_its_next_log_during_a_split() {
             .cloned()
     };
     assert_eq!(next(&view), None);
-    view.grids[0].partitions[0].next_log = 9;
+    view.grids[0].partitions[0].next_group = Some(GroupId(9));
     assert_eq!(next(&view), Some(json!(9)));
 }
 
@@ -192,7 +193,7 @@ fn unreported_status_is_unknown() {
     );
 }
 
-fn health(kind: ConditionKind, group: Option<u64>, detail: &str) -> Health {
+fn health(kind: ConditionKind, group: Option<GroupId>, detail: &str) -> Health {
     let mut health = Health::default();
     health.add(kind, group, detail);
     health
@@ -203,7 +204,11 @@ fn halted_replica_has_a_reason() {
     let reported = HashMap::from([(
         NodeId(2),
         NodeStatus {
-            health: health(ConditionKind::GroupHalted, Some(7), "kind 9 is unknown"),
+            health: health(
+                ConditionKind::GroupHalted,
+                Some(GroupId(7)),
+                "kind 9 is unknown",
+            ),
             ..NodeStatus::default()
         },
     )]);
@@ -230,7 +235,7 @@ fn quarantined_replica_and_the_latest_verification_are_shown() {
     };
     let replicas = (1..).zip(checksums).map(replica).collect();
     let latest = Verification {
-        group: 7,
+        group: GroupId(7),
         index: 90,
         at_ms: 4,
         replicas,
@@ -242,7 +247,7 @@ fn quarantined_replica_and_the_latest_verification_are_shown() {
         ..latest.clone()
     };
     let other = Verification {
-        group: 8,
+        group: GroupId(8),
         index: 99,
         ..earlier.clone()
     };
@@ -251,7 +256,7 @@ fn quarantined_replica_and_the_latest_verification_are_shown() {
         ..status(1, 5, 100, 100)
     };
     let odd = NodeStatus {
-        health: health(ConditionKind::StateDamaged, Some(7), ""),
+        health: health(ConditionKind::StateDamaged, Some(GroupId(7)), ""),
         verifications: vec![earlier],
         ..status(1, 5, 90, 90)
     };
@@ -360,7 +365,10 @@ fn failed_node_has_a_reason() {
 fn stalled_replicas_of_a_deposed_leader_are_ignored() {
     let is_stalled = |follower: NodeStatus| {
         let leader = NodeStatus {
-            stalled: vec![StalledReplica { group: 7, node: 2 }],
+            stalled: vec![StalledReplica {
+                group: GroupId(7),
+                node: 2,
+            }],
             ..status(1, 4, 90, 90)
         };
         let reported = HashMap::from([(NodeId(1), leader), (NodeId(2), follower)]);
@@ -376,7 +384,10 @@ fn stalled_replicas_of_a_deposed_leader_are_ignored() {
 fn stalled_replicas_of_a_stuck_leader_are_ignored() {
     let cluster = with_second_report(Some(NodeStatus {
         health: health(ConditionKind::DiskStuck, None, ""),
-        stalled: vec![StalledReplica { group: 7, node: 1 }],
+        stalled: vec![StalledReplica {
+            group: GroupId(7),
+            node: 1,
+        }],
         ..status(2, 4, 90, 90)
     }));
     assert!(!cluster.partitions[0].status.replicas[0].stalled);

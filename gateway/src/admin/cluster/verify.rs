@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use oprc_types::error::Code;
-use oprc_types::id::NodeId;
+use oprc_types::id::{GroupId, NodeId};
 use oprc_types::wire::{BeginVerification, TrustedReplica, Verification, VerificationResult};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -27,7 +27,8 @@ pub struct BegunVerificationsDocument {
 #[derive(Serialize, Deserialize, ToSchema)]
 pub struct BegunVerification {
     /// The id of the Raft group; 0 is that of the catalog.
-    pub group: u64,
+    #[schema(value_type = u64)]
+    pub group: GroupId,
     /// The least index of the log entry after which the replicas are compared.
     pub index: u64,
 }
@@ -79,7 +80,8 @@ pub(crate) struct VerifyParams {
     #[param(pattern = "^[0-9A-Fa-f]{1,16}$")]
     trusted: Option<String>,
     /// The Raft group that `trusted` is about. Only this group is verified then.
-    group: Option<u64>,
+    #[param(value_type = Option<u64>)]
+    group: Option<GroupId>,
 }
 
 /// Verify that the replicas of each partition have the same state

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use oprc_mesh::cluster_client::{ClusterRequest, Idempotency, Target};
 use oprc_types::catalog::{CallTarget, CatalogView, Class, MethodKind};
 use oprc_types::error::{Code, Execution};
-use oprc_types::id::{ClassName, MethodName, ObjectId};
+use oprc_types::id::{ClassId, ClassName, MethodName, ObjectId};
 use oprc_types::wire::{Consistency, Header, Invoke, Invoked, Operation as _, PayloadForm};
 use tokio::time::Instant;
 
@@ -152,7 +152,7 @@ impl InvocationRequest<'_> {
             age: None,
             may_yield: false,
             sending_class: String::new(),
-            class_id: 0,
+            class_id: ClassId::NONE,
             is_from_outside: self.context.caller.is_outside_caller(self.address.class),
         }
     }
@@ -175,7 +175,7 @@ impl InvocationRequest<'_> {
         &self,
         method: &MethodName,
         consistency: Option<Consistency>,
-        socket_class: Option<u64>,
+        socket_class: Option<ClassId>,
     ) -> Result<Invoked> {
         let state = &self.context.state;
         let consistency = state.consistency(consistency);

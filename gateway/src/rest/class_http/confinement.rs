@@ -12,7 +12,7 @@ use axum::http::header::{
     SET_COOKIE,
 };
 use oprc_types::error::{Code, Execution};
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassId, ClassName};
 
 use super::headers::forwarded_value;
 use super::redirects::{
@@ -40,7 +40,7 @@ pub(super) fn request_headers<'c>(
     context: &Context,
     parts: &'c Parts,
     class: &ClassName,
-    class_id: u64,
+    class_id: ClassId,
 ) -> Cow<'c, HeaderMap> {
     if is_trusted(context, class) {
         Cow::Borrowed(&parts.headers)
@@ -58,7 +58,7 @@ pub(super) fn confine(
     context: &Context,
     parts: &Parts,
     class: &ClassName,
-    class_id: u64,
+    class_id: ClassId,
     mut response: Response,
 ) -> Result<Response> {
     let path = parts.uri.path();
@@ -111,7 +111,7 @@ fn is_trusted(context: &Context, class: &ClassName) -> bool {
 /// set the cookie, this also holds with the prefix. `None` if no prefix keeps the guarantees of the cookie's name.
 ///
 /// The number keeps the cookie from the next class with this name.
-fn cookie_prefix(class: &ClassName, class_id: u64, cookie: &[u8]) -> Option<String> {
+fn cookie_prefix(class: &ClassName, class_id: ClassId, cookie: &[u8]) -> Option<String> {
     let begins_with = |prefix: &str| {
         let start = cookie.trim_ascii_start().get(..prefix.len());
         start.is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
@@ -129,13 +129,17 @@ fn cookie_prefix(class: &ClassName, class_id: u64, cookie: &[u8]) -> Option<Stri
 }
 
 /// A stored cookie without its prefix; `None` if the class cannot have set it.
-fn own_cookie<'c>(class: &ClassName, class_id: u64, stored: &'c [u8]) -> Option<&'c [u8]> {
+fn own_cookie<'c>(class: &ClassName, class_id: ClassId, stored: &'c [u8]) -> Option<&'c [u8]> {
     let cookie = stored.splitn(4, |byte| *byte == b'~').nth(3)?;
     let prefix = &stored[..stored.len() - cookie.len()];
     (prefix == cookie_prefix(class, class_id, cookie)?.as_bytes()).then_some(cookie)
 }
 
-fn confined_request_headers(class: &ClassName, class_id: u64, headers: &HeaderMap) -> HeaderMap {
+fn confined_request_headers(
+    class: &ClassName,
+    class_id: ClassId,
+    headers: &HeaderMap,
+) -> HeaderMap {
     let mut confined = HeaderMap::new();
     for (name, value) in headers {
         if name == COOKIE {
@@ -150,7 +154,7 @@ fn confined_request_headers(class: &ClassName, class_id: u64, headers: &HeaderMa
 }
 
 /// The cookies that the class has set, with the names that it has given them; `None` if there are none.
-fn own_cookies(class: &ClassName, class_id: u64, cookies: &HeaderValue) -> Option<HeaderValue> {
+fn own_cookies(class: &ClassName, class_id: ClassId, cookies: &HeaderValue) -> Option<HeaderValue> {
     let own: Vec<&[u8]> = cookies
         .as_bytes()
         .split(|byte| *byte == b';')
@@ -192,7 +196,7 @@ fn check_redirects(
     })
 }
 
-fn confined_headers(class: &ClassName, class_id: u64, headers: &HeaderMap) -> HeaderMap {
+fn confined_headers(class: &ClassName, class_id: ClassId, headers: &HeaderMap) -> HeaderMap {
     let mut confined = HeaderMap::with_capacity(headers.len() + 1);
     for (name, value) in headers {
         if name == SET_COOKIE {
@@ -209,7 +213,11 @@ fn confined_headers(class: &ClassName, class_id: u64, headers: &HeaderMap) -> He
 
 /// The cookie for this host and for a path of the class (RFC 6265, 5.2). A handler sees its own path as `/`, so any other
 /// path is taken as relative to it. The name gets the prefix of the class.
-fn confined_cookie(class: &ClassName, class_id: u64, cookie: &HeaderValue) -> Option<HeaderValue> {
+fn confined_cookie(
+    class: &ClassName,
+    class_id: ClassId,
+    cookie: &HeaderValue,
+) -> Option<HeaderValue> {
     let own = own_path(class);
     let mut parts = cookie.as_bytes().split(|byte| *byte == b';');
     let pair = parts.next()?.trim_ascii();
@@ -354,9 +362,12 @@ mod tests {
             ("x-forwarded-user", "alice"),
         ]);
         let expected = headers(&[("cookie", "a=b; d=e"), ("x-forwarded-user", "alice")]);
-        assert_eq!(confined_request_headers(&web(), 7, &given), expected);
+        assert_eq!(
+            confined_request_headers(&web(), ClassId(7), &given),
+            expected
+        );
         let foreign = headers(&[("cookie", "session=s")]);
-        assert!(confined_request_headers(&web(), 7, &foreign).is_empty());
+        assert!(confined_request_headers(&web(), ClassId(7), &foreign).is_empty());
     }
 
     #[test]
@@ -364,7 +375,7 @@ mod tests {
         let is_kept = |path_bytes: usize| {
             let below = "/".repeat(path_bytes - own_path(&web()).len());
             let cookie = HeaderValue::from_str(&format!("a=b; Path={below}")).unwrap();
-            confined_cookie(&web(), 7, &cookie).is_some()
+            confined_cookie(&web(), ClassId(7), &cookie).is_some()
         };
         assert!(is_kept(COOKIE_PATH_BYTES_MAX));
         assert!(!is_kept(COOKIE_PATH_BYTES_MAX + 1));
@@ -373,31 +384,36 @@ mod tests {
     #[test]
     fn class_gets_no_cookies_of_a_purged_class_with_its_name() {
         for stored in ["oprc~6~Web~a=b", "oprc~77~Web~a=b", "oprc~Web~7~a=b"] {
-            assert_eq!(own_cookie(&web(), 7, stored.as_bytes()), None, "{stored}");
+            assert_eq!(
+                own_cookie(&web(), ClassId(7), stored.as_bytes()),
+                None,
+                "{stored}"
+            );
         }
     }
 
     #[test]
     fn secure_cookie_cannot_be_set_by_an_insecure_origin() {
         for (prefix, cookie) in [("__Secure-", "__secure-a=b"), ("__Http-", "__Http-a=b")] {
-            let confined = confined_headers(&web(), 7, &headers(&[("set-cookie", cookie)]));
+            let confined =
+                confined_headers(&web(), ClassId(7), &headers(&[("set-cookie", cookie)]));
             let stored = format!("{prefix}oprc~7~Web~{cookie}");
             assert!(confined[SET_COOKIE].to_str().unwrap().starts_with(&stored));
             assert_eq!(
-                own_cookie(&web(), 7, stored.as_bytes()),
+                own_cookie(&web(), ClassId(7), stored.as_bytes()),
                 Some(cookie.as_bytes())
             );
             let planted = format!("oprc~7~Web~{cookie}");
-            assert_eq!(own_cookie(&web(), 7, planted.as_bytes()), None);
+            assert_eq!(own_cookie(&web(), ClassId(7), planted.as_bytes()), None);
         }
     }
 
     #[test]
     fn class_neither_sets_nor_gets_a_host_cookie() {
         let given = headers(&[("set-cookie", "__Host-a=b; Secure; Path=/")]);
-        assert!(!confined_headers(&web(), 7, &given).contains_key(SET_COOKIE));
+        assert!(!confined_headers(&web(), ClassId(7), &given).contains_key(SET_COOKIE));
         for planted in ["__Secure-oprc~7~Web~__Host-a=b", "oprc~7~Web~ __host-a=b"] {
-            assert_eq!(own_cookie(&web(), 7, planted.as_bytes()), None);
+            assert_eq!(own_cookie(&web(), ClassId(7), planted.as_bytes()), None);
         }
     }
 
@@ -416,7 +432,7 @@ mod tests {
             ("x-own", "1"),
         ]);
         expected.append(CONTENT_SECURITY_POLICY, SANDBOX);
-        assert_eq!(confined_headers(&web(), 7, &given), expected);
+        assert_eq!(confined_headers(&web(), ClassId(7), &given), expected);
     }
 
     #[test]
@@ -431,7 +447,7 @@ mod tests {
             ("a=b; Path=/api/v1/classes/Web/http/x", "a=b; Path=OWN/x"),
             ("a=b; Path=/api/v1/classes/Web/http2", "a=b; Path=OWN"),
         ] {
-            let confined = confined_headers(&web(), 7, &headers(&[("set-cookie", given)]));
+            let confined = confined_headers(&web(), ClassId(7), &headers(&[("set-cookie", given)]));
             assert_eq!(
                 confined[SET_COOKIE],
                 format!("oprc~7~Web~{expected}").replace("OWN", &own_path(&web()))

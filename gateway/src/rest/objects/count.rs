@@ -1,5 +1,5 @@
 //! `GET /classes/{class}/object-count?where=status=open`: counts the objects that a query finds. It counts the rows
-//! of an index in all logs, in short steps, and ends at [`QUERY_COUNT_MAX`].
+//! of an index in all groups, in short steps, and ends at [`QUERY_COUNT_MAX`].
 
 use std::mem;
 
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_mesh::listings::{PARALLEL_QUERIES_MAX, PartialAnswer, Staleness, read_partitions};
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassName, PartitionId};
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::limits::QUERY_COUNT_MAX;
 use oprc_types::wire::{Consistency, CountObjects, QueryCount, QueryObjects};
@@ -67,13 +67,13 @@ pub(crate) async fn count_objects(
     let ClassQuery { plan, sets, .. } = query;
     let mut progress = CountProgress::new(sets);
     let mut staleness = Staleness::default();
-    let send = |group, query| count_in_log(context, class, group, query);
+    let send = |partition, query| count_in_group(context, class, partition, query);
     while let Some(CountStep { sets, limit }) = progress.step() {
         let queries: Vec<_> = sets
             .into_iter()
-            .map(|(groups, after)| {
+            .map(|(partitions, after)| {
                 let query = QueryObjects {
-                    groups,
+                    partitions,
                     after,
                     limit,
                     ..plan.clone()
@@ -83,23 +83,23 @@ pub(crate) async fn count_objects(
             .collect();
         let mut counts = stream::iter(queries).buffer_unordered(PARALLEL_QUERIES_MAX);
         while let Some(parts) = counts.next().await {
-            for PartialAnswer { groups, answer } in parts? {
+            for PartialAnswer { partitions, answer } in parts? {
                 staleness.add(answer.stale_ms);
-                progress.add(groups, answer.count, answer.last);
+                progress.add(partitions, answer.count, answer.last);
             }
         }
     }
     Ok((progress.result(), staleness.stale_ms()))
 }
 
-/// Counts in the log of the partition `group`.
-async fn count_in_log(
+/// Counts in the group of `partition`.
+async fn count_in_group(
     context: &Context,
     class: &ClassName,
-    group: u64,
+    partition: PartitionId,
     query: QueryObjects,
 ) -> Result<QueryCount> {
-    let target = Target::partition_read(class, group, query.consistency());
+    let target = Target::partition_read(class, partition, query.consistency());
     let operation = |revision| {
         CountObjects(QueryObjects {
             revision,
@@ -117,22 +117,22 @@ async fn count_in_log(
 struct CountProgress {
     counted: u64,
     /// The sets of partitions that have more objects, with the position of the last counted one.
-    unfinished: Vec<(Vec<u64>, Bytes)>,
+    unfinished: Vec<(Vec<PartitionId>, Bytes)>,
 }
 
 /// What to count next.
 struct CountStep {
     /// The sets of partitions, and the positions to begin after.
-    sets: Vec<(Vec<u64>, Bytes)>,
+    sets: Vec<(Vec<PartitionId>, Bytes)>,
     /// How many objects to count in each of them.
     limit: u32,
 }
 
 impl CountProgress {
-    fn new(sets: Vec<Vec<u64>>) -> Self {
+    fn new(sets: Vec<Vec<PartitionId>>) -> Self {
         let unfinished = sets
             .into_iter()
-            .map(|groups| (groups, Bytes::new()))
+            .map(|partitions| (partitions, Bytes::new()))
             .collect();
         Self {
             counted: 0,
@@ -154,10 +154,10 @@ impl CountProgress {
     }
 
     /// Adds the result of some partitions. `last` is empty if they have no more objects.
-    fn add(&mut self, groups: Vec<u64>, count: u64, last: Bytes) {
+    fn add(&mut self, partitions: Vec<PartitionId>, count: u64, last: Bytes) {
         self.counted += count;
         if !last.is_empty() {
-            self.unfinished.push((groups, last));
+            self.unfinished.push((partitions, last));
         }
     }
 
@@ -177,12 +177,12 @@ mod tests {
 
     /// Counts partitions with these numbers of objects, like hosts do. Returns the number of read rows, too.
     fn count(partitions: &[u64]) -> (ObjectCount, u64) {
-        let sets = (0..partitions.len() as u64).map(|group| vec![group]);
+        let sets = (0..partitions.len() as u64).map(|partition| vec![PartitionId(partition)]);
         let mut progress = CountProgress::new(sets.collect());
         let mut rows = 0;
         while let Some(CountStep { sets, limit }) = progress.step() {
-            for (groups, after) in sets {
-                let objects = partitions[groups[0] as usize];
+            for (partition_ids, after) in sets {
+                let objects = partitions[partition_ids[0].0 as usize];
                 let before = <[u8; 8]>::try_from(&after[..]).map_or(0, u64::from_be_bytes);
                 let end = objects.min(before + u64::from(limit.min(COUNT_STEP_MAX)));
                 rows += end - before;
@@ -192,7 +192,7 @@ mod tests {
                 } else {
                     Bytes::new()
                 };
-                progress.add(groups, end - before, last);
+                progress.add(partition_ids, end - before, last);
             }
         }
         (progress.result(), rows)

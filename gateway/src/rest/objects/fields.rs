@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use oprc_mesh::cluster_client::{Idempotency, Target};
-use oprc_types::id::{ClassName, FieldKey, ObjectId};
+use oprc_types::id::{ClassId, ClassName, FieldKey, ObjectId};
 use oprc_types::limits::FIELD_KEY_BYTES_MAX;
 use oprc_types::wire::{
     Consistency, FieldPage, FieldRead, FieldWrite, ListFields, Precondition, ReadField, WriteMode,
@@ -58,7 +58,7 @@ pub(crate) async fn fetch(
         key: key.to_string(),
         consistency: consistency as i32,
         revision,
-        class_id: 0,
+        class_id: ClassId::NONE,
     };
     let target = Target::object_read(class, object, consistency);
     context.call(target, Idempotency::Safe, operation).await
@@ -194,7 +194,7 @@ pub(crate) async fn fetch_page(
         limit: page.limit as u32,
         consistency: consistency as i32,
         revision,
-        class_id: 0,
+        class_id: ClassId::NONE,
     };
     let target = Target::object_read(class, object, consistency);
     context.call(target, Idempotency::Safe, operation).await

@@ -4,7 +4,7 @@ use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_mesh::listings::{ItemPage, PartialAnswer, merge_pages};
 use oprc_types::catalog::{CatalogView, Class, Grid};
 use oprc_types::error::Code;
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassId, ClassName, ObjectId, PartitionId};
 use oprc_types::limits::OBJECT_ID_BYTES_MAX;
 use oprc_types::wire::{ListObjects, ObjectEntry, QueryMatch};
 use serde::{Deserialize, Serialize};
@@ -63,24 +63,27 @@ pub(crate) async fn fetch_page(
     ObjectId::check_prefix(&page.prefix)?;
     page.check_after(OBJECT_ID_BYTES_MAX)?;
     let (view, deployed) = context.find_class(class).await?;
-    let fetch = |groups: Vec<u64>, after, limit| {
+    let fetch = |partition_ids: Vec<PartitionId>, after, limit| {
         let query = ListObjects {
             class: class.to_string(),
-            group: groups[0],
+            partition: partition_ids[0],
             prefix: page.prefix.clone(),
             after,
             limit,
             consistency: context.state.consistency(page.consistency) as i32,
             revision: 0,
-            class_id: 0,
+            class_id: ClassId::NONE,
         };
         async move {
             let answer = list_partition(context, class, query).await?;
-            Ok(vec![PartialAnswer { groups, answer }])
+            Ok(vec![PartialAnswer {
+                partitions: partition_ids,
+                answer,
+            }])
         }
     };
     let partitions = &grid_of(&view, &deployed)?.partitions;
-    let sets = partitions.iter().map(|info| vec![info.group]).collect();
+    let sets = partitions.iter().map(|info| vec![info.id]).collect();
     drop(view);
     drop(deployed);
     merge_pages(sets, &page.after, page.limit, fetch).await
@@ -101,7 +104,7 @@ async fn list_partition(
     class: &ClassName,
     query: ListObjects,
 ) -> Result<ItemPage<ObjectEntry>> {
-    let target = Target::partition_read(class, query.group, query.consistency());
+    let target = Target::partition_read(class, query.partition, query.consistency());
     let operation = |revision| ListObjects {
         revision,
         ..query.clone()

@@ -1,12 +1,12 @@
 //! `GET /classes/{class}/objects?where=status=open&order=-due`: finds objects by the values of their fields. It
-//! reads one index in all logs, or lets the partitions scan their objects, and merges the results.
+//! reads one index in all groups, or lets the partitions scan their objects, and merges the results.
 
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_mesh::listings::{ItemPage, find_page, partition_sets};
 use oprc_types::error::{Code, Execution};
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassName, PartitionId};
 use oprc_types::indexes::ObjectQuery;
 use oprc_types::wire::{Consistency, QueryMatch, QueryObjects, QueryPage};
 use serde::Deserialize;
@@ -137,7 +137,7 @@ pub(crate) struct ClassQuery {
     class: ClassName,
     pub(crate) plan: QueryObjects,
     /// See [`partition_sets`].
-    pub(crate) sets: Vec<Vec<u64>>,
+    pub(crate) sets: Vec<Vec<PartitionId>>,
 }
 
 impl ClassQuery {
@@ -175,8 +175,8 @@ impl ClassQuery {
         after: &Bytes,
         limit: usize,
     ) -> Result<ItemPage<QueryMatch>> {
-        let send = |group, query| async move {
-            let page = query_log(context, &self.class, group, query).await?;
+        let send = |partition, query| async move {
+            let page = query_group(context, &self.class, partition, query).await?;
             if page.is_built {
                 Ok(page)
             } else {
@@ -202,17 +202,17 @@ pub(crate) fn index_not_ready(class: &ClassName, query: &QueryObjects) -> ApiErr
         ))
 }
 
-/// Reads a page from the log of the partition `group`.
+/// Reads a page from the group of `partition`.
 ///
 /// # Errors
 /// Those of [`Context::call`].
-pub(crate) async fn query_log(
+pub(crate) async fn query_group(
     context: &Context,
     class: &ClassName,
-    group: u64,
+    partition: PartitionId,
     query: QueryObjects,
 ) -> Result<QueryPage> {
-    let target = Target::partition_read(class, group, query.consistency());
+    let target = Target::partition_read(class, partition, query.consistency());
     let operation = |revision| QueryObjects {
         revision,
         ..query.clone()

@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use oprc_mesh::cluster_client::{Idempotency, Target};
-use oprc_types::id::{ClassName, ObjectId};
+use oprc_types::id::{ClassId, ClassName, ObjectId};
 use oprc_types::limits::KIB;
 use oprc_types::wire::{
     Consistency, FieldWrite, Object, ObjectAddress, Precondition, Tag, WriteMode, WriteObject,
@@ -236,7 +236,7 @@ pub(crate) async fn apply_write(
         invocation: id.invocation.clone(),
         keyed: id.from_client,
         consistency: context.state.consistency(None) as i32,
-        class_id: 0,
+        class_id: ClassId::NONE,
     };
     let target = Target::Object(class, object);
     context

@@ -5,7 +5,7 @@ use oprc_types::catalog::{
     Canary, Class, ConfigEntry, ConfigValue, EncryptedSecret, Method, Param,
 };
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::Digest;
+use oprc_types::id::{ClassId, Digest};
 use oprc_types::wire::{
     CallInterval, ClassStatistics, ConfigRead, DeployCanary, Deployed, DurationCount, LogLine,
     LogPage, LogStream, MethodStatistics, PreviewDeployment, Revision, Rollback,
@@ -153,7 +153,7 @@ impl FakeHost {
             ty: "u64".into(),
         };
         let class = Class {
-            id: 1,
+            id: ClassId(1),
             name: name.into(),
             grid: "default".into(),
             revision: view.revision,

@@ -11,7 +11,7 @@ use oprc_mesh::{Mesh, OperationHandler};
 use oprc_types::access::ApiKey;
 use oprc_types::catalog::{CatalogView, Class, Grid, Node, PartitionInfo};
 use oprc_types::error::{Code, Execution, Problem};
-use oprc_types::id::{Digest, NodeId};
+use oprc_types::id::{Digest, GroupId, NodeId, PartitionId};
 use oprc_types::manifest::Manifest;
 use oprc_types::wire::{
     Answer, BeginVerification, BegunVerifications, CatalogRead, ChunkStored, ClassVersions,
@@ -68,8 +68,8 @@ impl FakeHost {
         let bound = |n: u32| n * 4_096 / PARTITIONS;
         let partitions = (0..PARTITIONS)
             .map(|n| PartitionInfo {
-                group: u64::from(n) + 1,
-                log: u64::from(n) + 1,
+                id: PartitionId(u64::from(n) + 1),
+                group: GroupId(u64::from(n) + 1),
                 slot_first: bound(n),
                 slot_last: bound(n + 1) - 1,
                 desired_nodes: all.iter().map(|node| node.0).collect(),
@@ -189,7 +189,7 @@ impl FakeHost {
     /// Waits for events like a real host, but without a timeout.
     async fn read_events(&self, read: &ReadEvents) -> EventPage {
         let in_partition = |events: &Vec<Event>| {
-            if read.group == 1 {
+            if read.partition == 1 {
                 events.clone()
             } else {
                 Vec::new()
@@ -282,7 +282,7 @@ impl FakeHost {
 
     fn status(&self) -> NodeStatus {
         let replica = |partition: &PartitionInfo| ReplicaStatus {
-            group: partition.group,
+            partition: partition.id,
             term: 3,
             leader: self.node.0,
             last_index: 42,
@@ -345,7 +345,7 @@ impl FakeHost {
             Op::ChangeSuspension(_) => Answer::SuspensionChanged(revision()),
             Op::ReadConfig(_) => Answer::Config(config()),
             Op::ReadAuditLog(read) => Answer::AuditLog(audit_log::read(&read)),
-            Op::SplitLog(_) => Answer::LogSplit(revision()),
+            Op::SplitGroup(_) => Answer::GroupSplit(revision()),
             Op::Peer(_)
             | Op::CancelCall(_)
             | Op::Transaction(_)

@@ -149,16 +149,16 @@ impl FakeHost {
     pub(super) fn list_objects(&self, list: &ListObjects) -> Answer {
         let class = list.class.parse().unwrap();
         let view = self.view();
-        let group = |id: &str| {
+        let partition = |id: &str| {
             view.grids[0]
                 .owner(slot(&class, &id.parse().unwrap()))
                 .unwrap()
-                .group
+                .id
         };
         let objects = self.objects.lock().unwrap();
         let mut rest = objects.iter().filter(|((in_class, id), _)| {
             *in_class == list.class
-                && group(id) == list.group
+                && partition(id) == list.partition
                 && id.starts_with(&list.prefix)
                 && id.as_str() > list.after.as_str()
         });

@@ -8,7 +8,7 @@ use oprc_types::access::Team;
 use oprc_types::catalog::{ClassAccess, ClassLimits, MethodKind};
 use oprc_types::egress::EgressPolicy;
 use oprc_types::error::Problem;
-use oprc_types::id::{ClassName, MethodName};
+use oprc_types::id::{ClassId, ClassName, MethodName};
 use oprc_types::limits::{LIMIT_SETTINGS, NESTED_CALL_MS_MAX};
 use oprc_types::text::SharedText;
 use oprc_types::wire::{Header, PayloadForm, TurnAge, WaitingCaller};
@@ -28,7 +28,7 @@ pub struct CallContext {
     /// The class.
     pub class: ClassName,
     /// The number of the class, which the next class with its name does not share. 0 if no catalog has the class.
-    pub class_id: u64,
+    pub class_id: ClassId,
     /// The team of the class, if it has one.
     pub team: Option<Team>,
     /// The state version of the class. 0 if it does not declare its state.
@@ -95,7 +95,7 @@ impl CallContext {
     pub fn blank(class: &str, method: &str) -> Result<Self, Problem> {
         Ok(Self {
             class: ClassName::parse(class)?,
-            class_id: 0,
+            class_id: ClassId::NONE,
             team: None,
             state_version: 0,
             method: MethodName::parse(method)?,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use oprc_telemetry::trace::{KeyValue, Span};
 use oprc_types::error::{Code, Problem};
-use oprc_types::id::ClassName;
+use oprc_types::id::{ClassId, ClassName};
 use oprc_types::limits::{KIB, LOG_CLASSES_MAX, LOG_PAGE_BYTES_MAX, LOG_TAIL_MAX, LOG_WAIT_MS_MAX};
 use oprc_types::wire::{LogPage, LogStream, ReadLogs};
 use parking_lot::Mutex;
@@ -118,7 +118,7 @@ impl Default for LoggedClasses {
 
 impl LoggedClasses {
     /// Returns the lines of a class. Removes those of a class before `class_id`: it was purged, and may have had another owner.
-    fn find(&mut self, class: &str, class_id: u64) -> Option<&mut LogRing> {
+    fn find(&mut self, class: &str, class_id: ClassId) -> Option<&mut LogRing> {
         if self.by_name.get(class)?.class_id() < class_id {
             self.remove(class);
         }
@@ -392,16 +392,16 @@ mod tests {
         };
         for after in [None, Some(0)] {
             let read = ReadLogs {
-                class_id: 2,
+                class_id: ClassId(2),
                 ..request("A", after, 0)
             };
             let draining = CancellationToken::new();
             let page = async || logs.read(&read, Instant::now(), &draining).await.unwrap();
-            append(1, "old");
+            append(ClassId(1), "old");
             assert!(page().await.items.is_empty());
-            append(1, "late");
-            append(2, "new");
-            append(1, "later");
+            append(ClassId(1), "late");
+            append(ClassId(2), "new");
+            append(ClassId(1), "later");
             assert_eq!(texts(&page().await), ["new"]);
             logs.classes.lock().remove("A");
         }

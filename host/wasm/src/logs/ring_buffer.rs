@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use oprc_types::id::ClassId;
 use oprc_types::limits::{LOG_BYTES_MAX, LOG_LINES_MAX};
 use oprc_types::wire::{LogLine, LogPage, LogStream};
 
@@ -17,7 +18,7 @@ pub(crate) struct LogSource {
     /// The class.
     pub class: String,
     /// Its number. A class that is deployed after a purge has the same name and a higher number.
-    pub class_id: u64,
+    pub class_id: ClassId,
     /// The object; empty for a function.
     pub object: String,
     /// The method or function.
@@ -91,8 +92,10 @@ impl LogRing {
     }
 
     /// The id of the class that wrote the newest line.
-    pub(super) fn class_id(&self) -> u64 {
-        self.lines.back().map_or(0, |line| line.source.class_id)
+    pub(super) fn class_id(&self) -> ClassId {
+        self.lines
+            .back()
+            .map_or(ClassId::NONE, |line| line.source.class_id)
     }
 
     /// The time of the newest line.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use oprc_types::access::ChangeKey;
 use oprc_types::catalog::{ClassSettings, Founding, Method, Node, NodeState, StateShape};
+use oprc_types::id::{GroupId, PartitionId};
 use oprc_types::wire::{AuditedOperation, ChangeConfig, ChangeSuspension, DeploymentStart, Empty};
 
 use super::audit::AuditEntry;
@@ -90,9 +91,9 @@ pub(crate) enum CatalogCommand {
     /// Change nothing but the audit log.
     #[prost(message, tag = "13")]
     RecordOperation(Empty),
-    /// Split a log that several partitions share.
+    /// Split a group that several partitions share.
     #[prost(message, tag = "14")]
-    SplitLog(SplitLogCommand),
+    SplitGroup(SplitGroupCommand),
     /// Continue the cluster with one host, because the others are lost.
     #[prost(message, tag = "15")]
     KeepHost(KeepHost),
@@ -112,31 +113,50 @@ pub(crate) struct KeepHost {
     /// The new id of the cluster.
     #[prost(uint64, tag = "2")]
     pub(crate) cluster: u64,
-    /// The partitions whose data the host has, each with its log. During and after a split, the catalog may name another log.
-    #[prost(btree_map = "uint64, uint64", tag = "3")]
-    pub(crate) partitions: BTreeMap<u64, u64>,
+    /// The partitions whose data the host has, each with its group. During and after a split, the catalog may name another group.
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) partitions: Vec<KeptPartition>,
     /// The host itself, if it is new and has its replicas from a backup.
     #[prost(message, optional, tag = "4")]
     pub(crate) restored: Option<Node>,
-    /// How many numbers of classes, partitions and logs to skip, because lost entries of the catalog may have used them.
+    /// How many numbers of classes, partitions and groups to skip, because lost entries of the catalog may have used them.
     #[prost(uint64, tag = "5")]
     pub(crate) skipped_numbers: u64,
 }
 
-/// Splits a log that several partitions share.
+impl KeepHost {
+    /// The Raft group of each partition that the host keeps.
+    pub(crate) fn groups_by_partition(&self) -> BTreeMap<PartitionId, GroupId> {
+        self.partitions
+            .iter()
+            .map(|kept| (kept.id, kept.group))
+            .collect()
+    }
+}
+
+/// A partition of [`KeepHost`], and the Raft group that changes it on that host.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct KeptPartition {
+    #[prost(message, required, tag = "1")]
+    pub(crate) id: PartitionId,
+    #[prost(message, required, tag = "2")]
+    pub(crate) group: GroupId,
+}
+
+/// Splits a group that several partitions share.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(crate) struct SplitLogCommand {
+pub(crate) struct SplitGroupCommand {
     /// Its number.
-    #[prost(uint64, tag = "1")]
-    pub(crate) log: u64,
+    #[prost(message, required, tag = "1")]
+    pub(crate) group: GroupId,
     /// The number of its partitions before the split. With another number, the command has no effect, so it can be
     /// repeated.
     #[prost(uint64, tag = "2")]
     pub(crate) partitions: u64,
-    /// The partitions that move, if the log is split by load or size; otherwise empty, and the second half moves. The first
-    /// partition of the log must stay.
-    #[prost(uint64, repeated, tag = "3")]
-    pub(crate) moved: Vec<u64>,
+    /// The partitions that move, if the group is split by load or size; otherwise empty, and the second half moves. The first
+    /// partition of the group must stay.
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) moved: Vec<PartitionId>,
 }
 
 /// Changes the state of a host.
@@ -154,8 +174,8 @@ pub(crate) struct NodeStateChange {
 /// Assigns a partition to hosts.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct PartitionAssignment {
-    #[prost(uint64, tag = "1")]
-    pub(crate) group: u64,
+    #[prost(message, required, tag = "1")]
+    pub(crate) group: GroupId,
     /// The hosts of the replicas. The first one should lead.
     #[prost(uint64, repeated, tag = "2")]
     pub(crate) nodes: Vec<u64>,
@@ -165,11 +185,11 @@ pub(crate) struct PartitionAssignment {
     pub(crate) placed: u64,
 }
 
-/// The committed members of a partition's Raft group, as its leader reports them.
+/// The committed members of a Raft group, as its leader reports them.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct MembersReport {
-    #[prost(uint64, tag = "1")]
-    pub(crate) group: u64,
+    #[prost(message, required, tag = "1")]
+    pub(crate) group: GroupId,
     #[prost(uint64, repeated, tag = "2")]
     pub(crate) members: Vec<u64>,
     /// The placement number that the leader has carried out. If it is outdated, no host is released from the

@@ -10,7 +10,7 @@ pub(crate) use self::commands::DeployRecord;
 pub(crate) use self::commands::*;
 pub(crate) use self::commands::{
     CatalogChange, CatalogCommand, NodeStateChange, PromoteRecord, RemoveRecord, RollbackRecord,
-    SplitLogCommand,
+    SplitGroupCommand,
 };
 pub(crate) use self::state::CatalogRecord;
 pub(crate) use self::state::*;

@@ -2,6 +2,7 @@
 
 use oprc_types::access::ApiKey;
 use oprc_types::catalog::{Class, ConfigEntry, Founding, Grid, Node};
+use oprc_types::id::ClassId;
 
 /// One stored record of the catalog's state.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -34,16 +35,17 @@ pub(crate) enum CatalogItem {
     Key(ApiKey),
 }
 
-/// The catalog's revision, and the next free class and group numbers. No number is used twice.
+/// The catalog's revision, and the next free numbers. No number is used twice.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct Counters {
     /// The log index of the last change.
     #[prost(uint64, tag = "1")]
     pub(crate) revision: u64,
-    #[prost(uint64, tag = "2")]
+    #[prost(message, required, tag = "2")]
     pub(crate) next_class: u64,
+    /// For partitions and Raft groups alike.
     #[prost(uint64, tag = "3")]
-    pub(crate) next_group: u64,
+    pub(crate) next_number: u64,
 }
 
 /// A class's name and number. Its deployments are separate records ([`CatalogItem::Version`]).
@@ -51,8 +53,8 @@ pub(crate) struct Counters {
 pub(crate) struct ClassRecord {
     #[prost(string, tag = "1")]
     pub(crate) name: String,
-    #[prost(uint64, tag = "2")]
-    pub(crate) id: u64,
+    #[prost(message, required, tag = "2")]
+    pub(crate) id: ClassId,
     /// The current deployment.
     #[prost(uint64, tag = "3")]
     pub(crate) version: u64,

@@ -295,7 +295,7 @@ impl Bootstrap {
             cluster,
             expect: self.config.joining.founders(),
             replicas: self.config.replicas,
-            logs: self.config.logs,
+            groups: self.config.groups,
             partitions: self.config.partitions.unwrap_or(DEFAULT_GRID_PARTITIONS),
         };
         let mut log = WaitLog::default();

@@ -39,13 +39,13 @@ pub(super) fn plan(
 }
 
 fn placements(view: &CatalogView, moves_max: usize) -> Vec<CatalogCommand> {
-    let logs = view.logs();
-    // A new log is placed when it has its partitions.
-    let placed = logs.iter().filter(|(log, info)| info.log == **log);
+    let groups = view.groups();
+    // A new group is placed when it has its partitions.
+    let placed = groups.iter().filter(|(group, info)| info.group == **group);
     let mut infos: Vec<&PartitionInfo> = placed.map(|(_, info)| *info).collect();
     let current = |info: &PartitionInfo| PartitionPlacement {
-        group: info.log,
-        replicas: view.grid_of(info.group).map_or(1, |grid| grid.replicas),
+        group: info.group,
+        replicas: view.grid_of(info.id).map_or(1, |grid| grid.replicas),
         nodes: info.desired_nodes.clone(),
         freedom: freedom(view, info),
     };
@@ -56,10 +56,10 @@ fn placements(view: &CatalogView, moves_max: usize) -> Vec<CatalogCommand> {
     let mut moves = infos.iter().copied().filter(is_moving).count();
     let mut leader_changes = 0;
     // Partitions that have lost a replica move before those that are only moved for balance.
-    infos.sort_by_key(|info| (!has_lost_replica(view, info), info.log));
+    infos.sort_by_key(|info| (!has_lost_replica(view, info), info.group));
     let mut commands = Vec::new();
     for info in infos {
-        let Some(nodes) = changes.remove(&info.log) else {
+        let Some(nodes) = changes.remove(&info.group) else {
             continue;
         };
         let has_same_hosts = nodes.len() == info.desired_nodes.len()
@@ -76,7 +76,7 @@ fn placements(view: &CatalogView, moves_max: usize) -> Vec<CatalogCommand> {
             moves += 1;
         }
         commands.push(CatalogCommand::AssignPartition(PartitionAssignment {
-            group: info.log,
+            group: info.group,
             nodes,
             placed: info.placement_version,
         }));
@@ -85,7 +85,7 @@ fn placements(view: &CatalogView, moves_max: usize) -> Vec<CatalogCommand> {
 }
 
 fn freedom(view: &CatalogView, info: &PartitionInfo) -> Freedom {
-    if !info.founded || view.is_splitting(info.log) {
+    if !info.founded || view.is_splitting(info.group) {
         Freedom::Fixed
     } else if info.is_settled() {
         Freedom::Free

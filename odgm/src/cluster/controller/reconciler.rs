@@ -8,8 +8,8 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use oprc_types::catalog::{CatalogView, PartitionInfo};
-use oprc_types::id::NodeId;
+use oprc_types::catalog::{CATALOG_GROUP, CatalogView, PartitionInfo};
+use oprc_types::id::{GroupId, NodeId};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
@@ -19,7 +19,6 @@ use super::membership_steps::{
 };
 use super::node_liveness::NodeLiveness;
 use super::placement_plan::{PlanConfig, plan};
-use crate::catalog::CATALOG_GROUP;
 use crate::catalog::records::{CatalogCommand, MembersReport};
 use crate::catalog_client::Catalog;
 use crate::cluster::leadership_drain::wait_until_not_leading;
@@ -48,7 +47,7 @@ const BETTER_CONNECTED: Duration = Duration::from_secs(1);
 /// Time for another host to take over a leadership.
 const TRANSFER: Duration = Duration::from_secs(2);
 /// Stands for the plan among the numbers of busy groups.
-const PLAN: u64 = u64::MAX;
+const PLAN: GroupId = GroupId(u64::MAX);
 
 /// The reconciler of one host.
 pub(crate) struct Reconciler {
@@ -56,13 +55,13 @@ pub(crate) struct Reconciler {
     catalog: Arc<Catalog>,
     config: PlanConfig,
     liveness: NodeLiveness,
-    led: BTreeMap<u64, LedSince>,
+    led: BTreeMap<GroupId, LedSince>,
     /// Groups with a step in progress, or in the pause after a failed one.
-    busy: BTreeMap<u64, AbortHandle>,
+    busy: BTreeMap<GroupId, AbortHandle>,
     step_permits: Arc<Semaphore>,
     /// One leadership is transferred at a time.
     transfer_permit: Arc<Semaphore>,
-    /// Until this time, a split of a log counts as recent.
+    /// Until this time, a split of a group counts as recent.
     split_recent_until: Instant,
     /// Since when this host has led the catalog although another voter reaches more hosts.
     worse_connected_since: Option<Instant>,
@@ -143,10 +142,10 @@ impl Reconciler {
         let now = Instant::now();
         let led_before = std::mem::take(&mut self.led);
         let worse_connected_since = self.worse_connected_since.take().unwrap_or(now);
-        if view.partitions().any(PartitionInfo::is_changing_log) {
+        if view.partitions().any(PartitionInfo::is_changing_group) {
             self.split_recent_until = now + PREFERRED_LED;
         }
-        let infos = view.logs();
+        let infos = view.groups();
         let mut is_waiting = false;
         for group in groups {
             let id = group.id();
@@ -212,16 +211,16 @@ impl Reconciler {
         }
     }
 
-    /// The preferred leader of a partition's log, if it should take over from this host now.
+    /// The preferred leader of a partition's group, if it should take over from this host now.
     fn preferred_leader(
         &self,
-        log: u64,
+        group: GroupId,
         info: &PartitionInfo,
         observed: &ObservedState,
         now: Instant,
     ) -> Option<u64> {
         let preferred = *info.desired_nodes.first()?;
-        let led = self.led.get(&log)?;
+        let led = self.led.get(&group)?;
         let led_for = now.saturating_duration_since(led.since);
         let led_long = led_for >= PREFERRED_LED
             || (led_for >= LED_AFTER_SPLIT && now < self.split_recent_until);
@@ -248,7 +247,7 @@ impl Reconciler {
         let id = group.id();
         let catalog = self.catalog.clone();
         let placed = info.map_or(0, |info| info.placement_version);
-        tracing::debug!(group = id, ?step, "changing the members of a group");
+        tracing::debug!(group = id.0, ?step, "changing the members of a group");
         self.spawn(id, async move {
             let _permit = permit;
             match step {
@@ -294,10 +293,10 @@ impl Reconciler {
     }
 
     /// Runs a step. If it fails, the group remains busy for a pause, during which others can have its permit.
-    fn spawn(&mut self, group: u64, step: impl Future<Output = StepResult> + Send + 'static) {
+    fn spawn(&mut self, group: GroupId, step: impl Future<Output = StepResult> + Send + 'static) {
         let task = self.steps.spawn(async move {
             let Err(error) = step.await else { return };
-            tracing::debug!(group, %error, "a change of the members will be repeated");
+            tracing::debug!(group = group.0, %error, "a change of the members will be repeated");
             sleep(PAUSE).await;
         });
         self.busy.insert(group, task);
@@ -307,7 +306,7 @@ impl Reconciler {
 /// The voter of the catalog that reaches the most hosts, if those are more than this leader reaches, and it can take over.
 ///
 /// A majority is enough for other groups. But every host needs the entries of the catalog, and gets them only from its leader: without
-/// them, it can neither run a new version of a class nor start the log that a split has created.
+/// them, it can neither run a new version of a class nor start the group that a split has created.
 fn better_connected_voter(
     catalog: &Group,
     desired: &DesiredState,
@@ -324,7 +323,7 @@ fn better_connected_voter(
 /// The desired members of a group; `None` if the catalog does not know the group, or has no hosts.
 fn desired_state(
     info: Option<&PartitionInfo>,
-    group: u64,
+    group: GroupId,
     view: &CatalogView,
     observed: &ObservedState,
 ) -> Option<DesiredState> {
@@ -338,8 +337,8 @@ fn desired_state(
         return (!desired.voters.is_empty()).then_some(desired);
     }
     let info = info?;
-    // The first report of a new log ends the split.
-    let founded = info.founded && info.next_log != group;
+    // The first report of a new group ends the split.
+    let founded = info.founded && info.next_group != Some(group);
     let record = RecordedMembers {
         held: info.current_nodes.iter().copied().collect(),
         founded,

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use oprc_types::catalog::{CatalogView, Founding, Node, NodeState, OwnGrid};
+use oprc_types::id::GroupId;
 use proptest::prelude::*;
 use tokio::time::Instant;
 
@@ -39,7 +40,7 @@ struct GroupModel {
 
 struct World {
     catalog: TestCatalog,
-    groups: BTreeMap<u64, GroupModel>,
+    groups: BTreeMap<GroupId, GroupModel>,
     alive: BTreeSet<u64>,
     liveness: NodeLiveness,
     now: Instant,
@@ -52,7 +53,7 @@ impl World {
             cluster: 7,
             expect: hosts as u32,
             replicas: 3,
-            logs: 16,
+            groups: 16,
             partitions: 16,
         };
         catalog.run(&CatalogCommand::Found(founding)).unwrap();
@@ -112,12 +113,12 @@ impl World {
     fn run_raft(&mut self) {
         for info in self.view().partitions() {
             if !info.founded
-                && !self.groups.contains_key(&info.log)
+                && !self.groups.contains_key(&info.group)
                 && self.alive.contains(&info.founder)
             {
                 let voters = info.desired_nodes.iter().copied().collect();
                 self.groups.insert(
-                    info.log,
+                    info.group,
                     GroupModel {
                         voters,
                         ..GroupModel::default()
@@ -127,7 +128,7 @@ impl World {
         }
         let view = self.view();
         self.groups
-            .retain(|id, _| *id == 0 || view.log(*id).is_some());
+            .retain(|id, _| *id == 0 || view.group(*id).is_some());
         let alive = self.alive.clone();
         for (id, group) in &mut self.groups {
             let can_lead = |id: &u64| alive.contains(id) && group.voters.contains(id);
@@ -148,7 +149,7 @@ impl World {
                 alive.contains(host)
                     && (*id == 0
                         || view
-                            .log(*id)
+                            .group(*id)
                             .is_some_and(|info| info.current_nodes.contains(host)))
             };
             if group.leader.is_some() {
@@ -173,14 +174,14 @@ impl World {
             let _ = self.catalog.run(&command);
         }
         self.check_held();
-        let ids: Vec<u64> = self.groups.keys().copied().collect();
+        let ids: Vec<GroupId> = self.groups.keys().copied().collect();
         for id in ids {
             self.step(id);
             self.check_held();
         }
     }
 
-    fn step(&mut self, id: u64) {
+    fn step(&mut self, id: GroupId) {
         let view = self.view();
         let group = self.groups[&id].clone();
         let Some(me) = group.leader else { return };
@@ -192,7 +193,7 @@ impl World {
                 record: None,
             }
         } else {
-            let info = view.log(id).unwrap();
+            let info = view.group(id).unwrap();
             let record = RecordedMembers {
                 held: info.current_nodes.iter().copied().collect(),
                 founded: info.founded,
@@ -220,11 +221,11 @@ impl World {
         let Some(step) = next_step(&desired, &observed) else {
             return;
         };
-        let placed = view.log(id).map_or(0, |info| info.placement_version);
+        let placed = view.group(id).map_or(0, |info| info.placement_version);
         self.apply(id, step, placed);
     }
 
-    fn apply(&mut self, id: u64, step: MembershipStep, placed: u64) {
+    fn apply(&mut self, id: GroupId, step: MembershipStep, placed: u64) {
         let alive = self.alive.clone();
         let view = self.view();
         let group = self.groups.get_mut(&id).unwrap();
@@ -246,7 +247,7 @@ impl World {
                     "openraft accepts only members as voters"
                 );
                 assert!(voters.iter().filter(|id| alive.contains(id)).count() * 2 > voters.len());
-                let fewest = if let Some(info) = view.log(id) {
+                let fewest = if let Some(info) = view.group(id) {
                     // `check_place` checks that the placement has enough hosts.
                     info.desired_nodes.len()
                 } else {
@@ -281,7 +282,7 @@ impl World {
             return;
         };
         let view = self.view();
-        let before = &view.log(place.group).unwrap().desired_nodes;
+        let before = &view.group(place.group).unwrap().desired_nodes;
         let leaving = leaving(&view, before.iter());
         assert!(
             place.nodes.len() + leaving >= before.len(),
@@ -294,7 +295,7 @@ impl World {
     fn check_held(&self) {
         let view = self.view();
         for (id, group) in self.groups.iter().filter(|(id, _)| **id != 0) {
-            let Some(info) = view.log(*id) else {
+            let Some(info) = view.group(*id) else {
                 continue;
             };
             for host in group.voters.union(&group.learners) {
@@ -324,8 +325,8 @@ impl World {
             .map(|node| node.id)
             .collect();
         let mut copies: BTreeMap<u64, usize> = live.iter().map(|id| (*id, 0)).collect();
-        for info in view.logs().into_values() {
-            let group = &self.groups[&info.log];
+        for info in view.groups().into_values() {
+            let group = &self.groups[&info.group];
             assert!(info.is_settled(), "{info:?} {group:?} {:?}", view.nodes);
             assert_eq!(group.voters, info.desired_nodes.iter().copied().collect());
             assert!(group.learners.is_empty() && self.has_quorum(&group.voters));

@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use oprc_types::catalog::CATALOG_GROUP;
 use oprc_types::wire::{ConditionKind, Health, Severity};
 use parking_lot::Mutex;
 use tokio::time::sleep;
@@ -24,7 +25,6 @@ use tokio_util::sync::CancellationToken;
 
 use self::detector::{Detector, ROUND, Sample};
 use super::leadership_drain::{drain, led_groups};
-use crate::catalog::CATALOG_GROUP;
 use crate::error::blocking;
 use crate::partition::local_partitions::LocalPartitions;
 use crate::raft::{Group, GroupContext, HealthReport};

@@ -6,6 +6,8 @@ use std::fs::{self, File};
 use std::process::Command;
 use std::sync::{Arc, mpsc};
 
+use oprc_types::catalog::CATALOG_GROUP;
+use oprc_types::id::PartitionId;
 use oprc_types::wire::ConditionKind;
 
 use crate::node::Odgm;
@@ -14,8 +16,8 @@ use crate::storage::log_writer::LogOp;
 
 /// A cluster, one of its partitions, and the leader of that.
 async fn start() -> (Cluster, u64, Arc<Odgm>) {
-    let cluster = Cluster::with_logs(1, 1).await;
-    let partition = cluster.hosts[0].partitions()[0].group();
+    let cluster = Cluster::with_groups(1, 1).await;
+    let partition = cluster.hosts[0].partitions()[0].id();
     cluster.create(partition, "before").await;
     let has_all_voters = |host: &Arc<Odgm>| {
         let groups = host.partitions.running_groups();
@@ -31,7 +33,7 @@ async fn start() -> (Cluster, u64, Arc<Odgm>) {
 
 async fn others_take_over(
     cluster: &mut Cluster,
-    partition: u64,
+    partition: PartitionId,
     old: &Arc<Odgm>,
     kind: ConditionKind,
 ) {
@@ -55,7 +57,7 @@ async fn leader_whose_log_hangs_is_replaced_and_knows_it() {
     let hang = Box::new(move |_| released.recv().unwrap_or_default());
     old.context
         .writer
-        .submit(0, LogOp::Append(Vec::new()), hang);
+        .submit(CATALOG_GROUP, LogOp::Append(Vec::new()), hang);
     others_take_over(&mut cluster, partition, &old, ConditionKind::DiskStuck).await;
     until("it leads nothing", || old.leadership().borrow().is_empty()).await;
     drop(release);

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oprc_types::catalog::{Node, NodeState};
+use oprc_types::id::GroupId;
 
 /// How far the placement of a partition may change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,7 +20,7 @@ pub(crate) enum Freedom {
 /// The current placement of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PartitionPlacement {
-    pub(crate) group: u64,
+    pub(crate) group: GroupId,
     /// The desired number of replicas. There are fewer if there are not enough hosts.
     pub(crate) replicas: u32,
     /// The hosts that should hold it, the preferred leader first.

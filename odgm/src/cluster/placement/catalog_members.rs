@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use oprc_types::catalog::{Node, NodeState};
+use oprc_types::catalog::{CATALOG_GROUP, Node, NodeState};
 
 use super::assignment::{Assignment, Freedom, PartitionPlacement};
 
@@ -20,7 +20,7 @@ pub(crate) struct CatalogMembers {
 /// learners, so that each host has a copy of the catalog. `voters` are the current ones.
 pub(crate) fn catalog_members(nodes: &[Node], voters: &BTreeSet<u64>) -> CatalogMembers {
     let catalog = PartitionPlacement {
-        group: 0,
+        group: CATALOG_GROUP,
         replicas: VOTERS_MAX as u32,
         nodes: voters.iter().copied().collect(),
         freedom: Freedom::Free,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oprc_types::catalog::Node;
+use oprc_types::id::GroupId;
 
 use super::assignment::{Assignment, Freedom, PartitionPlacement};
 use super::{preferred_leaders, rebalance};
@@ -11,7 +12,7 @@ use super::{preferred_leaders, rebalance};
 pub(crate) fn place_partitions(
     nodes: &[Node],
     partitions: &[PartitionPlacement],
-) -> BTreeMap<u64, Vec<u64>> {
+) -> BTreeMap<GroupId, Vec<u64>> {
     let mut assignment = Assignment::new(nodes, partitions);
     assignment.repair();
     assignment.spread_over_zones();

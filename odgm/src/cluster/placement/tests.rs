@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oprc_types::catalog::{Node, NodeState};
+use oprc_types::id::GroupId;
 use proptest::prelude::*;
 
 use super::assignment::effective_replicas;
@@ -28,7 +29,7 @@ fn live(ids: impl IntoIterator<Item = u64>) -> Vec<Node> {
 
 fn unplaced(count: u64, replicas: u32) -> Vec<PartitionPlacement> {
     let one = |group| PartitionPlacement {
-        group,
+        group: GroupId(group),
         replicas,
         nodes: Vec::new(),
         freedom: Freedom::Free,
@@ -46,7 +47,7 @@ fn apply_all(nodes: &[Node], partitions: &mut [PartitionPlacement]) -> usize {
 }
 
 /// Carries out the change of one partition, if there is one. Returns how many replicas have moved.
-fn apply(placed: &mut PartitionPlacement, changes: &BTreeMap<u64, Vec<u64>>) -> usize {
+fn apply(placed: &mut PartitionPlacement, changes: &BTreeMap<GroupId, Vec<u64>>) -> usize {
     let Some(to) = changes.get(&placed.group) else {
         return 0;
     };
@@ -93,7 +94,7 @@ fn assert_balanced(nodes: &[Node], partitions: &[PartitionPlacement]) {
 
 fn placed_on(nodes: &[u64], replicas: u32) -> PartitionPlacement {
     PartitionPlacement {
-        group: 1,
+        group: GroupId(1),
         replicas,
         nodes: nodes.to_vec(),
         freedom: Freedom::Free,
@@ -211,7 +212,7 @@ fn unfounded_and_moving_partitions_are_not_rebalanced() {
     assert_eq!(moved(&nodes, at(Freedom::Fixed, &[9])), [9]);
     let mut many: Vec<_> = (1..=6)
         .map(|group| PartitionPlacement {
-            group,
+            group: GroupId(group),
             ..at(Freedom::Repair, &[1, 2, 3])
         })
         .collect();
@@ -311,7 +312,7 @@ fn any_cluster() -> impl Strategy<Value = (Vec<Node>, Vec<PartitionPlacement>)> 
         let partitions = (1..)
             .zip(replicas)
             .map(|(group, replicas)| PartitionPlacement {
-                group,
+                group: GroupId(group),
                 ..placed_on(&[], replicas)
             });
         (nodes, partitions.collect())

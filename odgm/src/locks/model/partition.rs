@@ -4,6 +4,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::rc::Rc;
 
 use bytes::Bytes;
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::wire::{Invoked, Tag};
 
 use super::guest::{ACCOUNTS, Outcome};
@@ -20,7 +21,7 @@ use crate::testing::{NoMessages, commit};
 
 /// The id of the account in its partition.
 const ACCOUNT: &str = "account";
-const CLASS: u64 = 1;
+const CLASS: ClassId = ClassId(1);
 const BALANCE: &str = "balance";
 
 /// How long the outcomes of nested calls are stored.
@@ -67,7 +68,8 @@ impl Partition {
             commits: vec![record],
             now_ms,
         };
-        let mut messages = MessageTransaction::new(&NoMessages, 1, self.last_index, now_ms);
+        let mut messages =
+            MessageTransaction::new(&NoMessages, PartitionId(1), self.last_index, now_ms);
         let before = self.store.clone();
         let (writes, mut replies) =
             apply_batch(&*before, &mut messages, &batch, self.term, self.last_index).unwrap();

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::{ClassId, PartitionId};
 use prost::Message as _;
 
 use super::test_partition::{TestPartition, settlement};
@@ -24,7 +25,7 @@ fn call(object: &str, id: &str, payload: &'static [u8]) -> Message {
         method: "m".into(),
         payload: payload.into(),
         async_invocation: Some(AsyncInvocation {
-            class: 7,
+            class: ClassId(7),
             invocation: id.into(),
             fingerprint: payload.into(),
             ..AsyncInvocation::default()
@@ -46,7 +47,9 @@ fn enqueue(partition: &mut TestPartition, message: Message) -> EnqueueResult {
 }
 
 fn find(partition: &TestPartition, object: &str, id: &str) -> Option<PendingInvocation> {
-    let record = partition.get(&keys::invocation(7, object, id)).unwrap();
+    let record = partition
+        .get(&keys::invocation(ClassId(7), object, id))
+        .unwrap();
     record.map(|record| PendingInvocation::decode(&*record).unwrap())
 }
 
@@ -64,7 +67,7 @@ fn dead(key: ReadyKey) -> SettleMessage {
 
 #[test]
 fn call_is_accepted_once() {
-    let mut partition = TestPartition::new(1);
+    let mut partition = TestPartition::new(PartitionId(1));
     assert_eq!(
         enqueue(&mut partition, call("r", "k", b"1")),
         EnqueueResult::Accepted
@@ -97,7 +100,7 @@ fn call_is_accepted_once() {
 
 #[test]
 fn calls_of_an_object_run_in_order_and_calls_of_functions_in_parallel() {
-    let mut partition = TestPartition::new(1);
+    let mut partition = TestPartition::new(PartitionId(1));
     for id in ["a", "b"] {
         assert_eq!(
             enqueue(&mut partition, call("r", id, b"")),
@@ -113,7 +116,7 @@ fn calls_of_an_object_run_in_order_and_calls_of_functions_in_parallel() {
 
 #[test]
 fn calls_past_the_limit_of_an_object_are_rejected_until_one_is_settled() {
-    let mut partition = TestPartition::new(1);
+    let mut partition = TestPartition::new(PartitionId(1));
     for id in ["a", "b", "c"] {
         assert_eq!(
             enqueue(&mut partition, call("r", id, b"")),
@@ -163,7 +166,7 @@ fn calls_past_the_limit_of_an_object_are_rejected_until_one_is_settled() {
 #[test]
 fn size_of_waiting_calls_is_limited_except_for_a_single_call() {
     static LARGE: [u8; 5_000] = [0; 5_000];
-    let mut partition = TestPartition::new(1);
+    let mut partition = TestPartition::new(PartitionId(1));
     assert_eq!(
         enqueue(&mut partition, call("r", "a", &LARGE)),
         EnqueueResult::Accepted
@@ -182,7 +185,7 @@ fn size_of_waiting_calls_is_limited_except_for_a_single_call() {
 
 #[test]
 fn dead_call_is_found_until_it_is_purged() {
-    let mut partition = TestPartition::new(1);
+    let mut partition = TestPartition::new(PartitionId(1));
     enqueue(&mut partition, call("r", "a", b"1"));
     enqueue(&mut partition, call("r", "b", b"1"));
     let key = first(&partition);
@@ -228,21 +231,21 @@ fn dead_call_is_found_until_it_is_purged() {
 
 #[test]
 fn forwarded_call_is_found_in_the_other_partition() {
-    let mut partition = TestPartition::new(1);
+    let mut partition = TestPartition::new(PartitionId(1));
     enqueue(&mut partition, call("r", "a", b"1"));
     let key = first(&partition);
     partition.settle(
         2,
         &SettleMessage {
-            to_group: 2,
+            to_partition: PartitionId(2),
             ..settlement(key, SettleAction::Forward)
         },
     );
     assert!(find(&partition, "r", "a").is_none());
-    let messages = partition.outbox(2, 1, 9);
-    let mut other = TestPartition::new(2);
+    let messages = partition.outbox(PartitionId(2), 1, 9);
+    let mut other = TestPartition::new(PartitionId(2));
     let batch = AcceptMessages {
-        from_group: 1,
+        from_partition: PartitionId(1),
         first: 1,
         messages,
         trimmed: 0,
@@ -253,7 +256,7 @@ fn forwarded_call_is_found_in_the_other_partition() {
 
 #[test]
 fn failure_is_shown_until_the_call_leaves_its_queue() {
-    let mut partition = TestPartition::new(1);
+    let mut partition = TestPartition::new(PartitionId(1));
     enqueue(&mut partition, call("r", "a", b"1"));
     enqueue(&mut partition, call("r", "b", b"1"));
     let retry = |partition: &mut TestPartition, problem: Option<&str>| {
@@ -284,9 +287,11 @@ fn failure_is_shown_until_the_call_leaves_its_queue() {
 #[test]
 fn cancelled_call_is_neither_forwarded_nor_a_dead_letter() {
     for action in [SettleAction::Forward, SettleAction::Dead] {
-        let mut partition = TestPartition::new(1);
+        let mut partition = TestPartition::new(PartitionId(1));
         enqueue(&mut partition, call("r", "k", b""));
-        partition.entry(1, |messages| mark_cancelled(messages, 7, "r", "k").unwrap());
+        partition.entry(1, |messages| {
+            mark_cancelled(messages, ClassId(7), "r", "k").unwrap()
+        });
         assert!(find(&partition, "r", "k").unwrap().is_cancelled);
         let key = first(&partition);
         partition.settle(2, &settlement(key, action));

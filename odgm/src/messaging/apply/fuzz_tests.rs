@@ -1,5 +1,6 @@
 //! Commands in the log, with any numbers: each is applied, and the partition works afterwards.
 
+use oprc_types::id::{ClassId, PartitionId};
 use proptest::prelude::*;
 
 use super::test_partition::{TestPartition, outgoing};
@@ -11,11 +12,15 @@ fn number() -> impl Strategy<Value = u64> {
 }
 
 fn message() -> impl Strategy<Value = Message> {
-    prop::sample::select(&["", "r", "q"][..]).prop_map(|to| outgoing("s", to, 1, "x").message)
+    prop::sample::select(&["", "r", "q"][..])
+        .prop_map(|to| outgoing("s", to, PartitionId(1), "x").message)
 }
 
 fn trim() -> impl Strategy<Value = TrimOutbox> {
-    (1..4_u64, number()).prop_map(|(to_group, through)| TrimOutbox { to_group, through })
+    (1..4_u64, number()).prop_map(|(to_partition, through)| TrimOutbox {
+        to_partition: PartitionId(to_partition),
+        through,
+    })
 }
 
 fn asynchronous_call() -> impl Strategy<Value = Message> {
@@ -23,7 +28,7 @@ fn asynchronous_call() -> impl Strategy<Value = Message> {
     fields.prop_map(|(message, class, invocation)| Message {
         from_class: String::new(),
         async_invocation: Some(AsyncInvocation {
-            class,
+            class: ClassId(class),
             invocation,
             ..AsyncInvocation::default()
         }),
@@ -32,24 +37,28 @@ fn asynchronous_call() -> impl Strategy<Value = Message> {
 }
 
 fn operation() -> impl Strategy<Value = MessageOperation> {
-    let from_group = prop::sample::select(&[9, u64::MAX][..]);
+    let from_partition = prop::sample::select(&[9, u64::MAX][..]).prop_map(PartitionId);
     let accept = (
-        from_group,
+        from_partition,
         number(),
         prop::collection::vec(message(), 0..4),
         number(),
     )
-        .prop_map(|(from_group, first, messages, trimmed)| AcceptMessages {
-            from_group,
-            first,
-            messages,
-            trimmed,
-        });
+        .prop_map(
+            |(from_partition, first, messages, trimmed)| AcceptMessages {
+                from_partition,
+                first,
+                messages,
+                trimmed,
+            },
+        );
     let fire = (number(), any::<u32>()).prop_map(|(from_ms, limit)| FireTimers { from_ms, limit });
     let timer = (prop_oneof![number(), Just(50)], number(), 0..2_u32)
         .prop_map(|(at_ms, index, nth)| ReadyKey { at_ms, index, nth });
-    let listed =
-        prop::collection::vec(timer, 0..4).prop_map(|queues| PurgeQueues { class: 1, queues });
+    let listed = prop::collection::vec(timer, 0..4).prop_map(|queues| PurgeQueues {
+        class: ClassId(1),
+        queues,
+    });
     let letter = (number(), 0..2_u32).prop_map(|(index, nth)| DeadLetterKey { index, nth });
     let change = (prop::collection::vec(letter, 0..4), 0..3).prop_map(|(letters, action)| {
         ChangeDeadLetters {
@@ -68,7 +77,7 @@ fn operation() -> impl Strategy<Value = MessageOperation> {
         });
     let run = (message(), number(), number(), any::<bool>()).prop_map(
         |(message, through_ms, waiting_max, runs)| RunSchedule {
-            class: 1,
+            class: ClassId(1),
             name: "s".into(),
             through_ms,
             message: runs.then_some(message),
@@ -89,13 +98,13 @@ fn operation() -> impl Strategy<Value = MessageOperation> {
 
 /// A partition with a message in its outbox, a timer, a dead letter and a message that waits to run.
 fn partition() -> TestPartition {
-    let mut partition = TestPartition::new(1);
-    for (to_group, due_ms) in [(2, 0), (1, 50), (1, 0), (1, 0)] {
+    let mut partition = TestPartition::new(PartitionId(1));
+    for (to_partition, due_ms) in [(2, 0), (1, 50), (1, 0), (1, 0)] {
         partition.send(
             1,
             &OutgoingMessage {
                 due_ms,
-                ..outgoing("s", "r", to_group, "x")
+                ..outgoing("s", "r", to_partition, "x")
             },
         );
     }
@@ -113,8 +122,8 @@ proptest! {
             let applied = partition.entry(now_ms, |messages| apply_command(messages, &command, 1));
             prop_assert!(applied.is_ok(), "{:?}", applied);
         }
-        let messages = vec![outgoing("s", "r", 1, "x").message];
-        let batch = AcceptMessages { from_group: 42, first: 1, messages, trimmed: 0 };
+        let messages = vec![outgoing("s", "r", PartitionId(1), "x").message];
+        let batch = AcceptMessages { from_partition: PartitionId(42), first: 1, messages, trimmed: 0 };
         let accepted = partition.command(1, MessageOperation::Accept(batch));
         prop_assert_eq!(accepted, MessageReply::Done(1));
     }

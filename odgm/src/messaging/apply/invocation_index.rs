@@ -2,6 +2,8 @@
 //!
 //! All functions ignore messages that are not asynchronous calls.
 
+use oprc_types::id::ClassId;
+
 use super::transaction::MessageTransaction;
 use crate::error::OdgmError;
 use crate::messaging::keys;
@@ -17,7 +19,7 @@ pub(super) fn key_of(message: &Message) -> Option<Vec<u8>> {
 
 /// The key of the [`Totals`](crate::messaging::Totals) of the calls that wait for the receiver of a call.
 pub(super) fn totals_key(call: &AsyncInvocation, object: &str) -> Vec<u8> {
-    keys::QUEUED_INVOCATIONS.number(call.class).raw(object)
+    keys::QUEUED_INVOCATIONS.class(call.class).raw(object)
 }
 
 /// Adds a call that enters a delivery queue or the dead letters. `record` has what depends on that.
@@ -36,7 +38,7 @@ pub(super) fn add(
 /// Marks a call in a delivery queue as cancelled. The mark lasts until the call leaves the queue.
 pub(crate) fn mark_cancelled(
     messages: &mut MessageTransaction<'_>,
-    class: u64,
+    class: ClassId,
     object: &str,
     invocation: &str,
 ) -> Result<(), OdgmError> {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::wire::{Outcome, OutcomeKind};
 use prost::Message as _;
 
@@ -10,11 +11,11 @@ use super::test_partition::{TestPartition, at, outgoing, settlement};
 use super::*;
 use crate::messaging::keys::{self, KeyParts as _};
 
-const GROUP: u64 = 1;
+const PARTITION: PartitionId = PartitionId(1);
 
 /// A message of the object `S/o` to itself.
 fn own(kind: MessageKind, key: &str) -> OutgoingMessage {
-    let mut outgoing = outgoing("o", "o", GROUP, key);
+    let mut outgoing = outgoing("o", "o", PARTITION, key);
     let message = &mut outgoing.message;
     message.class = "S".into();
     message.class_number = Some(1);
@@ -28,7 +29,7 @@ fn own(kind: MessageKind, key: &str) -> OutgoingMessage {
 
 fn with_reply(mut outgoing: OutgoingMessage, workflow: Option<String>) -> OutgoingMessage {
     outgoing.message.reply_to = Some(Box::new(ReplyAddress {
-        group: GROUP,
+        partition: PARTITION,
         method: "done".into(),
         key: workflow.as_ref().map_or("", |_| "charge").into(),
         workflow,
@@ -73,7 +74,7 @@ fn take_replies(partition: &mut TestPartition) -> Vec<OutcomeKind> {
 /// Lets the first ready message wait, with one more entry.
 fn suspend(partition: &mut TestPartition, read_entries: u64) {
     let suspension = Suspension {
-        class: 1,
+        class: ClassId(1),
         read_entries,
         entries: vec![JournalEntry::default()],
         ..Suspension::default()
@@ -87,7 +88,7 @@ fn suspend(partition: &mut TestPartition, read_entries: u64) {
 
 /// A partition with a waiting workflow whose sender gets a reply, and the id of the workflow.
 fn waiting_workflow() -> (TestPartition, String) {
-    let mut partition = TestPartition::new(GROUP);
+    let mut partition = TestPartition::new(PARTITION);
     partition.send(1, &with_reply(own(MessageKind::Workflow, ""), None));
     suspend(&mut partition, 0);
     let id = partition.ready_messages()[0].2.id.clone();
@@ -106,7 +107,7 @@ fn inputs(partition: &TestPartition, id: &str) -> Vec<JournalEvent> {
 #[test]
 fn first_of_result_and_cancellation_is_the_only_reply() {
     for expected in [OutcomeKind::Returned, OutcomeKind::Cancelled] {
-        let mut partition = TestPartition::new(GROUP);
+        let mut partition = TestPartition::new(PARTITION);
         partition.send(1, &task("a"));
         partition.settle(1, &failed(first(&partition), SettleAction::Retry));
         let result = returned(first(&partition));
@@ -122,26 +123,29 @@ fn first_of_result_and_cancellation_is_the_only_reply() {
 
 #[test]
 fn tasks_of_an_object_run_side_by_side_and_replace_those_with_their_key() {
-    let mut partition = TestPartition::new(GROUP);
+    let mut partition = TestPartition::new(PARTITION);
     for key in ["a", "ab", "", "", "a"] {
         partition.send(1, &task(key));
     }
     assert_eq!(take_replies(&mut partition), [OutcomeKind::Cancelled]);
     assert_eq!(partition.ready(9).len(), 4);
-    partition.entry(9, |messages| cancel_all(messages, 1, "o").unwrap());
+    partition.entry(9, |messages| cancel_all(messages, ClassId(1), "o").unwrap());
     assert_eq!(partition.record_count(), 0);
 }
 
 #[test]
 fn last_failure_and_purge_are_replies_and_leave_no_dead_letter() {
-    let mut partition = TestPartition::new(GROUP);
+    let mut partition = TestPartition::new(PARTITION);
     partition.send(1, &task("a"));
     partition.send(1, &task("b"));
     partition.settle(2, &failed(first(&partition), SettleAction::Dead));
     let queues = vec![first(&partition)];
     partition.command(
         3,
-        MessageOperation::PurgeQueues(PurgeQueues { class: 1, queues }),
+        MessageOperation::PurgeQueues(PurgeQueues {
+            class: ClassId(1),
+            queues,
+        }),
     );
     assert_eq!(take_replies(&mut partition), [OutcomeKind::Failed; 2]);
     assert_eq!(partition.record_count(), 0);
@@ -164,7 +168,7 @@ fn waiting_workflow_blocks_no_message_and_wakes_for_a_signal() {
 
 #[test]
 fn signal_before_or_during_the_first_turn_makes_the_workflow_run_again() {
-    let mut partition = TestPartition::new(GROUP);
+    let mut partition = TestPartition::new(PARTITION);
     partition.send(1, &at(100, own(MessageKind::Plain, "timer")));
     partition.send(1, &own(MessageKind::Workflow, ""));
     partition.send(1, &own(MessageKind::Signal, "go"));
@@ -183,7 +187,7 @@ fn workflow_is_cancelled_once_and_its_end_cancels_its_tasks() {
     assert_eq!(inputs(&partition, &id), [JournalEvent::Cancel(false)]);
     let step = own(MessageKind::Task, &step_task_key(&id, "charge"));
     partition.send(3, &with_reply(step, Some(id)));
-    partition.entry(3, |messages| cancel_all(messages, 1, "o").unwrap());
+    partition.entry(3, |messages| cancel_all(messages, ClassId(1), "o").unwrap());
     assert_eq!(partition.ready(3).len(), 2, "a deletion leaves the task");
     partition.settle(4, &returned(first(&partition)));
     assert_eq!(take_replies(&mut partition), [OutcomeKind::Returned]);

@@ -7,6 +7,8 @@
 //! After `oprc cluster recover`, one of the two partitions may lack its last entries. A sender then skips all numbers that it may have used
 //! in them. A receiver passes over the messages that it has lost and the sender has deleted.
 
+use oprc_types::id::PartitionId;
+
 use super::transaction::MessageTransaction;
 use super::{delivery_queues, workflows};
 use crate::error::OdgmError;
@@ -19,15 +21,15 @@ use crate::records::{AcceptMessages, JournalEvent, Message, OutboxRecord, TrimOu
 pub(super) fn route(
     messages: &mut MessageTransaction<'_>,
     message: &Message,
-    to_group: u64,
+    to_partition: PartitionId,
 ) -> Result<(), OdgmError> {
-    if to_group == messages.group {
+    if to_partition == messages.partition {
         return receive(messages, message);
     }
-    let mut outbox = outbox(messages, to_group)?;
+    let mut outbox = outbox(messages, to_partition)?;
     let number = outbox.take_number(messages.sequences_after);
-    messages.put(keys::outbox_message(to_group, number), message);
-    messages.put(keys::OUTBOX.number(to_group), &outbox);
+    messages.put(keys::outbox_message(to_partition, number), message);
+    messages.put(keys::OUTBOX.partition(to_partition), &outbox);
     messages.count_waiting(message, 1);
     messages.wakeups.outbox = true;
     Ok(())
@@ -43,9 +45,12 @@ fn receive(messages: &mut MessageTransaction<'_>, message: &Message) -> Result<(
     }
 }
 
-fn outbox(messages: &MessageTransaction<'_>, to_group: u64) -> Result<OutboxRecord, OdgmError> {
+fn outbox(
+    messages: &MessageTransaction<'_>,
+    to_partition: PartitionId,
+) -> Result<OutboxRecord, OdgmError> {
     Ok(messages
-        .get(&keys::OUTBOX.number(to_group))?
+        .get(&keys::OUTBOX.partition(to_partition))?
         .unwrap_or_default())
 }
 
@@ -58,7 +63,7 @@ pub(super) fn accept(
     messages: &mut MessageTransaction<'_>,
     batch: &AcceptMessages,
 ) -> Result<u64, OdgmError> {
-    let key = keys::HIGH_WATER_MARK.number(batch.from_group);
+    let key = keys::HIGH_WATER_MARK.partition(batch.from_partition);
     let before = messages.number(&key)?;
     let mut mark = before.max(batch.trimmed);
     let numbers = (0_u64..).map_while(|position| batch.first.checked_add(position));
@@ -74,17 +79,17 @@ pub(super) fn accept(
     Ok(mark)
 }
 
-/// Deletes messages that the receiving group has accepted. Returns their number. With `takes_back`, that group was
+/// Deletes messages that the receiving partition has accepted. Returns their number. With `takes_back`, that partition was
 /// deleted instead, and the messages move into this partition's own delivery queues.
 pub(super) fn trim(
     messages: &mut MessageTransaction<'_>,
     trim: TrimOutbox,
     takes_back: bool,
 ) -> Result<u64, OdgmError> {
-    let mut outbox = outbox(messages, trim.to_group)?;
+    let mut outbox = outbox(messages, trim.to_partition)?;
     let numbers: Vec<u64> = outbox.numbers(trim.through).collect();
     for number in &numbers {
-        let key = keys::outbox_message(trim.to_group, *number);
+        let key = keys::outbox_message(trim.to_partition, *number);
         if let Some(message) = messages.get(&key)? {
             messages.count_waiting(&message, -1);
             if takes_back {
@@ -95,7 +100,7 @@ pub(super) fn trim(
     }
     if let Some(last) = numbers.last() {
         outbox.trim(*last);
-        messages.put(keys::OUTBOX.number(trim.to_group), &outbox);
+        messages.put(keys::OUTBOX.partition(trim.to_partition), &outbox);
     }
     Ok(numbers.len() as u64)
 }

@@ -4,6 +4,7 @@
 
 use std::ops::RangeInclusive;
 
+use oprc_types::id::PartitionId;
 use prost::Message as _;
 
 use super::test_partition::{TestPartition, outgoing};
@@ -11,11 +12,11 @@ use super::*;
 use crate::messaging::keys::{self, KeyParts as _};
 use crate::state_machine::{EntryNumbers, term_after_recovery};
 
-const SENDER: u64 = 1;
-const RECEIVER: u64 = 2;
+const SENDER: PartitionId = PartitionId(1);
+const RECEIVER: PartitionId = PartitionId(2);
 
 fn outbox(sender: &TestPartition) -> OutboxRecord {
-    let stored = sender.get(&keys::OUTBOX.number(RECEIVER)).unwrap();
+    let stored = sender.get(&keys::OUTBOX.partition(RECEIVER)).unwrap();
     stored
         .map(|bytes| OutboxRecord::decode(&*bytes).unwrap())
         .unwrap_or_default()
@@ -45,7 +46,7 @@ fn deliver(
     let (first, last) = numbers.into_inner();
     let messages = sender.outbox(RECEIVER, first, (last - first + 1) as usize);
     let batch = AcceptMessages {
-        from_group: SENDER,
+        from_partition: SENDER,
         first,
         messages,
         trimmed,
@@ -68,7 +69,7 @@ fn relay(sender: &mut TestPartition, receiver: &mut TestPartition) {
         accepted = deliver(sender, receiver, numbers, trimmed);
     }
     let trim = MessageOperation::TrimOutbox(TrimOutbox {
-        to_group: RECEIVER,
+        to_partition: RECEIVER,
         through: accepted,
     });
     sender.command(1, trim);
@@ -136,7 +137,7 @@ fn messages_to_a_deleted_partition_return_from_both_sides_of_a_recovery() {
     send_all(&mut sender, &["c"]);
     let through = outbox(&sender).last;
     let take_back = MessageOperation::ReturnOutbox(TrimOutbox {
-        to_group: RECEIVER,
+        to_partition: RECEIVER,
         through,
     });
     assert_eq!(sender.command(1, take_back), MessageReply::Done(3));

@@ -4,6 +4,7 @@
 //! the result of a task and its cancellation.
 
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::ClassId;
 use oprc_types::wire::{JobKind, Outcome, OutcomeKind};
 
 use super::transaction::MessageTransaction;
@@ -50,13 +51,13 @@ pub(super) fn finish(
         ..Message::default()
     };
     messages.assign_id(&mut reply)?;
-    outbox::route(messages, &reply, to.group)
+    outbox::route(messages, &reply, to.partition)
 }
 
 /// Cancels a task, if it is unfinished. Its host stops it when it finds that the message is no longer ready.
 pub(super) fn cancel_task(
     messages: &mut MessageTransaction<'_>,
-    class: u64,
+    class: ClassId,
     object: &str,
     key: &str,
 ) -> Result<(), OdgmError> {
@@ -66,7 +67,7 @@ pub(super) fn cancel_task(
 /// Stops the tasks of a deleted object. They do not reply, which would create the object again. Workflows decide about their own.
 pub(super) fn drop_tasks(
     messages: &mut MessageTransaction<'_>,
-    class: u64,
+    class: ClassId,
     object: &str,
 ) -> Result<(), OdgmError> {
     for key in messages.keys(&task_key(class, object, ""))? {
@@ -80,7 +81,7 @@ pub(super) fn drop_tasks(
     Ok(())
 }
 
-fn task_key(class: u64, object: &str, name: &str) -> Vec<u8> {
+fn task_key(class: ClassId, object: &str, name: &str) -> Vec<u8> {
     keys::jobs(class, JobKind::Task).text(object).raw(name)
 }
 

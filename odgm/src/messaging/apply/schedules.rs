@@ -1,5 +1,7 @@
 //! Runs of schedules. Each of their times is decided once, also if the leader of the partition changes.
 
+use oprc_types::id::ClassId;
+
 use super::delivery_queues;
 use super::transaction::MessageTransaction;
 use crate::error::OdgmError;
@@ -13,7 +15,7 @@ pub(super) fn run(
     messages: &mut MessageTransaction<'_>,
     run: &RunSchedule,
 ) -> Result<u64, OdgmError> {
-    let key = keys::SCHEDULE.number(run.class).raw(&run.name);
+    let key = keys::SCHEDULE.class(run.class).raw(&run.name);
     if messages.number(&key)? >= run.through_ms {
         return Ok(0);
     }
@@ -32,8 +34,11 @@ pub(super) fn run(
 }
 
 /// Forgets the schedules of a purged class.
-pub(crate) fn purge(messages: &mut MessageTransaction<'_>, class: u64) -> Result<(), OdgmError> {
-    for key in messages.keys(&keys::SCHEDULE.number(class))? {
+pub(crate) fn purge(
+    messages: &mut MessageTransaction<'_>,
+    class: ClassId,
+) -> Result<(), OdgmError> {
+    for key in messages.keys(&keys::SCHEDULE.class(class))? {
         messages.delete(key);
     }
     Ok(())
@@ -42,15 +47,17 @@ pub(crate) fn purge(messages: &mut MessageTransaction<'_>, class: u64) -> Result
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use oprc_types::id::PartitionId;
+
     use super::super::test_partition::{TestPartition, outgoing, settlement};
     use super::*;
     use crate::records::{MessageOperation, MessageReply, SettleAction};
 
     /// Decides about the times up to `through_ms`. The run has this number as its payload.
     fn decide(partition: &mut TestPartition, name: &str, through_ms: u64, runs: bool) -> bool {
-        let message = outgoing("schedule", "r", 1, &through_ms.to_string()).message;
+        let message = outgoing("schedule", "r", PartitionId(1), &through_ms.to_string()).message;
         let run = RunSchedule {
-            class: 3,
+            class: ClassId(3),
             name: name.into(),
             through_ms,
             message: runs.then_some(message),
@@ -70,7 +77,7 @@ mod tests {
 
     #[test]
     fn each_time_is_decided_once() {
-        let mut partition = TestPartition::new(1);
+        let mut partition = TestPartition::new(PartitionId(1));
         assert!(decide(&mut partition, "a", 10, true));
         assert!(
             !decide(&mut partition, "a", 10, true),
@@ -84,7 +91,7 @@ mod tests {
 
     #[test]
     fn runs_that_wait_are_limited() {
-        let mut partition = TestPartition::new(1);
+        let mut partition = TestPartition::new(PartitionId(1));
         assert!(decide(&mut partition, "a", 1, true) && decide(&mut partition, "a", 2, true));
         assert!(!decide(&mut partition, "a", 3, true));
         assert_eq!(payloads(&mut partition), ["1", "2"]);
@@ -97,14 +104,14 @@ mod tests {
 
     #[test]
     fn purge_forgets_the_schedules_of_a_class() {
-        let mut partition = TestPartition::new(1);
+        let mut partition = TestPartition::new(PartitionId(1));
         assert!(decide(&mut partition, "a", 10, false));
-        partition.entry(11, |messages| purge(messages, 2).unwrap());
+        partition.entry(11, |messages| purge(messages, ClassId(2)).unwrap());
         assert!(
             !decide(&mut partition, "a", 10, false),
             "another class was purged"
         );
-        partition.entry(11, |messages| purge(messages, 3).unwrap());
+        partition.entry(11, |messages| purge(messages, ClassId(3)).unwrap());
         assert!(decide(&mut partition, "a", 10, false));
     }
 }

@@ -1,5 +1,7 @@
 //! Sends the messages of a commit.
 
+use oprc_types::id::ClassId;
+
 use super::transaction::MessageTransaction;
 use super::{job_index, outbox, replies, timers, workflows};
 use crate::error::OdgmError;
@@ -13,7 +15,7 @@ use crate::records::{JournalEvent, Message, MessageKind, OutgoingMessage, ReadyK
 /// The kind of the message is unknown to this build, or a stored record cannot be read.
 pub(crate) fn send(
     messages: &mut MessageTransaction<'_>,
-    class: u64,
+    class: ClassId,
     outgoing: &OutgoingMessage,
 ) -> Result<(), OdgmError> {
     let message = &outgoing.message;
@@ -40,7 +42,7 @@ pub(crate) fn send(
 
 fn send_call(
     messages: &mut MessageTransaction<'_>,
-    class: u64,
+    class: ClassId,
     mut outgoing: OutgoingMessage,
 ) -> Result<(), OdgmError> {
     outgoing.message.sender_number = Some(class);
@@ -53,7 +55,7 @@ fn send_call(
     // A due timer of the same pair may still wait to be fired. This message must not overtake it.
     let earlier = keys::QUEUE_TIMERS.raw(keys::queue_of(&outgoing.message));
     if is_due && messages.get::<Totals>(&earlier)?.is_none() {
-        return outbox::route(messages, &outgoing.message, outgoing.to_group);
+        return outbox::route(messages, &outgoing.message, outgoing.to_partition);
     }
     // A workflow that an object starts on itself gets the signals that follow, also while it waits behind timers.
     let message = &outgoing.message;
@@ -71,7 +73,7 @@ fn send_call(
 /// Cancels all timers, tasks and workflows of an object, because it is deleted.
 pub(crate) fn cancel_all(
     messages: &mut MessageTransaction<'_>,
-    class: u64,
+    class: ClassId,
     object: &str,
 ) -> Result<(), OdgmError> {
     timers::cancel_all(messages, class, object)?;

@@ -58,7 +58,7 @@ pub(crate) fn settle(
                 replies::finish(messages, &message, None)
             } else if action == SettleAction::Forward {
                 job_index::remove(messages, &message)?;
-                outbox::route(messages, &message, settle.to_group)
+                outbox::route(messages, &message, settle.to_partition)
             } else {
                 give_up(messages, message, &ready, settle)
             }

@@ -6,13 +6,14 @@
 
 use std::collections::BTreeMap;
 
+use oprc_types::id::{ClassId, PartitionId};
 use proptest::prelude::*;
 
 use super::test_partition::{TestPartition, outgoing, settlement};
 use super::*;
 use crate::messaging::keys::{self, KeyParts as _};
 
-const GROUPS: u64 = 3;
+const PARTITIONS: u64 = 3;
 const OBJECTS: u64 = 4;
 const BATCH: usize = 3;
 
@@ -27,20 +28,20 @@ enum Event {
         count: u8,
     },
     /// A relay sends a batch of messages.
-    Relay { from: u64, to: u64 },
+    Relay { from: PartitionId, to: PartitionId },
     /// The network delivers a batch. It may deliver the batch again later.
     Deliver { which: usize },
     /// The network loses a batch.
     Lose { which: usize },
     /// A relay trims the outbox up to the high-water mark that it knows.
-    Trim { from: u64, to: u64 },
+    Trim { from: PartitionId, to: PartitionId },
     /// A relay crashes. Its successor knows only what is stored.
-    Crash { from: u64, to: u64 },
+    Crash { from: PartitionId, to: PartitionId },
     /// Time passes, and some timers fire.
-    FireTimers { group: u64, ms: u64 },
+    FireTimers { partition: PartitionId, ms: u64 },
     /// The turn of a ready message commits. It may fail, and its commit may be repeated.
     Run {
-        group: u64,
+        partition: PartitionId,
         which: usize,
         fails: bool,
         twice: bool,
@@ -48,27 +49,27 @@ enum Event {
 }
 
 fn event() -> impl Strategy<Value = Event> {
-    let group = 0..GROUPS;
+    let partition = (0..PARTITIONS).prop_map(PartitionId);
     prop_oneof![
         3 => (0..OBJECTS, 0..OBJECTS, prop_oneof![Just(0), 1..20_u64], 1..4_u8)
             .prop_map(|(from, to, delay, count)| Event::Send { from, to, delay, count }),
-        4 => (group.clone(), group.clone()).prop_map(|(from, to)| Event::Relay { from, to }),
+        4 => (partition.clone(), partition.clone()).prop_map(|(from, to)| Event::Relay { from, to }),
         4 => any::<usize>().prop_map(|which| Event::Deliver { which }),
         1 => any::<usize>().prop_map(|which| Event::Lose { which }),
-        2 => (group.clone(), group.clone()).prop_map(|(from, to)| Event::Trim { from, to }),
-        1 => (group.clone(), group.clone()).prop_map(|(from, to)| Event::Crash { from, to }),
-        2 => (group.clone(), 0..9_u64).prop_map(|(group, ms)| Event::FireTimers { group, ms }),
-        4 => (group, any::<usize>(), any::<bool>(), any::<bool>())
-            .prop_map(|(group, which, fails, twice)| Event::Run { group, which, fails, twice }),
+        2 => (partition.clone(), partition.clone()).prop_map(|(from, to)| Event::Trim { from, to }),
+        1 => (partition.clone(), partition.clone()).prop_map(|(from, to)| Event::Crash { from, to }),
+        2 => (partition.clone(), 0..9_u64).prop_map(|(partition, ms)| Event::FireTimers { partition, ms }),
+        4 => (partition, any::<usize>(), any::<bool>(), any::<bool>())
+            .prop_map(|(partition, which, fails, twice)| Event::Run { partition, which, fails, twice }),
     ]
 }
 
 struct World {
     partitions: Vec<TestPartition>,
     now: u64,
-    network: Vec<(u64, AcceptMessages)>,
+    network: Vec<(PartitionId, AcceptMessages)>,
     /// The high-water mark that each relay knows, by (from, to).
-    accepted: BTreeMap<(u64, u64), u64>,
+    accepted: BTreeMap<(PartitionId, PartitionId), u64>,
     /// Due times and payloads of the sent messages in the order of sending, by pair of objects.
     expected: BTreeMap<(u64, u64), Vec<(u64, String)>>,
     /// Payloads of the messages that took effect, in order.
@@ -77,14 +78,17 @@ struct World {
 }
 
 /// An object's partition.
-fn group_of(object: u64) -> u64 {
-    object % GROUPS
+fn partition_of(object: u64) -> PartitionId {
+    PartitionId(object % PARTITIONS)
 }
 
 impl World {
     fn new() -> Self {
         Self {
-            partitions: (0..GROUPS).map(TestPartition::new).collect(),
+            partitions: (0..PARTITIONS)
+                .map(PartitionId)
+                .map(TestPartition::new)
+                .collect(),
             now: 1,
             network: Vec::new(),
             accepted: BTreeMap::new(),
@@ -94,8 +98,8 @@ impl World {
         }
     }
 
-    fn partition(&mut self, group: u64) -> &mut TestPartition {
-        &mut self.partitions[group as usize]
+    fn partition(&mut self, partition: PartitionId) -> &mut TestPartition {
+        &mut self.partitions[partition.0 as usize]
     }
 
     fn step(&mut self, event: Event) {
@@ -116,23 +120,23 @@ impl World {
             Event::Trim { from, to } => {
                 let through = self.accepted.get(&(from, to)).copied().unwrap_or(0);
                 let trim = MessageOperation::TrimOutbox(TrimOutbox {
-                    to_group: to,
+                    to_partition: to,
                     through,
                 });
                 self.partition(from).command(1, trim);
             }
             Event::Crash { from, to } => drop(self.accepted.remove(&(from, to))),
-            Event::FireTimers { group, ms } => {
+            Event::FireTimers { partition, ms } => {
                 self.now += ms;
                 let now = self.now;
-                self.partition(group).fire_timers(now, 2);
+                self.partition(partition).fire_timers(now, 2);
             }
             Event::Run {
-                group,
+                partition,
                 which,
                 fails,
                 twice,
-            } => self.run(group, which, fails, twice),
+            } => self.run(partition, which, fails, twice),
         }
     }
 
@@ -145,21 +149,26 @@ impl World {
             let due = if delay == 0 { 0 } else { now + delay };
             batch.push(OutgoingMessage {
                 due_ms: due,
-                ..outgoing(&from.to_string(), &to.to_string(), group_of(to), &payload)
+                ..outgoing(
+                    &from.to_string(),
+                    &to.to_string(),
+                    partition_of(to),
+                    &payload,
+                )
             });
             self.expected
                 .entry((from, to))
                 .or_default()
                 .push((due.max(now), payload));
         }
-        self.partition(group_of(from)).entry(now, |messages| {
+        self.partition(partition_of(from)).entry(now, |messages| {
             for outgoing in &batch {
-                send(messages, 1, outgoing).unwrap();
+                send(messages, ClassId(1), outgoing).unwrap();
             }
         });
     }
 
-    fn relay(&mut self, from: u64, to: u64) {
+    fn relay(&mut self, from: PartitionId, to: PartitionId) {
         let accepted = self
             .accepted
             .get(&(from, to))
@@ -169,7 +178,7 @@ impl World {
         if !messages.is_empty() {
             let trimmed = self.trimmed(from, to);
             let batch = AcceptMessages {
-                from_group: from,
+                from_partition: from,
                 first: accepted + 1,
                 messages,
                 trimmed,
@@ -178,9 +187,9 @@ impl World {
         }
     }
 
-    fn trimmed(&self, from: u64, to: u64) -> u64 {
-        let outbox = self.partitions[from as usize]
-            .get(&keys::OUTBOX.number(to))
+    fn trimmed(&self, from: PartitionId, to: PartitionId) -> u64 {
+        let outbox = self.partitions[from.0 as usize]
+            .get(&keys::OUTBOX.partition(to))
             .unwrap();
         outbox.map_or(0, |bytes| {
             <OutboxRecord as prost::Message>::decode(&*bytes)
@@ -194,7 +203,7 @@ impl World {
             return;
         }
         let (to, batch) = self.network[which % self.network.len()].clone();
-        let from = batch.from_group;
+        let from = batch.from_partition;
         let now = self.now;
         let reply = self
             .partition(to)
@@ -207,9 +216,9 @@ impl World {
         *known = high_water_mark.max(*known);
     }
 
-    fn run(&mut self, group: u64, which: usize, fails: bool, twice: bool) {
+    fn run(&mut self, partition: PartitionId, which: usize, fails: bool, twice: bool) {
         let now = self.now;
-        let ready = self.partition(group).ready(now);
+        let ready = self.partition(partition).ready(now);
         if ready.is_empty() {
             return;
         }
@@ -224,7 +233,7 @@ impl World {
                 retry_at_ms: now + 2,
                 ..settlement(key, action)
             };
-            let was_ready = self.partition(group).entry(now, |messages| {
+            let was_ready = self.partition(partition).entry(now, |messages| {
                 let was_ready = is_ready(messages, key).unwrap();
                 settle(messages, &settlement).unwrap();
                 was_ready
@@ -242,10 +251,10 @@ impl World {
     fn finish(&mut self) {
         self.now += 1_000;
         for _ in 0..10_000 {
-            for from in 0..GROUPS {
+            for from in (0..PARTITIONS).map(PartitionId) {
                 let now = self.now;
                 self.partition(from).fire_timers(now, 99);
-                for to in 0..GROUPS {
+                for to in (0..PARTITIONS).map(PartitionId) {
                     self.relay(from, to);
                     while !self.network.is_empty() {
                         self.deliver(0);

@@ -6,6 +6,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use oprc_types::id::{ClassId, PartitionId};
 use prost::Message as _;
 
 use super::*;
@@ -18,7 +19,7 @@ use crate::records::ClassUsage;
 #[derive(Default, Clone)]
 pub(super) struct TestPartition {
     pub(super) stored: BTreeMap<Vec<u8>, Vec<u8>>,
-    pub(super) group: u64,
+    pub(super) partition: PartitionId,
     pub(super) index: u64,
     /// See [`MessageTransaction::sequences_after`].
     pub(super) sequences_after: u64,
@@ -54,15 +55,15 @@ impl MessageStore for TestPartition {
         Ok(first.map(|(key, value)| (key.clone(), value.clone())))
     }
 
-    fn is_object_locked(&self, _: u64, _: &str) -> Result<bool, OdgmError> {
+    fn is_object_locked(&self, _: ClassId, _: &str) -> Result<bool, OdgmError> {
         Ok(self.is_held)
     }
 }
 
 impl TestPartition {
-    pub(super) fn new(group: u64) -> Self {
+    pub(super) fn new(partition: PartitionId) -> Self {
         Self {
-            group,
+            partition,
             ..Self::default()
         }
     }
@@ -74,7 +75,7 @@ impl TestPartition {
         apply: impl FnOnce(&mut MessageTransaction<'_>) -> T,
     ) -> T {
         self.index += 1;
-        let mut messages = MessageTransaction::new(&*self, self.group, self.index, now_ms);
+        let mut messages = MessageTransaction::new(&*self, self.partition, self.index, now_ms);
         messages.sequences_after = self.sequences_after;
         let result = apply(&mut messages);
         let usage = messages
@@ -94,7 +95,9 @@ impl TestPartition {
     }
 
     pub(super) fn send(&mut self, now_ms: u64, outgoing: &OutgoingMessage) {
-        self.entry(now_ms, |messages| send(messages, 1, outgoing).unwrap());
+        self.entry(now_ms, |messages| {
+            send(messages, ClassId(1), outgoing).unwrap()
+        });
     }
 
     pub(super) fn settle(&mut self, now_ms: u64, settlement: &SettleMessage) {
@@ -104,7 +107,7 @@ impl TestPartition {
     pub(super) fn cancel_timer(
         &mut self,
         now_ms: u64,
-        class: u64,
+        class: ClassId,
         object: &str,
         name: &str,
     ) -> bool {
@@ -175,11 +178,16 @@ impl TestPartition {
         std::iter::from_fn(|| self.run_first(now_ms)).collect()
     }
 
-    /// The messages in the outbox for `to_group` from number `first` on.
-    pub(super) fn outbox(&self, to_group: u64, first: u64, limit: usize) -> Vec<Message> {
-        let from = keys::outbox_message(to_group, first);
+    /// The messages in the outbox for `to_partition` from number `first` on.
+    pub(super) fn outbox(
+        &self,
+        to_partition: PartitionId,
+        first: u64,
+        limit: usize,
+    ) -> Vec<Message> {
+        let from = keys::outbox_message(to_partition, first);
         let found = self
-            .scan(&from, &keys::OUTBOX_MESSAGE.number(to_group), limit)
+            .scan(&from, &keys::OUTBOX_MESSAGE.partition(to_partition), limit)
             .unwrap();
         found
             .into_iter()
@@ -212,7 +220,12 @@ pub(super) fn text(message: &Message) -> String {
     String::from_utf8(message.payload.to_vec()).unwrap()
 }
 
-pub(super) fn outgoing(from: &str, to: &str, to_group: u64, payload: &str) -> OutgoingMessage {
+pub(super) fn outgoing(
+    from: &str,
+    to: &str,
+    to_partition: PartitionId,
+    payload: &str,
+) -> OutgoingMessage {
     let message = Message {
         from_class: "S".into(),
         from_object: from.into(),
@@ -224,7 +237,7 @@ pub(super) fn outgoing(from: &str, to: &str, to_group: u64, payload: &str) -> Ou
     };
     OutgoingMessage {
         message,
-        to_group,
+        to_partition,
         ..OutgoingMessage::default()
     }
 }

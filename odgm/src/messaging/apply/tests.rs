@@ -3,11 +3,12 @@
 #![allow(clippy::unwrap_used)]
 
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::{ClassId, PartitionId};
 
 use super::test_partition::{TestPartition, outgoing, settlement, text};
 use super::*;
 
-/// Delivers messages from group 9, and returns the high-water mark.
+/// Delivers messages from partition 9, and returns the high-water mark.
 fn accept(partition: &mut TestPartition, first: u64, payloads: &[&str]) -> u64 {
     accept_after(partition, 0, first, payloads)
 }
@@ -16,10 +17,10 @@ fn accept(partition: &mut TestPartition, first: u64, payloads: &[&str]) -> u64 {
 fn accept_after(partition: &mut TestPartition, trimmed: u64, first: u64, payloads: &[&str]) -> u64 {
     let messages = payloads
         .iter()
-        .map(|payload| outgoing("s", "r", 1, payload).message)
+        .map(|payload| outgoing("s", "r", PartitionId(1), payload).message)
         .collect();
     let batch = AcceptMessages {
-        from_group: 9,
+        from_partition: PartitionId(9),
         first,
         messages,
         trimmed,
@@ -32,7 +33,7 @@ fn accept_after(partition: &mut TestPartition, trimmed: u64, first: u64, payload
 
 #[test]
 fn only_messages_that_follow_the_high_water_mark_are_accepted() {
-    let mut partition = TestPartition::new(1);
+    let mut partition = TestPartition::new(PartitionId(1));
     assert_eq!(
         accept(&mut partition, 2, &["b"]),
         0,
@@ -61,7 +62,7 @@ fn only_messages_that_follow_the_high_water_mark_are_accepted() {
 
 #[test]
 fn messages_that_were_lost_after_the_sender_has_deleted_them_are_passed_over() {
-    let mut partition = TestPartition::new(1);
+    let mut partition = TestPartition::new(PartitionId(1));
     assert_eq!(accept(&mut partition, 1, &["a", "b"]), 2);
     // The entry with message 3 is lost.
     assert_eq!(accept_after(&mut partition, 3, 4, &["d"]), 4);
@@ -72,10 +73,10 @@ fn messages_that_were_lost_after_the_sender_has_deleted_them_are_passed_over() {
 
 #[test]
 fn command_of_another_term_has_no_effect() {
-    let mut partition = TestPartition::new(1);
-    partition.send(1, &outgoing("s", "r", 2, "a"));
+    let mut partition = TestPartition::new(PartitionId(1));
+    partition.send(1, &outgoing("s", "r", PartitionId(2), "a"));
     let trim = MessageOperation::TrimOutbox(TrimOutbox {
-        to_group: 2,
+        to_partition: PartitionId(2),
         through: 1,
     });
     let command = MessageCommand {
@@ -85,18 +86,18 @@ fn command_of_another_term_has_no_effect() {
     };
     let reply = partition.entry(1, |messages| apply_command(messages, &command, 2).unwrap());
     assert_eq!(reply, MessageReply::StaleTerm);
-    assert_eq!(partition.outbox(2, 1, 9).len(), 1);
+    assert_eq!(partition.outbox(PartitionId(2), 1, 9).len(), 1);
 }
 
 #[test]
-fn outboxes_are_numbered_for_each_group_and_trimmed_once() {
-    let mut partition = TestPartition::new(1);
-    for (to_group, payload) in [(2, "a"), (3, "x"), (2, "b"), (2, "c")] {
-        partition.send(1, &outgoing("s", "r", to_group, payload));
+fn outboxes_are_numbered_for_each_partition_and_trimmed_once() {
+    let mut partition = TestPartition::new(PartitionId(1));
+    for (to_partition, payload) in [(2, "a"), (3, "x"), (2, "b"), (2, "c")] {
+        partition.send(1, &outgoing("s", "r", to_partition, payload));
     }
-    let outbox = |partition: &TestPartition, to_group, first| -> Vec<String> {
+    let outbox = |partition: &TestPartition, to_partition, first| -> Vec<String> {
         partition
-            .outbox(to_group, first, 9)
+            .outbox(to_partition, first, 9)
             .iter()
             .map(text)
             .collect()
@@ -107,7 +108,7 @@ fn outboxes_are_numbered_for_each_group_and_trimmed_once() {
         partition.command(
             1,
             MessageOperation::TrimOutbox(TrimOutbox {
-                to_group: 2,
+                to_partition: PartitionId(2),
                 through,
             }),
         )
@@ -124,7 +125,7 @@ fn outboxes_are_numbered_for_each_group_and_trimmed_once() {
         MessageReply::Done(1),
         "there is only one more"
     );
-    partition.send(1, &outgoing("s", "r", 2, "d"));
+    partition.send(1, &outgoing("s", "r", PartitionId(2), "d"));
     assert_eq!(outbox(&partition, 2, 4), ["d"], "numbers are not reused");
 }
 
@@ -132,11 +133,21 @@ fn outboxes_are_numbered_for_each_group_and_trimmed_once() {
 fn message_ids_are_unique() {
     let mut partition = TestPartition::new(0xa);
     partition.entry(7, |messages| {
-        send(messages, 1, &outgoing("s", "r", 2, "a")).unwrap();
-        send(messages, 1, &outgoing("s", "r", 2, "b")).unwrap();
+        send(
+            messages,
+            ClassId(1),
+            &outgoing("s", "r", PartitionId(2), "a"),
+        )
+        .unwrap();
+        send(
+            messages,
+            ClassId(1),
+            &outgoing("s", "r", PartitionId(2), "b"),
+        )
+        .unwrap();
     });
     let ids: Vec<_> = partition
-        .outbox(2, 1, 9)
+        .outbox(PartitionId(2), 1, 9)
         .into_iter()
         .map(|message| (message.id, message.sent_ms))
         .collect();
@@ -145,14 +156,14 @@ fn message_ids_are_unique() {
 
 #[test]
 fn messages_of_a_pair_run_in_order_and_delay_no_other_pair() {
-    let mut partition = TestPartition::new(1);
+    let mut partition = TestPartition::new(PartitionId(1));
     for (from, to, payload) in [
         ("s", "r", "1"),
         ("s", "r", "2"),
         ("t", "r", "x"),
         ("s", "q", "y"),
     ] {
-        partition.send(1, &outgoing(from, to, 1, payload));
+        partition.send(1, &outgoing(from, to, PartitionId(1), payload));
     }
     let ready: Vec<_> = partition
         .ready(1)
@@ -185,8 +196,8 @@ fn messages_of_a_pair_run_in_order_and_delay_no_other_pair() {
 
 #[test]
 fn postponed_message_has_no_failed_attempt() {
-    let mut partition = TestPartition::new(1);
-    partition.send(1, &outgoing("s", "r", 1, "1"));
+    let mut partition = TestPartition::new(PartitionId(1));
+    partition.send(1, &outgoing("s", "r", PartitionId(1), "1"));
     let (key, ..) = partition.ready(1)[0];
     partition.settle(
         1,
@@ -201,9 +212,9 @@ fn postponed_message_has_no_failed_attempt() {
 
 #[test]
 fn dead_letters_are_stored_until_retried_or_purged() {
-    let mut partition = TestPartition::new(1);
+    let mut partition = TestPartition::new(PartitionId(1));
     for payload in ["1", "2", "3"] {
-        partition.send(1, &outgoing("s", "r", 1, payload));
+        partition.send(1, &outgoing("s", "r", PartitionId(1), payload));
     }
     for _ in 0..2 {
         let (key, ..) = partition.ready(5)[0];
@@ -259,27 +270,27 @@ fn dead_letters_are_stored_until_retried_or_purged() {
 
 #[test]
 fn forwarded_message_is_sent_to_the_other_partition() {
-    let mut partition = TestPartition::new(1);
-    partition.send(1, &outgoing("s", "r", 1, "1"));
+    let mut partition = TestPartition::new(PartitionId(1));
+    partition.send(1, &outgoing("s", "r", PartitionId(1), "1"));
     let (key, ..) = partition.ready(1)[0];
     partition.settle(
         1,
         &SettleMessage {
-            to_group: 7,
+            to_partition: PartitionId(7),
             ..settlement(key, SettleAction::Forward)
         },
     );
     assert_eq!(
         partition
-            .outbox(7, 1, 9)
+            .outbox(PartitionId(7), 1, 9)
             .iter()
             .map(text)
             .collect::<Vec<_>>(),
         ["1"]
     );
-    // The group is deleted, so the message returns.
+    // The partition is deleted, so the message returns.
     let take_back = MessageOperation::ReturnOutbox(TrimOutbox {
-        to_group: 7,
+        to_partition: PartitionId(7),
         through: 1,
     });
     assert_eq!(partition.command(1, take_back), MessageReply::Done(1));
@@ -291,14 +302,17 @@ fn forwarded_message_is_sent_to_the_other_partition() {
 
 #[test]
 fn purge_empties_queues_in_steps_unless_their_object_is_held() {
-    let mut partition = TestPartition::new(1);
+    let mut partition = TestPartition::new(PartitionId(1));
     for _ in 0..3 {
-        partition.send(1, &outgoing("s", "r", 1, &"x".repeat(200_000)));
+        partition.send(1, &outgoing("s", "r", PartitionId(1), &"x".repeat(200_000)));
     }
     for (is_held, purged, backlog) in [(true, 0, 3), (false, 2, 1), (false, 1, 0)] {
         partition.is_held = is_held;
         let queues = vec![partition.ready(1)[0].0];
-        let purge = MessageOperation::PurgeQueues(PurgeQueues { class: 1, queues });
+        let purge = MessageOperation::PurgeQueues(PurgeQueues {
+            class: ClassId(1),
+            queues,
+        });
         assert_eq!(partition.command(1, purge), MessageReply::Done(purged));
         assert_eq!(partition.usage.backlog, backlog);
     }
@@ -307,8 +321,8 @@ fn purge_empties_queues_in_steps_unless_their_object_is_held() {
 
 #[test]
 fn only_a_new_attempt_restarts_the_deadline() {
-    let mut partition = TestPartition::new(1);
-    partition.send(1, &outgoing("s", "r", 1, "1"));
+    let mut partition = TestPartition::new(PartitionId(1));
+    partition.send(1, &outgoing("s", "r", PartitionId(1), "1"));
     for (action, waiting_since_ms, expected) in [
         (SettleAction::Postpone, Some(1), Some(1)),
         (SettleAction::Postpone, None, Some(1)),

@@ -1,6 +1,8 @@
 //! Messages that are not due yet. They wait in the sender's partition, so that the sender can replace or
 //! cancel them in its own commit.
 
+use oprc_types::id::ClassId;
+
 use super::transaction::MessageTransaction;
 use super::{job_index, outbox};
 use crate::error::OdgmError;
@@ -15,7 +17,7 @@ const FIRED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Whether the sender has a timer of this name.
 pub(crate) fn has_timer(
     messages: &MessageTransaction<'_>,
-    class: u64,
+    class: ClassId,
     object: &str,
     name: &str,
 ) -> Result<bool, OdgmError> {
@@ -26,7 +28,7 @@ pub(crate) fn has_timer(
 /// Stores a timer. `class` is the number of the sender's class.
 pub(super) fn set(
     messages: &mut MessageTransaction<'_>,
-    class: u64,
+    class: ClassId,
     at: ReadyKey,
     outgoing: OutgoingMessage,
 ) -> Result<(), OdgmError> {
@@ -43,14 +45,14 @@ pub(super) fn set(
 /// Cancels the sender's timer of this name. Returns whether there was one.
 pub(crate) fn cancel(
     messages: &mut MessageTransaction<'_>,
-    class: u64,
+    class: ClassId,
     object: &str,
     name: &str,
 ) -> Result<bool, OdgmError> {
     let Some(at) = messages.get(&keys::timer_name(class, object, name))? else {
         return Ok(false);
     };
-    let parked = keys::PARKED_TIMER.number(class).text(object).at(at);
+    let parked = keys::PARKED_TIMER.class(class).text(object).at(at);
     for key in [keys::TIMER.at(at), parked] {
         if let Some(timer) = messages.get(&key)? {
             return remove(messages, key, &timer).map(|()| true);
@@ -62,7 +64,7 @@ pub(crate) fn cancel(
 /// Cancels all timers of an object, because it is deleted.
 pub(crate) fn cancel_all(
     messages: &mut MessageTransaction<'_>,
-    class: u64,
+    class: ClassId,
     object: &str,
 ) -> Result<(), OdgmError> {
     let prefix = keys::timer_name(class, object, "");
@@ -76,7 +78,7 @@ pub(crate) fn cancel_all(
 /// Deletes those of the timers that objects of `class` have set.
 pub(crate) fn purge(
     messages: &mut MessageTransaction<'_>,
-    class: u64,
+    class: ClassId,
     timers: &[ReadyKey],
 ) -> Result<(), OdgmError> {
     for at in timers {
@@ -143,12 +145,16 @@ pub(super) fn fire(
         let object = &*timer.outgoing.message.from_object;
         if messages.store.is_object_locked(timer.class, object)? {
             // The turn was told that the timer exists, and may still cancel or replace it.
-            let parked = keys::PARKED_TIMER.number(timer.class).text(object);
+            let parked = keys::PARKED_TIMER.class(timer.class).text(object);
             messages.put(parked.at(keys::parse_at(&key)?), &timer);
             messages.delete(key);
         } else {
             remove(messages, key, &timer)?;
-            outbox::route(messages, &timer.outgoing.message, timer.outgoing.to_group)?;
+            outbox::route(
+                messages,
+                &timer.outgoing.message,
+                timer.outgoing.to_partition,
+            )?;
         }
         fired += 1;
     }
@@ -158,13 +164,17 @@ pub(super) fn fire(
 /// Sends the messages of an object's timers that became due while a turn held the object.
 pub(crate) fn send_parked(
     messages: &mut MessageTransaction<'_>,
-    class: u64,
+    class: ClassId,
     object: &str,
 ) -> Result<(), OdgmError> {
-    for key in messages.keys(&keys::PARKED_TIMER.number(class).text(object))? {
+    for key in messages.keys(&keys::PARKED_TIMER.class(class).text(object))? {
         if let Some(timer) = messages.get::<TimerRecord>(&key)? {
             remove(messages, key, &timer)?;
-            outbox::route(messages, &timer.outgoing.message, timer.outgoing.to_group)?;
+            outbox::route(
+                messages,
+                &timer.outgoing.message,
+                timer.outgoing.to_partition,
+            )?;
         }
     }
     Ok(())

@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use oprc_types::id::{ClassId, PartitionId};
+
 use crate::error::OdgmError;
 use crate::messaging::keys;
 use crate::records::{ClassUsage, Message, MessageKind, ReadyKey, Totals};
@@ -24,18 +26,18 @@ pub(crate) trait MessageStore {
     /// Reads the first record of a range, and none behind the range.
     fn first(&self, keys: Range<&[u8]>) -> Result<Option<Record>, OdgmError>;
     /// Whether a turn holds the object, so that its timers must not fire.
-    fn is_object_locked(&self, class: u64, object: &str) -> Result<bool, OdgmError>;
+    fn is_object_locked(&self, class: ClassId, object: &str) -> Result<bool, OdgmError>;
 }
 
 /// The changes that one log entry makes to a partition's messages.
 pub(crate) struct MessageTransaction<'s> {
     /// The state before this entry.
     pub(super) store: &'s dyn MessageStore,
-    /// The partition's Raft group.
-    pub(super) group: u64,
+    /// The partition's id.
+    pub(super) partition: PartitionId,
     /// The entry's position in the log: [`crate::state_machine::EntryNumbers::position`].
     index: u64,
-    /// Messages to other groups have higher numbers than this. It is 0 until the first recovery.
+    /// Messages to other partitions have higher numbers than this. It is 0 until the first recovery.
     pub(crate) sequences_after: u64,
     /// Number of keys that the entry has created.
     created_keys: u32,
@@ -47,20 +49,20 @@ pub(crate) struct MessageTransaction<'s> {
     changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     pub(super) wakeups: Wakeups,
     /// How the entry changes the counters of classes.
-    pub(crate) usage: BTreeMap<u64, ClassUsage>,
+    pub(crate) usage: BTreeMap<ClassId, ClassUsage>,
 }
 
 impl<'s> MessageTransaction<'s> {
-    /// Begins the entry at log position `index` of `group`. `proposed_ms` is the proposing leader's clock.
+    /// Begins the entry at log position `index` of `partition`. `proposed_ms` is the proposing leader's clock.
     pub(crate) fn new(
         store: &'s dyn MessageStore,
-        group: u64,
+        partition: PartitionId,
         index: u64,
         proposed_ms: u64,
     ) -> Self {
         Self {
             store,
-            group,
+            partition,
             index,
             sequences_after: 0,
             created_keys: 0,
@@ -107,7 +109,7 @@ impl<'s> MessageTransaction<'s> {
     pub(super) fn assign_id(&mut self, message: &mut Message) -> Result<ReadyKey, OdgmError> {
         let now_ms = self.now_ms()?;
         let key = self.new_key(now_ms);
-        message.id = format!("m{:x}.{:x}.{:x}", self.group, key.index, key.nth);
+        message.id = format!("m{:x}.{:x}.{:x}", self.partition.0, key.index, key.nth);
         message.sent_ms = now_ms;
         Ok(key)
     }
@@ -146,7 +148,7 @@ impl<'s> MessageTransaction<'s> {
     }
 
     /// Adds to the stored bytes of a class.
-    pub(super) fn count_bytes(&mut self, class: u64, bytes: i64) {
+    pub(super) fn count_bytes(&mut self, class: ClassId, bytes: i64) {
         self.usage.entry(class).or_default().message_bytes += bytes;
     }
 

@@ -9,6 +9,7 @@
 //! An input does not disturb a turn that runs. The turn says how much of the journal it has read, and the message is due again
 //! at once if there is more. Only the host interprets the journal.
 
+use oprc_types::id::ClassId;
 use oprc_types::wire::JobKind;
 
 use super::transaction::MessageTransaction;
@@ -54,7 +55,7 @@ pub(super) fn suspend(
 fn move_to_own_queue(
     messages: &mut MessageTransaction<'_>,
     ready: &ReadyRecord,
-    class: u64,
+    class: ClassId,
 ) -> Result<ReadyRecord, OdgmError> {
     let mut message = delivery_queues::first(messages, ready)?;
     delivery_queues::pop(messages, ready, &message)?;
@@ -80,7 +81,7 @@ pub(super) fn add_input(
     message: &Message,
     event: &JournalEvent,
 ) -> Result<(), OdgmError> {
-    let class = message.class_number.unwrap_or(0);
+    let class = message.class_number.unwrap_or(ClassId::NONE);
     let all = keys::jobs(class, JobKind::Workflow).text(&*message.object);
     let keys = match &message.workflow {
         Some(workflow) => vec![all.raw(workflow)],
@@ -116,7 +117,7 @@ pub(super) fn add_input(
 
 fn append(
     messages: &mut MessageTransaction<'_>,
-    class: u64,
+    class: ClassId,
     job: &mut JobRecord,
     entry: &JournalEntry,
 ) {

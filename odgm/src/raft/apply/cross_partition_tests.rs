@@ -3,10 +3,11 @@
 #![allow(clippy::unwrap_used)]
 
 use openraft::EntryPayload;
+use oprc_types::id::PartitionId;
 use oprc_types::wire::Tag;
 
 use super::entry_applier::EntryApplier;
-use super::shared_log_tests::{LOG, checksum, flush, open, split, three_partitions, value};
+use super::shared_log_tests::{GROUP, checksum, flush, open, split, three_partitions, value};
 use crate::error::OdgmError;
 use crate::raft::log::log_id;
 use crate::raft::types::{Command, RaftEntry, Reply};
@@ -81,7 +82,7 @@ fn apply(
 
 /// The value of `a` in each partition.
 fn values(dir: &TestDataDir) -> [String; 3] {
-    [1, 2, 3].map(|partition| value(dir, partition, "a").remove(0).1)
+    [1, 2, 3].map(|partition| value(dir, PartitionId(partition), "a").remove(0).1)
 }
 
 /// The number of the last event of each partition.
@@ -128,7 +129,7 @@ async fn all_parts_take_effect_or_none() {
         vec![committed(2); 3]
     );
     assert_eq!(values(&dir), ["new"; 3]);
-    assert_eq!(value(&dir, 3, "b")[0].1, "second");
+    assert_eq!(value(&dir, PartitionId(3), "b")[0].1, "second");
     assert_eq!(
         events(&dir),
         [
@@ -225,7 +226,7 @@ async fn replay_after_a_crash_reaches_the_same_state() {
     let expected = checksum(&dir).await;
     drop(log);
     let dir = dir.crash();
-    let mut log = open(&dir, LOG);
+    let mut log = open(&dir, GROUP);
     assert_eq!(values(&dir), UNCHANGED);
     assert_eq!(apply(&mut log, 4, pipeline(1)).unwrap(), replies);
     assert_eq!(checksum(&dir).await, expected);

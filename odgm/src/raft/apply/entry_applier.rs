@@ -18,7 +18,7 @@ use tokio::sync::{Notify, watch};
 
 use super::partition_applier::numbers;
 use super::replica_verifier::{BegunVerification, ReplicaVerifier};
-use super::shared_log::{LogStates, SharedLog};
+use super::shared_log::{SharedLog, StatesByPartition};
 use super::snapshot::{Snapshot, SnapshotBuilder, SnapshotData};
 use super::verification_state::{last_verification, put_verification};
 use crate::catalog::audit_log::AuditLog;
@@ -31,7 +31,7 @@ use crate::raft::types::{
 };
 use crate::records::{AppliedRecord, VerificationRecord, VerifyReplicas};
 use crate::storage::failure_latch::Poison;
-use crate::storage::{GroupState, PartitionStates};
+use crate::storage::{PartitionStates, ReplicaState};
 
 /// Room for the writes of a few dozen small commits, so that their batch does not grow in steps.
 const USUAL_BATCH_BYTES: usize = 8 * 1024;
@@ -39,7 +39,7 @@ const USUAL_BATCH_BYTES: usize = 8 * 1024;
 /// What a group replicates.
 #[derive(Clone)]
 pub(crate) enum GroupKind {
-    /// The objects and messages of the partitions that share the log.
+    /// The objects and messages of the partitions that share the group.
     SharedLog(Arc<PartitionStates>),
     /// The catalog, with its copy in memory.
     Catalog(Arc<SharedCatalog>),
@@ -47,7 +47,7 @@ pub(crate) enum GroupKind {
 
 /// openraft's state machine for one group.
 pub(crate) struct EntryApplier {
-    group: Arc<GroupState>,
+    state: Arc<ReplicaState>,
     kind: GroupKind,
     poison: Poison,
     applied: Option<LogId>,
@@ -58,10 +58,10 @@ pub(crate) struct EntryApplier {
     applied_term: watch::Sender<u64>,
     /// Notified when an entry has left garbage.
     garbage: Arc<Notify>,
-    /// The partitions of the log; `None` in the catalog.
+    /// The partitions of the group; `None` in the catalog.
     shared: Option<SharedLog>,
     /// The partitions whose states this group changes.
-    partitions: watch::Sender<LogStates>,
+    partitions: watch::Sender<StatesByPartition>,
     /// Whether the group has a snapshot to offer.
     is_snapshot_built: Arc<AtomicBool>,
     verifier: Arc<ReplicaVerifier>,
@@ -70,18 +70,18 @@ pub(crate) struct EntryApplier {
 impl EntryApplier {
     /// Continues after the last applied entry of a group.
     pub(crate) fn open(
-        group: &Arc<GroupState>,
+        state: &Arc<ReplicaState>,
         kind: GroupKind,
         poison: &Poison,
         garbage: &Arc<Notify>,
     ) -> Result<Self, OdgmError> {
-        let (last_applied, membership) = log_codec::applied(&group.applied()?);
+        let (last_applied, membership) = log_codec::applied(&state.applied()?);
         let shared = match &kind {
-            GroupKind::SharedLog(states) => Some(SharedLog::open(group, states, garbage)?),
+            GroupKind::SharedLog(states) => Some(SharedLog::open(state, states, garbage)?),
             GroupKind::Catalog(_) => None,
         };
         let mut applier = Self {
-            group: group.clone(),
+            state: state.clone(),
             kind,
             poison: poison.clone(),
             applied: last_applied,
@@ -93,7 +93,7 @@ impl EntryApplier {
             partitions: watch::Sender::default(),
             // what is on the disk is durable, and the log may have been purged up to it before the restart
             is_snapshot_built: Arc::new(AtomicBool::new(last_applied.is_some())),
-            verifier: ReplicaVerifier::new(group),
+            verifier: ReplicaVerifier::new(state),
         };
         applier.publish_partitions();
         applier.load_catalog()?;
@@ -107,11 +107,11 @@ impl EntryApplier {
     }
 
     /// Follows the partitions whose states this group changes.
-    pub(crate) fn watch_partitions(&self) -> watch::Receiver<LogStates> {
+    pub(crate) fn watch_partitions(&self) -> watch::Receiver<StatesByPartition> {
         self.partitions.subscribe()
     }
 
-    /// Publishes the partitions of the log.
+    /// Publishes the partitions of the group.
     fn publish_partitions(&self) {
         if let Some(shared) = &self.shared {
             self.partitions.send_replace(shared.states());
@@ -125,7 +125,7 @@ impl EntryApplier {
     /// Replaces the catalog's copy in memory by the stored one.
     fn load_catalog(&mut self) -> Result<(), OdgmError> {
         if let GroupKind::Catalog(catalog) = &self.kind {
-            catalog.load(self.group.view().catalog_records()?)?;
+            catalog.load(self.state.view().catalog_records()?)?;
         }
         Ok(())
     }
@@ -174,8 +174,8 @@ impl EntryApplier {
         );
 
         self.record.last_applied = Some(log_codec::log_id_record(&at));
-        self.group.write(batch, &self.record)?;
-        self.group.db().counters.entries.increment();
+        self.state.write(batch, &self.record)?;
+        self.state.db().counters.entries.increment();
         self.applied = Some(at);
         if let Some(shared) = &mut self.shared
             && shared.publish()?
@@ -205,14 +205,14 @@ impl EntryApplier {
         };
         let equal_at = match result.result() {
             VerificationResult::Equal => result.index,
-            _ => last_verification(&self.group)?.map_or(0, |last| last.equal_at),
+            _ => last_verification(&self.state)?.map_or(0, |last| last.equal_at),
         };
         let record = VerificationRecord {
             result: result.clone(),
             ended_at: at.index,
             equal_at,
         };
-        put_verification(&self.group, &mut batch, &record);
+        put_verification(&self.state, &mut batch, &record);
         self.write(batch, at)?;
         self.verifier.end(result);
         Ok(Reply::None)
@@ -232,9 +232,9 @@ impl EntryApplier {
         };
         let outcome = catalog.decide(change, numbers(&at).position)?;
         if let Some(record) = outcome.audit_record {
-            AuditLog(&self.group).append(&mut batch, record)?;
+            AuditLog(&self.state).append(&mut batch, record)?;
         }
-        put_catalog(&self.group, &mut batch, &outcome.writes);
+        put_catalog(&self.state, &mut batch, &outcome.writes);
         self.write(batch, at)?;
         // Published only after it is stored, because readers of the catalog may act on it at once.
         catalog.apply(outcome.writes);
@@ -272,11 +272,11 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
     {
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
-            let _pending = self.group.db().applying.begin();
+            let _pending = self.state.db().applying.begin();
             let reply = self.apply_or_halt(&entry)?;
             // A quarantined replica must not tell a caller whether a commit took effect: its state may decide
             // otherwise than those of the others.
-            let is_reliable = matches!(reply, Reply::None) || self.group.quarantined_at().is_none();
+            let is_reliable = matches!(reply, Reply::None) || self.state.quarantined_at().is_none();
             if let Some(responder) = responder.filter(|_| is_reliable) {
                 responder.send(reply);
             }
@@ -285,7 +285,7 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        SnapshotBuilder::new(&self.group, &self.is_snapshot_built)
+        SnapshotBuilder::new(&self.state, &self.is_snapshot_built)
     }
 
     async fn install_snapshot(
@@ -294,16 +294,16 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
         snapshot: SnapshotData,
     ) -> Result<(), io::Error> {
         let applied = log_codec::applied_record(meta.last_log_id.as_ref(), &meta.last_membership);
-        let group = self.group.clone();
+        let state = self.state.clone();
         let mut shared = self.shared.take();
         let install = move || -> Result<Option<SharedLog>, OdgmError> {
             match (snapshot, &mut shared) {
                 (SnapshotData::Received(to), Some(shared)) => shared.install(&to, &applied)?,
-                (SnapshotData::Received(to), None) => group.activate(to.log, &applied)?,
+                (SnapshotData::Received(to), None) => state.activate(to.log, &applied)?,
                 (SnapshotData::Local(view), _) => {
-                    let to = group.new_generation()?;
-                    view.copy_to(group.db(), to)?;
-                    group.activate(to, &applied)?;
+                    let to = state.new_generation()?;
+                    view.copy_to(state.db(), to)?;
+                    state.activate(to, &applied)?;
                 }
             }
             Ok(shared)
@@ -311,7 +311,7 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
         self.shared = oprc_system::spawn_blocking(install)
             .await
             .map_err(io::Error::other)??;
-        self.group.db().counters.snapshots_installed.increment();
+        self.state.db().counters.snapshots_installed.increment();
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.record = log_codec::applied_record(None, &self.membership);
@@ -327,7 +327,7 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
             return Ok(None);
         }
         // The current state costs no more than an older one, and the follower needs fewer entries after it.
-        let view = self.group.view();
+        let view = self.state.view();
         Ok(Some(Snapshot {
             meta: view.meta()?,
             snapshot: SnapshotData::Local(view),

@@ -18,7 +18,7 @@ pub(crate) use self::partition_applier::numbers;
 #[cfg(test)]
 pub(crate) use self::replica_verifier::pending;
 pub(crate) use self::replica_verifier::{BegunVerification, ReplicaVerifier};
-pub(crate) use self::shared_log::LogStates;
+pub(crate) use self::shared_log::StatesByPartition;
 pub(crate) use self::snapshot::{
     PartitionTarget, Snapshot, SnapshotData, SnapshotTarget, snapshot_meta, split_key,
 };

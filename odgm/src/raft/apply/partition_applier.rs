@@ -17,22 +17,25 @@ use crate::records::{
     CommitBatch, CommitReply, IndexChange, MessageCommand, MessageReply, PurgeClass,
 };
 use crate::state_machine::{AppliedBatch, BatchApplier, EntryNumbers, StateWrite, put_writes};
-use crate::storage::{GroupState, Wakeups};
+use crate::storage::{ReplicaState, Wakeups};
 
 /// The state of a partition, as log entries change it.
 pub(super) struct PartitionApplier {
-    state: Arc<GroupState>,
+    state: Arc<ReplicaState>,
     events: EventWriter,
     /// Listeners to notify of messages when the current entry is stored.
     wakeups: Wakeups,
-    /// Whether an entry has changed the state since [`Self::publish`]. Most entries change few of a log's partitions.
+    /// Whether an entry has changed the state since [`Self::publish`]. Most entries change few of a group's partitions.
     is_changed: bool,
     /// Notified when an entry has left garbage.
     garbage: Arc<Notify>,
 }
 
 impl PartitionApplier {
-    pub(crate) fn open(state: &Arc<GroupState>, garbage: &Arc<Notify>) -> Result<Self, OdgmError> {
+    pub(crate) fn open(
+        state: &Arc<ReplicaState>,
+        garbage: &Arc<Notify>,
+    ) -> Result<Self, OdgmError> {
         let mut events = EventWriter::open(state)?;
         events.publish(state);
         Ok(Self {
@@ -44,7 +47,7 @@ impl PartitionApplier {
         })
     }
 
-    pub(crate) fn state(&self) -> &Arc<GroupState> {
+    pub(crate) fn state(&self) -> &Arc<ReplicaState> {
         &self.state
     }
 
@@ -146,10 +149,10 @@ pub(crate) fn numbers(at: &LogId) -> EntryNumbers {
 
 /// Begins to apply the commits of the entry `at` to a partition, so that cross-partition commits can be applied between them.
 pub(super) fn begin_commits<'s, 'a>(
-    state: &'s GroupState,
+    state: &'s ReplicaState,
     commits: &'a CommitBatch,
     at: &LogId,
-) -> Result<BatchApplier<'s, 'a, GroupState>, OdgmError> {
+) -> Result<BatchApplier<'s, 'a, ReplicaState>, OdgmError> {
     debug_assert!(
         !state.has_staged_changes(),
         "invariant 4: an entry sees all changes of the entries before it"
@@ -161,9 +164,9 @@ pub(super) fn begin_commits<'s, 'a>(
 }
 
 /// Begins the changes that the entry `at` makes to the partition's messages.
-fn begin_messages<'s>(state: &'s GroupState, at: &LogId, now_ms: u64) -> MessageTransaction<'s> {
+fn begin_messages<'s>(state: &'s ReplicaState, at: &LogId, now_ms: u64) -> MessageTransaction<'s> {
     let position = numbers(at).position;
-    let mut messages = MessageTransaction::new(state, state.space().group, position, now_ms);
+    let mut messages = MessageTransaction::new(state, state.space().partition(), position, now_ms);
     messages.sequences_after = numbers(at).sequences_after;
     messages
 }

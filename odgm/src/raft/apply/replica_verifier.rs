@@ -20,12 +20,12 @@ use tokio_util::task::TaskTracker;
 
 use super::state_checksum;
 use super::verification_state::{begin_quarantine, is_independent};
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 use crate::storage::key_layout::KeySpace;
 
 /// Computes and compares the checksums of one replica.
 pub(crate) struct ReplicaVerifier {
-    state: Arc<GroupState>,
+    state: Arc<ReplicaState>,
     latest: Mutex<Option<OwnChecksum>>,
     /// See [`Self::demand`]; 0 if there was no demand.
     demanded: AtomicU64,
@@ -57,7 +57,7 @@ struct OwnChecksum {
 }
 
 impl ReplicaVerifier {
-    pub(crate) fn new(state: &Arc<GroupState>) -> Arc<Self> {
+    pub(crate) fn new(state: &Arc<ReplicaState>) -> Arc<Self> {
         Arc::new(Self {
             state: state.clone(),
             latest: Mutex::default(),
@@ -116,7 +116,7 @@ impl ReplicaVerifier {
         // A failed write has poisoned the host.
         if differs && begin_quarantine(&self.state, own.space, index).unwrap_or(false) {
             tracing::error!(
-                group = own.space.group,
+                group = own.space.group().0,
                 index,
                 "the state of this replica differs from that of most others: it serves no requests until it is rebuilt"
             );
@@ -190,13 +190,15 @@ pub(crate) fn pending(applied_index: Option<u64>) -> ChecksumRead {
 
 #[cfg(test)]
 mod tests {
+    use oprc_types::id::PartitionId;
+
     use super::*;
     use crate::testing::TestDataDir;
 
     #[tokio::test]
     async fn demand_waits_for_the_next_verification_and_repeated_demands_change_nothing() {
         let dir = TestDataDir::new();
-        let verifier = ReplicaVerifier::new(&dir.group(1));
+        let verifier = ReplicaVerifier::new(&dir.state(PartitionId(1)));
         let begin = |index| {
             verifier.begin(BegunVerification {
                 index,

@@ -1,11 +1,12 @@
 //! The partitions that use one log, and the entries of that log.
 //!
 //! An entry has commits to any number of partitions, whose states are separate. So the cost of an entry is shared by all
-//! of them, and a partition can move to another log on the same hosts: see `docs/internals/partition-splitting.md`.
+//! of them, and a partition can move to another group on the same hosts: see `docs/internals/partition-splitting.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use oprc_types::id::PartitionId;
 use prost::Message as _;
 use rocksdb::WriteBatch;
 use tokio::sync::Notify;
@@ -16,36 +17,36 @@ use crate::error::OdgmError;
 use crate::raft::log::log_codec;
 use crate::raft::types::{LogId, Reply, StoredMembership};
 use crate::records::{
-    AppliedRecord, CommitReply, LogPartitions, MessageReply, NO_LOG, NumberRecord, Rejection,
-    SharedCommits, SharedEntry, SharedOperation, SplitLog,
+    AppliedRecord, CommitReply, GroupPartitions, MessageReply, NO_REPLICA, NumberRecord, Rejection,
+    SharedCommits, SharedEntry, SharedOperation, SplitGroup,
 };
 use crate::state_machine::apply_cross_partition;
 use crate::storage::key_layout::KeySpace;
-use crate::storage::{FIRST_GENERATION, GroupState, PartitionStates, put_generation};
+use crate::storage::{FIRST_GENERATION, PartitionStates, ReplicaState, put_generation};
 
-/// The states of the partitions that use a log, by number.
-pub(crate) type LogStates = Arc<BTreeMap<u64, Arc<GroupState>>>;
+/// The states of the partitions that use a group, by number.
+pub(crate) type StatesByPartition = Arc<BTreeMap<PartitionId, Arc<ReplicaState>>>;
 
 /// Applies the entries of a log to its partitions.
 pub(crate) struct SharedLog {
-    /// The log's own state: the last applied entry, and the numbers of the partitions.
-    log: Arc<GroupState>,
+    /// The group's own state: the last applied entry, and the numbers of the partitions.
+    log: Arc<ReplicaState>,
     states: Arc<PartitionStates>,
-    partitions: BTreeMap<u64, PartitionApplier>,
+    partitions: BTreeMap<PartitionId, PartitionApplier>,
     /// What the current entry changes once it is stored.
     pending: Option<PartitionsChange>,
     garbage: Arc<Notify>,
 }
 
-/// A change of the partitions that use the log.
+/// A change of the partitions that use the group.
 enum PartitionsChange {
     Add(Vec<KeySpace>),
-    Split(SplitLog),
+    Split(SplitGroup),
 }
 
 impl SharedLog {
     pub(crate) fn open(
-        log: &Arc<GroupState>,
+        log: &Arc<ReplicaState>,
         states: &Arc<PartitionStates>,
         garbage: &Arc<Notify>,
     ) -> Result<Self, OdgmError> {
@@ -56,12 +57,12 @@ impl SharedLog {
             pending: None,
             garbage: garbage.clone(),
         };
-        shared.reload(&log.log_partitions(log.space())?.numbers)?;
+        shared.reload(&log.group_partitions(log.space())?.numbers)?;
         Ok(shared)
     }
 
-    /// The partitions that use the log. There are none until the first ones are added.
-    pub(crate) fn states(&self) -> LogStates {
+    /// The partitions that use the group. There are none until the first ones are added.
+    pub(crate) fn states(&self) -> StatesByPartition {
         let states = self
             .partitions
             .iter()
@@ -69,8 +70,8 @@ impl SharedLog {
         Arc::new(states.collect())
     }
 
-    /// Opens the states of the partitions that use the log now.
-    fn reload(&mut self, numbers: &[u64]) -> Result<(), OdgmError> {
+    /// Opens the states of the partitions that use the group now.
+    fn reload(&mut self, numbers: &[PartitionId]) -> Result<(), OdgmError> {
         self.partitions.clear();
         for number in numbers {
             let applier = PartitionApplier::open(&self.states.state(*number)?, &self.garbage)?;
@@ -119,7 +120,7 @@ impl SharedLog {
         commits: &SharedCommits,
         at: &LogId,
     ) -> Result<Reply, OdgmError> {
-        let states: Vec<Option<Arc<GroupState>>> = commits
+        let states: Vec<Option<Arc<ReplicaState>>> = commits
             .partitions
             .iter()
             .map(|commits| Some(self.partitions.get(&commits.partition)?.state().clone()))
@@ -153,35 +154,35 @@ impl SharedLog {
     fn add_partitions(
         &mut self,
         batch: &mut WriteBatch,
-        added: &LogPartitions,
+        added: &GroupPartitions,
     ) -> Result<(), OdgmError> {
         if !self.partitions.is_empty() || !is_ascending(&added.numbers) {
             return Ok(());
         }
         let log = self.log.space();
-        if !self.states.claim(log.group, &added.numbers) {
+        if !self.states.claim(log.group(), &added.numbers) {
             return Err(OdgmError::corrupt(
                 "the first partitions of a log",
                 "another log has one of them",
             ));
         }
-        batch.put(log.log_partitions(), added.encode_to_vec());
+        batch.put(log.group_partitions(), added.encode_to_vec());
         let mut spaces = Vec::with_capacity(added.numbers.len());
         for number in &added.numbers {
             let space = self.states.state(*number)?.new_generation()?;
-            put_generation(batch, space, log.group);
+            put_generation(batch, space, log.group());
             spaces.push(space);
         }
         self.pending = Some(PartitionsChange::Add(spaces));
         Ok(())
     }
 
-    /// Moves partitions to a new log, which begins after this entry with the same members. Nothing is copied: the
-    /// partitions' data belongs to the new log from now on.
+    /// Moves partitions to a new group, which begins after this entry with the same members. Nothing is copied: the
+    /// partitions' data belongs to the new group from now on.
     fn split(
         &mut self,
         batch: &mut WriteBatch,
-        split: &SplitLog,
+        split: &SplitGroup,
         at: &LogId,
         membership: &StoredMembership,
     ) {
@@ -200,24 +201,24 @@ impl SharedLog {
             .keys()
             .copied()
             .filter(|number| !moved.contains(number));
-        let kept = LogPartitions {
+        let kept = GroupPartitions {
             numbers: kept.collect(),
             last_split: Some(log_codec::log_id_record(at)),
         };
-        batch.put(self.log.space().log_partitions(), kept.encode_to_vec());
+        batch.put(self.log.space().group_partitions(), kept.encode_to_vec());
         let new = KeySpace {
-            group: split.new_log,
+            owner: split.new_group.into(),
             generation: FIRST_GENERATION,
         };
-        // Like an installed snapshot: the new log has no entries up to this one.
+        // Like an installed snapshot: the new group has no entries up to this one.
         let applied = AppliedRecord {
             from_snapshot: true,
             ..log_codec::applied_record(Some(at), membership)
         };
         batch.put(new.applied_state(), applied.encode_to_vec());
         batch.put(
-            new.log_partitions(),
-            LogPartitions {
+            new.group_partitions(),
+            GroupPartitions {
                 numbers: moved.clone(),
                 last_split: None,
             }
@@ -231,13 +232,13 @@ impl SharedLog {
             put_generation(
                 batch,
                 self.partitions[number].state().space(),
-                split.new_log,
+                split.new_group,
             );
         }
         self.pending = Some(PartitionsChange::Split(split.clone()));
     }
 
-    /// Lets others see the changes of an entry, once they are stored. Returns whether the log has other partitions now.
+    /// Lets others see the changes of an entry, once they are stored. Returns whether the group has other partitions now.
     pub(super) fn publish(&mut self) -> Result<bool, OdgmError> {
         self.partitions
             .values_mut()
@@ -246,11 +247,16 @@ impl SharedLog {
             None => Ok(false),
             Some(PartitionsChange::Add(spaces)) => {
                 self.use_generations(&spaces)?;
-                self.reload(&spaces.iter().map(|space| space.group).collect::<Vec<_>>())?;
+                self.reload(
+                    &spaces
+                        .iter()
+                        .map(|space| space.partition())
+                        .collect::<Vec<_>>(),
+                )?;
                 Ok(true)
             }
             Some(PartitionsChange::Split(split)) => {
-                self.states.pass_on(&split.partitions, split.new_log);
+                self.states.pass_on(&split.partitions, split.new_group);
                 self.partitions
                     .retain(|number, _| !split.partitions.contains(number));
                 Ok(true)
@@ -261,23 +267,23 @@ impl SharedLog {
     fn use_generations(&self, spaces: &[KeySpace]) -> Result<(), OdgmError> {
         spaces.iter().try_for_each(|space| {
             self.states
-                .state(space.group)?
+                .state(space.partition())?
                 .use_generation(space.generation)
         })
     }
 
-    /// Replaces the state of the log and of its partitions by a received snapshot, in one write. Blocks.
+    /// Replaces the state of the group and of its partitions by a received snapshot, in one write. Blocks.
     pub(crate) fn install(
         &mut self,
         to: &SnapshotTarget,
         applied: &AppliedRecord,
     ) -> Result<(), OdgmError> {
-        let log = self.log.space().group;
-        let numbers = self.log.log_partitions(to.log)?.numbers;
-        if !self.states.claim(log, &numbers) {
+        let group = self.log.space().group();
+        let numbers = self.log.group_partitions(to.log)?.numbers;
+        if !self.states.claim(group, &numbers) {
             return Err(OdgmError::raft(
                 "install a snapshot",
-                log,
+                group,
                 "another log has one of its partitions",
             ));
         }
@@ -288,18 +294,18 @@ impl SharedLog {
                 Some(target) => target.space,
                 None => self.states.state(*number)?.new_generation()?, // It has no records.
             };
-            put_generation(&mut batch, space, log);
+            put_generation(&mut batch, space, group);
             spaces.push(space);
         }
-        // These have moved to other logs since this replica's last entry.
+        // These have moved to other groups since this replica's last entry.
         for (number, partition) in &self.partitions {
             if !numbers.contains(number) {
-                put_generation(&mut batch, partition.state().space(), NO_LOG);
+                put_generation(&mut batch, partition.state().space(), NO_REPLICA);
             }
         }
         self.log.activate_with(to.log, applied, batch)?;
         self.use_generations(&spaces)?;
-        self.states.release_others(log, &numbers);
+        self.states.release_others(group, &numbers);
         self.reload(&numbers)?;
         self.partitions
             .values_mut()
@@ -308,7 +314,7 @@ impl SharedLog {
     }
 }
 
-/// The reply to a commit whose partition has left the log. The terms of its next log are later.
+/// The reply to a commit whose partition has left the group. The terms of its next group are later.
 fn moved_reply(at: &LogId) -> CommitReply {
     CommitReply::Rejected(Rejection::Term {
         current: at.leader_id.term + 1,
@@ -316,6 +322,6 @@ fn moved_reply(at: &LogId) -> CommitReply {
 }
 
 /// Whether there are numbers, in order and each of them once.
-fn is_ascending(numbers: &[u64]) -> bool {
+fn is_ascending(numbers: &[PartitionId]) -> bool {
     !numbers.is_empty() && numbers.is_sorted_by(|left, right| left < right)
 }

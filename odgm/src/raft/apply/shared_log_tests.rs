@@ -1,4 +1,4 @@
-//! A log that three partitions share: its entries, its split, and its snapshots.
+//! A group that three partitions share: its entries, its split, and its snapshots.
 
 #![allow(clippy::unwrap_used)]
 
@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use openraft::EntryPayload;
 use openraft::storage::RaftStateMachine as _;
+use oprc_types::id::{GroupId, PartitionId};
 use oprc_types::wire::Tag;
 use tokio_util::sync::CancellationToken;
 
@@ -18,18 +19,18 @@ use crate::raft::log::{log_codec, log_id};
 use crate::raft::snapshots::SnapshotReceiver;
 use crate::raft::types::{Command, Membership, RaftEntry, Reply};
 use crate::records::{
-    Change, CommitBatch, CommitReply, LogIdRecord, LogPartitions, PartitionCommits, Rejection,
-    SharedCommits, SharedOperation, SplitLog,
+    Change, CommitBatch, CommitReply, GroupPartitions, LogIdRecord, PartitionCommits, Rejection,
+    SharedCommits, SharedOperation, SplitGroup,
 };
 use crate::storage::StateView;
 use crate::testing::{TestDataDir, commit, fields, pairs};
 
-pub(crate) const LOG: u64 = 8;
-pub(crate) const NEW_LOG: u64 = 9;
+pub(crate) const GROUP: GroupId = GroupId(8);
+pub(crate) const NEW_GROUP: GroupId = GroupId(9);
 
-pub(crate) fn open(dir: &TestDataDir, log: u64) -> EntryApplier {
+pub(crate) fn open(dir: &TestDataDir, group: GroupId) -> EntryApplier {
     let kind = GroupKind::SharedLog(dir.store.partitions.clone());
-    EntryApplier::open(&dir.group(log), kind, &dir.poison, &Arc::default()).unwrap()
+    EntryApplier::open(&dir.state(group), kind, &dir.poison, &Arc::default()).unwrap()
 }
 
 fn apply(
@@ -56,10 +57,10 @@ fn run(machine: &mut EntryApplier, index: u64, operation: SharedOperation) -> Re
 pub(crate) fn create(
     machine: &mut EntryApplier,
     index: u64,
-    partitions: &[u64],
+    partitions: &[PartitionId],
     object: &str,
 ) -> Vec<CommitReply> {
-    let commits = |partition: &u64| {
+    let commits = |partition: &PartitionId| {
         let value = format!("{object} of {partition}");
         let commits = vec![commit(
             object,
@@ -86,20 +87,20 @@ pub(crate) fn create(
     }
 }
 
-/// A log with the partitions 1, 2 and 3, which have the object `a`. Its last entry is the third one.
+/// A group with the partitions 1, 2 and 3, which have the object `a`. Its last entry is the third one.
 pub(super) fn three_partitions(dir: &TestDataDir) -> EntryApplier {
-    let mut log = open(dir, LOG);
+    let mut log = open(dir, GROUP);
     let members = Membership::new_with_defaults(vec![BTreeSet::from([1])], []);
     apply(&mut log, 1, EntryPayload::Membership(members));
     run(
         &mut log,
         2,
-        SharedOperation::AddPartitions(LogPartitions {
-            numbers: vec![1, 2, 3],
+        SharedOperation::AddPartitions(GroupPartitions {
+            numbers: vec![PartitionId(1), PartitionId(2), PartitionId(3)],
             last_split: None,
         }),
     );
-    let replies = create(&mut log, 3, &[1, 2, 3], "a");
+    let replies = create(&mut log, 3, &[1, 2, 3].map(PartitionId), "a");
     assert!(
         replies
             .iter()
@@ -109,20 +110,24 @@ pub(super) fn three_partitions(dir: &TestDataDir) -> EntryApplier {
     log
 }
 
-pub(crate) fn split(log: &mut EntryApplier, index: u64, partitions: &[u64]) {
-    let split = SplitLog {
-        new_log: NEW_LOG,
+pub(crate) fn split(log: &mut EntryApplier, index: u64, partitions: &[PartitionId]) {
+    let split = SplitGroup {
+        new_group: NEW_GROUP,
         partitions: partitions.to_vec(),
     };
     run(log, index, SharedOperation::Split(split));
 }
 
-pub(crate) fn numbers(log: &EntryApplier) -> Vec<u64> {
+pub(crate) fn numbers(log: &EntryApplier) -> Vec<PartitionId> {
     log.watch_partitions().borrow().keys().copied().collect()
 }
 
 /// The value of an object in a partition; empty if there is no such object.
-pub(crate) fn value(dir: &TestDataDir, partition: u64, object: &str) -> Vec<(String, String)> {
+pub(crate) fn value(
+    dir: &TestDataDir,
+    partition: PartitionId,
+    object: &str,
+) -> Vec<(String, String)> {
     fields(
         &Reader::newest(dir.store.partitions.state(partition).unwrap()),
         object,
@@ -140,8 +145,8 @@ pub(crate) fn flush(dir: &TestDataDir) {
 async fn one_entry_commits_to_all_partitions_and_their_states_are_separate() {
     let dir = TestDataDir::new();
     let mut log = three_partitions(&dir);
-    create(&mut log, 4, &[2], "b");
-    for partition in 1..=3 {
+    create(&mut log, 4, &[PartitionId(2)], "b");
+    for partition in (1..=3).map(PartitionId) {
         assert_eq!(
             value(&dir, partition, "a"),
             pairs(&[("x", &format!("a of {partition}"))])
@@ -151,8 +156,8 @@ async fn one_entry_commits_to_all_partitions_and_their_states_are_separate() {
     run(
         &mut log,
         5,
-        SharedOperation::AddPartitions(LogPartitions {
-            numbers: vec![4],
+        SharedOperation::AddPartitions(GroupPartitions {
+            numbers: vec![PartitionId(4)],
             last_split: None,
         }),
     );
@@ -163,24 +168,26 @@ async fn one_entry_commits_to_all_partitions_and_their_states_are_separate() {
 async fn split_passes_partitions_to_a_log_that_continues_the_numbers() {
     let dir = TestDataDir::new();
     let mut old = three_partitions(&dir);
-    split(&mut old, 4, &[2, 3]);
+    split(&mut old, 4, &[2, 3].map(PartitionId));
     assert_eq!(numbers(&old), [1]);
-    let [kept, moved] = create(&mut old, 5, &[1, 2], "b").try_into().unwrap();
+    let [kept, moved] = create(&mut old, 5, &[1, 2].map(PartitionId), "b")
+        .try_into()
+        .unwrap();
     assert!(matches!(kept, CommitReply::Committed(_)));
     assert!(
         matches!(moved, CommitReply::Rejected(Rejection::Term { .. })),
         "{moved:?}"
     );
 
-    let mut new = open(&dir, NEW_LOG);
+    let mut new = open(&dir, NEW_GROUP);
     assert_eq!(numbers(&new), [2, 3]);
     assert_eq!(
         new.applied_state().await.unwrap().0,
         Some(log_id(LogIdRecord { term: 1, index: 4 }))
     );
-    create(&mut new, 5, &[2, 3], "b");
-    assert_eq!(value(&dir, 2, "a"), pairs(&[("x", "a of 2")]));
-    assert_eq!(value(&dir, 2, "b"), pairs(&[("x", "b of 2")]));
+    create(&mut new, 5, &[2, 3].map(PartitionId), "b");
+    assert_eq!(value(&dir, PartitionId(2), "a"), pairs(&[("x", "a of 2")]));
+    assert_eq!(value(&dir, PartitionId(2), "b"), pairs(&[("x", "b of 2")]));
 }
 
 #[tokio::test]
@@ -193,9 +200,9 @@ async fn split_that_is_not_possible_changes_nothing() {
     }
     let joint = Membership::new_with_defaults(vec![BTreeSet::from([1]), BTreeSet::from([2])], []);
     apply(&mut log, 8, EntryPayload::Membership(joint));
-    split(&mut log, 9, &[3]);
+    split(&mut log, 9, &[PartitionId(3)]);
     assert_eq!(numbers(&log), [1, 2, 3], "the members are changing");
-    assert!(!dir.store.state.contains_group(NEW_LOG).unwrap());
+    assert!(!dir.store.state.contains(NEW_GROUP).unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -203,34 +210,34 @@ async fn crash_undoes_a_split_as_a_whole_until_it_is_durable() {
     let dir = TestDataDir::new();
     let mut log = three_partitions(&dir);
     flush(&dir);
-    split(&mut log, 4, &[3]);
+    split(&mut log, 4, &[PartitionId(3)]);
     drop(log);
     let dir = dir.crash();
-    let mut log = open(&dir, LOG);
+    let mut log = open(&dir, GROUP);
     assert_eq!(
-        (numbers(&log), dir.store.partitions.claimed_by(NEW_LOG)),
+        (numbers(&log), dir.store.partitions.claimed_by(NEW_GROUP)),
         (vec![1, 2, 3], Vec::new())
     );
-    assert!(!dir.store.state.contains_group(NEW_LOG).unwrap());
-    split(&mut log, 4, &[3]);
+    assert!(!dir.store.state.contains(NEW_GROUP).unwrap());
+    split(&mut log, 4, &[PartitionId(3)]);
     flush(&dir);
     drop(log);
     let dir = dir.crash();
     assert_eq!(
-        (numbers(&open(&dir, LOG)), numbers(&open(&dir, NEW_LOG))),
+        (numbers(&open(&dir, GROUP)), numbers(&open(&dir, NEW_GROUP))),
         (vec![1, 2], vec![3])
     );
-    assert_eq!(value(&dir, 3, "a"), pairs(&[("x", "a of 3")]));
+    assert_eq!(value(&dir, PartitionId(3), "a"), pairs(&[("x", "a of 3")]));
 }
 
-/// Stores a state of the log on another host, in pieces of this size. Does not install it.
+/// Stores a state of the group on another host, in pieces of this size. Does not install it.
 pub(crate) async fn receive(
     view: &StateView,
     to: &TestDataDir,
     piece_bytes: usize,
 ) -> Result<SnapshotTarget, String> {
-    let group = to.group(LOG);
-    let receiver = SnapshotReceiver::new(&group, &to.store.partitions);
+    let state = to.state(GROUP);
+    let receiver = SnapshotReceiver::new(&state, &to.store.partitions);
     let mut target = receiver.new_generation().await.unwrap();
     let mut after = None;
     loop {
@@ -254,9 +261,9 @@ pub(crate) async fn install(built: Snapshot, to: &TestDataDir, log: &mut EntryAp
     log.install_snapshot(&built.meta, received).await.unwrap();
 }
 
-/// Copies the state of a log to another host, in small pieces.
+/// Copies the state of a group to another host, in small pieces.
 async fn send(from: &TestDataDir, to: &TestDataDir, log: &mut EntryApplier) -> Result<(), String> {
-    let view = from.group(LOG).view();
+    let view = from.state(GROUP).view();
     let target = receive(&view, to, 100).await?;
     let meta = view.meta().unwrap();
     log.install_snapshot(&meta, SnapshotData::Received(target))
@@ -265,7 +272,7 @@ async fn send(from: &TestDataDir, to: &TestDataDir, log: &mut EntryApplier) -> R
 }
 
 pub(crate) async fn checksum(dir: &TestDataDir) -> u64 {
-    let view = dir.group(LOG).view();
+    let view = dir.state(GROUP).view();
     state_checksum::compute(view, CancellationToken::new())
         .await
         .unwrap()
@@ -278,23 +285,29 @@ async fn snapshot_contains_the_partitions_that_use_the_log() {
     let target = TestDataDir::new();
     let mut leader = three_partitions(&source);
     let mut follower = three_partitions(&target);
-    create(&mut leader, 4, &[1, 2], "b");
-    create(&mut follower, 4, &[3], "stray");
+    create(&mut leader, 4, &[1, 2].map(PartitionId), "b");
+    create(&mut follower, 4, &[PartitionId(3)], "stray");
     send(&source, &target, &mut follower).await.unwrap();
     assert_eq!(checksum(&source).await, checksum(&target).await);
-    assert_eq!(value(&target, 2, "b"), pairs(&[("x", "b of 2")]));
-    assert_eq!(value(&target, 3, "stray"), pairs(&[]));
+    assert_eq!(
+        value(&target, PartitionId(2), "b"),
+        pairs(&[("x", "b of 2")])
+    );
+    assert_eq!(value(&target, PartitionId(3), "stray"), pairs(&[]));
 
-    split(&mut leader, 5, &[3]);
+    split(&mut leader, 5, &[PartitionId(3)]);
     send(&source, &target, &mut follower).await.unwrap();
     assert_eq!(numbers(&follower), [1, 2]);
     assert!(!target.store.partitions.contains(3), "its new log sends it");
     assert_eq!(checksum(&source).await, checksum(&target).await);
-    create(&mut follower, 6, &[1], "c");
+    create(&mut follower, 6, &[PartitionId(1)], "c");
     drop(follower);
     let target = target.crash();
-    assert_eq!(numbers(&open(&target, LOG)), [1, 2]);
-    assert_eq!(value(&target, 1, "b"), pairs(&[("x", "b of 1")]));
+    assert_eq!(numbers(&open(&target, GROUP)), [1, 2]);
+    assert_eq!(
+        value(&target, PartitionId(1), "b"),
+        pairs(&[("x", "b of 1")])
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -303,24 +316,24 @@ async fn outdated_snapshot_does_not_replace_a_partition_of_a_newer_log() {
     let target = TestDataDir::new();
     drop(three_partitions(&source));
     assert!(
-        target.store.partitions.claim(NEW_LOG, &[3]),
+        target.store.partitions.claim(NEW_GROUP, &[PartitionId(3)]),
         "this host has a replica of the new log only"
     );
-    let mut follower = open(&target, LOG);
+    let mut follower = open(&target, GROUP);
     let error = send(&source, &target, &mut follower).await.unwrap_err();
     assert!(
         error.contains("another log on this host has one of the partitions [3]"),
         "{error}"
     );
-    assert_eq!(target.store.partitions.claimed_by(NEW_LOG), [3]);
+    assert_eq!(target.store.partitions.claimed_by(NEW_GROUP), [3]);
 }
 
 #[test]
 fn applied_record_of_a_new_log_is_like_that_of_a_snapshot() {
     let dir = TestDataDir::new();
     let mut log = three_partitions(&dir);
-    split(&mut log, 4, &[3]);
-    let applied = dir.group(NEW_LOG).applied().unwrap();
+    split(&mut log, 4, &[PartitionId(3)]);
+    let applied = dir.state(NEW_GROUP).applied().unwrap();
     assert!(
         applied.from_snapshot,
         "otherwise its start would miss the log before it"

@@ -16,14 +16,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use openraft::storage::RaftSnapshotBuilder;
 use openraft::type_config::alias::SnapshotOf;
+use oprc_types::id::PartitionId;
 
 use crate::error::{OdgmError, blocking};
 use crate::raft::log::log_codec;
 use crate::raft::rpc::Pair;
 use crate::raft::types::{SnapshotMeta, TypeConfig};
-use crate::records::{AppliedRecord, GenerationRecord, LogIdRecord, LogPartitions};
+use crate::records::{AppliedRecord, GenerationRecord, GroupPartitions, LogIdRecord};
 use crate::storage::key_layout::KeySpace;
-use crate::storage::{FIRST_GENERATION, GroupState, StateDb, StateView};
+use crate::storage::{FIRST_GENERATION, ReplicaState, StateDb, StateView};
 
 /// The approximate size of a batch when records are copied, which bounds the memory.
 const COPY_BATCH_BYTES: usize = 1024 * 1024;
@@ -45,8 +46,8 @@ pub(crate) enum SnapshotData {
 pub(crate) struct SnapshotTarget {
     /// The new generation of the group.
     pub(crate) log: KeySpace,
-    /// The partitions with records, if the group is a shared log.
-    pub(crate) partitions: BTreeMap<u64, PartitionTarget>,
+    /// The partitions with records, unless the group is the catalog's.
+    pub(crate) partitions: BTreeMap<PartitionId, PartitionTarget>,
 }
 
 /// Where the records of a partition are.
@@ -55,16 +56,16 @@ pub(crate) struct PartitionTarget {
     /// Its new generation.
     pub(crate) space: KeySpace,
     /// Keeps the state open: to open it would delete the new generation.
-    pub(crate) _state: Arc<GroupState>,
+    pub(crate) _state: Arc<ReplicaState>,
 }
 
 /// Splits the key of a record into the partition of a shared log, if it belongs to one, and the rest.
-pub(crate) fn split_key(key: &[u8]) -> (Option<u64>, &[u8]) {
+pub(crate) fn split_key(key: &[u8]) -> (Option<PartitionId>, &[u8]) {
     let marked = key
         .strip_prefix(&PARTITION_MARK)
         .and_then(|rest| rest.split_first_chunk::<8>());
     match marked {
-        Some((partition, rest)) => (Some(u64::from_be_bytes(*partition)), rest),
+        Some((partition, rest)) => (Some(PartitionId(u64::from_be_bytes(*partition))), rest),
         None => (None, key),
     }
 }
@@ -77,7 +78,7 @@ impl StateView {
 
     /// The last applied entry and the membership.
     pub(crate) fn applied(&self) -> Result<AppliedRecord, OdgmError> {
-        GroupState::applied_in(&self.view, self.space)
+        ReplicaState::applied_in(&self.view, self.space)
     }
 
     /// The same as openraft's metadata.
@@ -111,7 +112,7 @@ impl StateView {
         let (last_partition, mut after) = split_key(after);
         let mut records = Vec::new();
         for (partition, space) in self.spaces()?.range(last_partition..) {
-            let mark = partition.map(|number| [PARTITION_MARK, number.to_be_bytes()].concat());
+            let mark = partition.map(|id| [PARTITION_MARK, id.0.to_be_bytes()].concat());
             let mark = mark.unwrap_or_default();
             let prefix = space.prefix();
             let applied = space.applied_state();
@@ -141,26 +142,31 @@ impl StateView {
 
     /// The entry of the last split that this state includes.
     pub(crate) fn last_split(&self) -> Result<Option<LogIdRecord>, OdgmError> {
-        let stored: Option<LogPartitions> = self.view.source().get(&self.space.log_partitions())?;
+        let stored: Option<GroupPartitions> =
+            self.view.source().get(&self.space.group_partitions())?;
         Ok(stored.and_then(|partitions| partitions.last_split))
     }
 
     /// The key spaces of the state: that of the group itself under `None`, followed by those of its partitions.
-    fn spaces(&self) -> Result<BTreeMap<Option<u64>, KeySpace>, OdgmError> {
+    fn spaces(&self) -> Result<BTreeMap<Option<PartitionId>, KeySpace>, OdgmError> {
         let source = self.view.source();
-        let current_space = |group| -> Result<KeySpace, OdgmError> {
-            let current = source.get::<GenerationRecord>(&KeySpace::generation_pointer(group))?;
+        let current_space = |owner| -> Result<KeySpace, OdgmError> {
+            let current = source.get::<GenerationRecord>(&KeySpace::generation_pointer(owner))?;
             let generation = current.map_or(FIRST_GENERATION, |current| current.generation);
-            Ok(KeySpace { group, generation })
+            Ok(KeySpace { owner, generation })
         };
         let mut spaces = BTreeMap::from([(None, self.space)]);
-        if let Some(partitions) = source.get::<LogPartitions>(&self.space.log_partitions())? {
-            if current_space(self.space.group)? != self.space {
+        if let Some(partitions) = source.get::<GroupPartitions>(&self.space.group_partitions())? {
+            if current_space(self.space.owner)? != self.space {
                 let detail = "another one has replaced it";
-                return Err(OdgmError::raft("read a snapshot", self.space.group, detail));
+                return Err(OdgmError::raft(
+                    "read a snapshot",
+                    self.space.group(),
+                    detail,
+                ));
             }
             for number in partitions.numbers {
-                spaces.insert(Some(number), current_space(number)?);
+                spaces.insert(Some(number), current_space(number.into())?);
             }
         }
         Ok(spaces)
@@ -192,7 +198,7 @@ pub(crate) fn snapshot_meta(end: &AppliedRecord) -> SnapshotMeta {
 
 /// Builds one snapshot.
 pub(crate) struct SnapshotBuilder {
-    group: Arc<GroupState>,
+    state: Arc<ReplicaState>,
     data: StateView,
     /// The writes that must be flushed first; `None` if a checkpoint has done so.
     flush_through: Option<u64>,
@@ -201,13 +207,13 @@ pub(crate) struct SnapshotBuilder {
 }
 
 impl SnapshotBuilder {
-    pub(crate) fn new(group: &Arc<GroupState>, is_built: &Arc<AtomicBool>) -> Self {
-        let (data, flush_through) = match group.take_checkpoint() {
+    pub(crate) fn new(state: &Arc<ReplicaState>, is_built: &Arc<AtomicBool>) -> Self {
+        let (data, flush_through) = match state.take_checkpoint() {
             Some(checkpoint) => (checkpoint, None),
-            None => (group.view(), Some(group.db().sequence())),
+            None => (state.view(), Some(state.db().sequence())),
         };
         Self {
-            group: group.clone(),
+            state: state.clone(),
             data,
             flush_through,
             is_built: is_built.clone(),
@@ -223,7 +229,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let meta = data.meta()?;
         // openraft purges the log up to the returned snapshot, so the state must be durable before
         if let Some(sequence) = self.flush_through {
-            let db = self.group.db().clone();
+            let db = self.state.db().clone();
             blocking(move || db.flush_through(sequence)).await??;
         }
         debug_assert!(
@@ -231,7 +237,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             "invariant 1: entries leave the log only when their effects are durable"
         );
 
-        self.group.db().counters.snapshots_built.increment();
+        self.state.db().counters.snapshots_built.increment();
         self.is_built.store(true, Ordering::Release);
         Ok(Snapshot {
             meta,

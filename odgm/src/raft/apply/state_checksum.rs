@@ -7,6 +7,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use oprc_types::id::PartitionId;
 use prost::Message as _;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -66,8 +67,8 @@ pub(crate) async fn compute(
 #[derive(Default)]
 struct StateChecksum {
     hash: Box<Xxh3>,
-    /// The partition of the last record, if the group is a shared log.
-    partition: Option<u64>,
+    /// The partition of the last record, unless the group is the catalog's.
+    partition: Option<PartitionId>,
     /// The field generation of the last object. No other object of the partition has the same one.
     field_generation: Option<u64>,
 }

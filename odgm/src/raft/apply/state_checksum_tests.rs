@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use openraft::EntryPayload;
 use openraft::storage::{RaftSnapshotBuilder as _, RaftStateMachine as _};
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::wire::{Invoked, Tag};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -15,32 +16,32 @@ use super::*;
 use crate::objects::garbage_collector;
 use crate::objects::reader::Reader;
 use crate::raft::apply::entry_applier::EntryApplier;
-use crate::raft::apply::shared_log_tests::{LOG, checksum, install, open};
+use crate::raft::apply::shared_log_tests::{GROUP, checksum, install, open};
 use crate::raft::log::log_id;
 use crate::raft::types::RaftEntry;
 use crate::records::{
     Change, Commit, CommitBatch, CommitOutcome, LogIdRecord, Message, OutgoingMessage,
     SMALL_BYTES_MAX, StoredResult,
 };
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 use crate::testing::{TestDataDir, commit, commits_to, id};
 
-const PARTITION: u64 = 1;
+const PARTITION: PartitionId = PartitionId(1);
 const ENTRIES: u64 = 120;
 
 struct Replica {
     dir: TestDataDir,
-    group: Arc<GroupState>,
+    state: Arc<ReplicaState>,
     applier: EntryApplier,
 }
 
 impl Replica {
     fn open(dir: TestDataDir) -> Self {
-        let group = dir.partition(LOG, PARTITION);
-        let applier = open(&dir, LOG);
+        let state = dir.partition(GROUP, PARTITION);
+        let applier = open(&dir, GROUP);
         Self {
             dir,
-            group,
+            state,
             applier,
         }
     }
@@ -49,10 +50,10 @@ impl Replica {
     fn crash(self) -> Self {
         let Self {
             dir,
-            group,
+            state,
             applier,
         } = self;
-        drop((group, applier));
+        drop((state, applier));
         Self::open(dir.crash())
     }
 
@@ -90,12 +91,12 @@ impl Replica {
 
     async fn collect_garbage(&self) {
         let stop = CancellationToken::new();
-        let group = self.group.clone();
-        let groups = move || vec![group.clone()];
-        let collector = tokio::spawn(garbage_collector::run(Arc::default(), groups, stop.clone()));
+        let state = self.state.clone();
+        let states = move || vec![state.clone()];
+        let collector = tokio::spawn(garbage_collector::run(Arc::default(), states, stop.clone()));
         while !self
-            .group
-            .keys(&self.group.space().orphans_prefix(), 1)
+            .state
+            .keys(&self.state.space().orphans_prefix(), 1)
             .unwrap()
             .is_empty()
         {
@@ -112,7 +113,7 @@ impl Replica {
     fn put(&self, key: &[u8], value: &[u8]) {
         let mut batch = WriteBatch::default();
         batch.put(key, value);
-        self.group.db().write(batch).unwrap();
+        self.state.db().write(batch).unwrap();
     }
 }
 
@@ -120,7 +121,7 @@ impl Replica {
 fn any_commit(rng: &mut StdRng, reader: &Reader, index: u64) -> Commit {
     let object = format!("o{}", rng.random_range(0..6));
     let base = reader
-        .head(1, &id(&object))
+        .head(ClassId(1), &id(&object))
         .unwrap()
         .map_or(Tag::default(), |head| head.tag);
     let change = [
@@ -165,7 +166,7 @@ fn any_commit(rng: &mut StdRng, reader: &Reader, index: u64) -> Commit {
         }),
         sends: vec![OutgoingMessage {
             message,
-            to_group: rng.random_range(1..3),
+            to_partition: rng.random_range(1..3),
             due_ms,
             key: None,
         }],
@@ -182,7 +183,7 @@ async fn replicas_with_different_histories_have_the_same_checksum() {
     let mut other = Replica::open(TestDataDir::new());
     let mut log = Vec::new();
     for index in 1..=ENTRIES {
-        let reader = Reader::newest(steady.group.clone());
+        let reader = Reader::newest(steady.state.clone());
         let commits = vec![any_commit(&mut rng, &reader, index)];
         log.push(CommitBatch {
             commits,
@@ -218,7 +219,7 @@ async fn replicas_with_different_histories_have_the_same_checksum() {
 async fn each_damaged_record_changes_the_checksum_unless_it_is_local() {
     let mut replica = Replica::open(TestDataDir::new());
     let rng = &mut StdRng::seed_from_u64(1);
-    let reader = Reader::newest(replica.group.clone());
+    let reader = Reader::newest(replica.state.clone());
     let kept = Commit {
         object: "kept".into(),
         ..any_commit(rng, &reader, 1)
@@ -242,7 +243,11 @@ async fn each_damaged_record_changes_the_checksum_unless_it_is_local() {
             },
         )
         .await;
-    let base = reader.head(1, &id("deleted")).unwrap().unwrap().tag;
+    let base = reader
+        .head(ClassId(1), &id("deleted"))
+        .unwrap()
+        .unwrap()
+        .tag;
     let delete = commit("deleted", base, Change::Delete, &[]);
     replica
         .apply(
@@ -255,19 +260,19 @@ async fn each_damaged_record_changes_the_checksum_unless_it_is_local() {
         .await;
 
     let before = replica.checksum().await;
-    let space = replica.group.space();
+    let space = replica.state.space();
     let keys = |class| {
         replica
-            .group
+            .state
             .keys(&space.class_prefix(class), usize::MAX)
             .unwrap()
     };
-    let applied = replica.dir.group(LOG).space().applied_state();
+    let applied = replica.dir.state(GROUP).space().applied_state();
     let keys = [vec![applied.clone()], keys(0), keys(1)].concat();
     let mut local = 0;
     for key in &keys {
         let parsed = StateKey::parse(key).map(|(_, parsed)| parsed);
-        let value = replica.group.db().get(key).unwrap().unwrap().to_vec();
+        let value = replica.state.db().get(key).unwrap().unwrap().to_vec();
         let damaged = match value.split_last() {
             Some((last, rest)) => [rest, &[last ^ 1]].concat(),
             None => vec![0],
@@ -288,7 +293,7 @@ async fn each_damaged_record_changes_the_checksum_unless_it_is_local() {
         keys.len()
     );
     assert_eq!(replica.checksum().await, before);
-    replica.put(&space.head(1, "other"), &[]);
+    replica.put(&space.head(ClassId(1), "other"), &[]);
     assert_ne!(replica.checksum().await, before, "a record was added");
 }
 
@@ -298,7 +303,7 @@ async fn cancelled_computation_has_no_checksum() {
     let stop = CancellationToken::new();
     stop.cancel();
     assert!(matches!(
-        compute(replica.group.view(), stop).await,
+        compute(replica.state.view(), stop).await,
         Ok(None)
     ));
 }

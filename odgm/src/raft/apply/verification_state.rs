@@ -9,18 +9,18 @@ use rocksdb::WriteBatch;
 use crate::error::OdgmError;
 use crate::records::{NumberRecord, VerificationRecord};
 use crate::storage::key_layout::KeySpace;
-use crate::storage::{GroupState, StateView};
+use crate::storage::{ReplicaState, StateView};
 
 /// The last verification that has ended.
 pub(crate) fn last_verification(
-    state: &GroupState,
+    state: &ReplicaState,
 ) -> Result<Option<VerificationRecord>, OdgmError> {
     state.db().newest().get(&state.space().verification())
 }
 
 /// Adds the result of a verification to the batch of its entry.
 pub(crate) fn put_verification(
-    state: &GroupState,
+    state: &ReplicaState,
     batch: &mut WriteBatch,
     record: &VerificationRecord,
 ) {
@@ -39,7 +39,7 @@ pub(crate) fn is_independent(state: &StateView) -> Result<bool, OdgmError> {
 /// durable with the next flush. Returns `false` if the replica is quarantined already, or if a snapshot has
 /// replaced the state.
 pub(crate) fn begin_quarantine(
-    state: &GroupState,
+    state: &ReplicaState,
     space: KeySpace,
     index: u64,
 ) -> Result<bool, OdgmError> {
@@ -64,7 +64,7 @@ pub(crate) fn begin_quarantine(
 }
 
 /// Ends the quarantine without another state.
-pub(crate) fn end_quarantine(state: &GroupState) -> Result<(), OdgmError> {
+pub(crate) fn end_quarantine(state: &ReplicaState) -> Result<(), OdgmError> {
     let mut batch = WriteBatch::default();
     batch.delete(state.space().quarantine());
     state.db().write(batch)?;
@@ -74,6 +74,7 @@ pub(crate) fn end_quarantine(state: &GroupState) -> Result<(), OdgmError> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use oprc_types::id::PartitionId;
     use rocksdb::WriteBatch;
 
     use super::*;
@@ -83,19 +84,19 @@ mod tests {
     #[test]
     fn replica_is_independent_from_an_equal_verification_until_it_gets_a_snapshot() {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
-        let is_independent = || is_independent(&group.view()).unwrap();
+        let state = dir.state(PartitionId(1));
+        let is_independent = || is_independent(&state.view()).unwrap();
         let record_equal_at = |equal_at| {
             let mut batch = WriteBatch::default();
             put_verification(
-                &group,
+                &state,
                 &mut batch,
                 &VerificationRecord {
                     equal_at,
                     ..VerificationRecord::default()
                 },
             );
-            group.db().write(batch).unwrap();
+            state.db().write(batch).unwrap();
         };
         assert!(!is_independent(), "the replicas were never equal");
         record_equal_at(5);
@@ -106,8 +107,8 @@ mod tests {
             last_applied,
             ..AppliedRecord::default()
         };
-        group
-            .activate(group.new_generation().unwrap(), &applied)
+        state
+            .activate(state.new_generation().unwrap(), &applied)
             .unwrap();
         for (equal_at, expected) in [(5, false), (7, false), (8, true)] {
             record_equal_at(equal_at);
@@ -118,23 +119,23 @@ mod tests {
     #[test]
     fn quarantine_outlasts_a_crash_and_ends_with_another_state() {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
-        assert!(begin_quarantine(&group, group.space(), 5).unwrap());
+        let state = dir.state(PartitionId(1));
+        assert!(begin_quarantine(&state, state.space(), 5).unwrap());
         assert!(
-            !begin_quarantine(&group, group.space(), 6).unwrap(),
+            !begin_quarantine(&state, state.space(), 6).unwrap(),
             "it is quarantined already"
         );
         dir.store
             .state
             .flush_through(dir.store.state.sequence())
             .unwrap();
-        drop(group);
+        drop(state);
         let dir = dir.crash();
-        let group = dir.group(1);
-        assert_eq!(group.quarantined_at(), Some(5));
-        let replaced = group.space();
-        let to = group.new_generation().unwrap();
-        group
+        let state = dir.state(PartitionId(1));
+        assert_eq!(state.quarantined_at(), Some(5));
+        let replaced = state.space();
+        let to = state.new_generation().unwrap();
+        state
             .activate(
                 to,
                 &AppliedRecord {
@@ -143,12 +144,12 @@ mod tests {
                 },
             )
             .unwrap();
-        assert_eq!(group.quarantined_at(), None);
+        assert_eq!(state.quarantined_at(), None);
         assert!(
-            !begin_quarantine(&group, replaced, 5).unwrap(),
+            !begin_quarantine(&state, replaced, 5).unwrap(),
             "that state was replaced"
         );
-        drop(group);
-        assert_eq!(dir.group(1).quarantined_at(), None);
+        drop(state);
+        assert_eq!(dir.state(PartitionId(1)).quarantined_at(), None);
     }
 }

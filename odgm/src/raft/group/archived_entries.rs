@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use oprc_types::error::{Code, Execution, Problem};
+use oprc_types::id::GroupId;
 use oprc_types::wire::{EntriesRead, ReadEntries};
 use prost::Message;
 
@@ -24,8 +25,8 @@ pub(crate) struct ArchivedEntries {
 /// Consecutive entries of one log.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct EntryRun {
-    #[prost(uint64, tag = "1")]
-    pub(crate) log: u64,
+    #[prost(message, required, tag = "1")]
+    pub(crate) group: GroupId,
     /// The index of the first entry.
     #[prost(uint64, tag = "2")]
     pub(crate) first: u64,
@@ -41,30 +42,30 @@ impl Group {
     /// `conflict` if the log does not continue what the archiver has; `unavailable` if this replica has not applied the range.
     pub(crate) fn read_for_archive(&self, read: &ReadEntries) -> Result<EntriesRead, Problem> {
         let ReadEntries {
-            log, first, last, ..
+            group, first, last, ..
         } = *read;
         // Only entries that are applied are known to be committed.
         let applied = self.state().applied()?.last_applied;
         if applied.is_none_or(|applied| applied.index < last) {
-            let detail = format!("this host has not applied entry {last} of log {log}");
+            let detail = format!("this host has not applied entry {last} of log {group}");
             return Err(Problem::new(Code::Unavailable, detail).with_execution(Execution::NotRun));
         }
         let entries = self.entries_from(first, last)?;
         let Some(last) = entries.last().map(|entry| entry.log_id.index) else {
             let detail = format!(
-                "log {log} does not have entry {first}: it was purged, or a split has created the log"
+                "log {group} does not have entry {first}: it was purged, or a split has created the log"
             );
             return Err(Problem::new(Code::Conflict, detail));
         };
         if let (Some(term), Some(before)) = (read.term_before, first.checked_sub(1))
             && self.term_of(before)? != Some(term)
         {
-            let detail = format!("log {log} does not have entry {before} of term {term}");
+            let detail = format!("log {group} does not have entry {before} of term {term}");
             return Err(Problem::new(Code::Conflict, detail));
         }
         let encode = |entry| log_codec::encode_entry(entry).bytes;
         let runs = vec![EntryRun {
-            log,
+            group,
             first,
             entries: entries.iter().map(encode).collect(),
         }];

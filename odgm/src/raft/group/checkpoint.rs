@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::async_runtime::watch::WatchReceiver as _;
+use oprc_types::catalog::CATALOG_GROUP;
 use tokio_util::sync::CancellationToken;
 
 use super::handle::Group;
@@ -88,7 +89,7 @@ pub(crate) async fn take(
             Ok(view)
         }
     };
-    let panicked = |error| OdgmError::raft("checkpoint the state", 0, error);
+    let panicked = |error| OdgmError::raft("checkpoint the state", CATALOG_GROUP, error);
     let view = oprc_system::spawn_blocking(flush)
         .await
         .map_err(panicked)??;
@@ -217,13 +218,13 @@ impl Group {
     }
 
     /// Whether a new replica would apply this log from its first entry, although the log was split. It would then claim the
-    /// partitions that have moved, and halt if its host has their new log already.
+    /// partitions that have moved, and halt if its host has their new group already.
     pub(super) fn would_replay_split(&self) -> bool {
         let state = self.state();
         // If the database cannot be read, the host stops anyway.
         let was_split = || {
             state
-                .log_partitions(state.space())
+                .group_partitions(state.space())
                 .is_ok_and(|partitions| partitions.last_split.is_some())
         };
         self.purged().is_none() && was_split()

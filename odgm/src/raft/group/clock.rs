@@ -6,7 +6,7 @@ use super::handle::Group;
 use crate::catalog::audit_log::AuditLog;
 use crate::idempotency::RetainedOutcomes as _;
 use crate::messaging::Messages;
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 
 impl Group {
     /// The group's time, in milliseconds since the Unix epoch. On a leader, it is at least that of every
@@ -14,7 +14,7 @@ impl Group {
     pub(crate) fn now_ms(&self) -> u64 {
         let host = self.rpc().clock().read();
         self.clock().now_ms(self.applied_term(), host, || {
-            let stored_ms = |state: &Arc<GroupState>| {
+            let stored_ms = |state: &Arc<ReplicaState>| {
                 let messages_ms = Messages(state).clock_ms();
                 let outcomes_ms = state.outcome_clock_ms();
                 let audit_ms = AuditLog(state).bounds().map(|bounds| bounds.last_ms);

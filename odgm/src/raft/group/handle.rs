@@ -11,6 +11,7 @@ use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::metrics::{RaftDataMetrics, RaftServerMetrics};
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Raft, ReadPolicy};
+use oprc_types::id::{GroupId, PartitionId};
 use oprc_types::wire::ReplicaStatus;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -18,7 +19,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::context::GroupContext;
 use crate::clock::PartitionClock;
 use crate::error::OdgmError;
-use crate::raft::apply::{EntryApplier, GroupKind, LogStates, ReplicaVerifier};
+use crate::raft::apply::{EntryApplier, GroupKind, ReplicaVerifier, StatesByPartition};
 use crate::raft::config::{config, lease, quorum_timeout};
 use crate::raft::leadership::{
     AwakeGuard, Elections, Hibernation, LeaderWatch, QuorumContact, RunningTasks, Staleness,
@@ -29,7 +30,7 @@ use crate::raft::network::{Network, RaftRpc, RequestHandler};
 use crate::raft::rpc::{PartBuffer, PeerStates};
 use crate::raft::snapshots::SnapshotReceiver;
 use crate::raft::types::{ProposalError, TypeConfig};
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 use crate::storage::failure_latch::Poison;
 
 /// How long a new replica waits for its leader before it counts as started without one.
@@ -37,10 +38,10 @@ const STARTING: Duration = Duration::from_secs(5);
 
 /// This host's replica of a group.
 pub(crate) struct Group {
-    id: u64,
+    id: GroupId,
     node: u64,
     raft: Raft<TypeConfig, EntryApplier>,
-    state: Arc<GroupState>,
+    state: Arc<ReplicaState>,
     log: Arc<GroupLog>,
     poison: Poison,
     rpc: Arc<RaftRpc>,
@@ -58,9 +59,34 @@ pub(crate) struct Group {
     hibernation: Arc<Hibernation>,
     peers: PeerStates,
     verifier: Arc<ReplicaVerifier>,
-    partitions: watch::Receiver<LogStates>,
+    partitions: watch::Receiver<StatesByPartition>,
     pub(crate) running_tasks: RunningTasks,
     _tasks: DropGuard,
+}
+
+/// The position of this host's replica of a group.
+#[derive(Clone, Copy)]
+pub(crate) struct GroupStatus {
+    pub(crate) term: u64,
+    /// 0 if it is unknown.
+    pub(crate) leader: u64,
+    pub(crate) last_index: u64,
+    pub(crate) applied_index: u64,
+}
+
+impl GroupStatus {
+    /// The status of one of the group's partitions, without its load and size.
+    pub(crate) fn of_partition(self, partition: PartitionId) -> ReplicaStatus {
+        ReplicaStatus {
+            partition,
+            term: self.term,
+            leader: self.leader,
+            last_index: self.last_index,
+            applied_index: self.applied_index,
+            commits_per_minute: 0,
+            size_bytes: None,
+        }
+    }
 }
 
 impl Group {
@@ -74,7 +100,7 @@ impl Group {
     /// fails.
     pub(crate) async fn start(
         context: &GroupContext,
-        id: u64,
+        id: GroupId,
         kind: GroupKind,
     ) -> Result<Self, OdgmError> {
         let node = context.node.0;
@@ -83,7 +109,7 @@ impl Group {
             GroupKind::SharedLog(_) => context.poison.for_group(id),
             GroupKind::Catalog(_) => context.poison.clone(),
         };
-        let state = Arc::new(GroupState::open(&context.store.state, id)?);
+        let state = Arc::new(ReplicaState::open(&context.store.state, id)?);
         let db = &context.store.log;
         let is_new = split_log_start::prepare(context.node, db, &context.writer, &state).await?;
         let log = Arc::new(GroupLog::open(db, &context.writer, &poison, id)?);
@@ -245,21 +271,21 @@ impl Group {
         self.node
     }
 
-    pub(crate) fn id(&self) -> u64 {
+    pub(crate) fn id(&self) -> GroupId {
         self.id
     }
 
-    pub(crate) fn state(&self) -> &Arc<GroupState> {
+    pub(crate) fn state(&self) -> &Arc<ReplicaState> {
         &self.state
     }
 
     /// The partitions whose states this group changes.
-    pub(crate) fn partitions(&self) -> LogStates {
+    pub(crate) fn partitions(&self) -> StatesByPartition {
         self.partitions.borrow().clone()
     }
 
     /// Follows [`Self::partitions`].
-    pub(crate) fn watch_partitions(&self) -> watch::Receiver<LogStates> {
+    pub(crate) fn watch_partitions(&self) -> watch::Receiver<StatesByPartition> {
         self.partitions.clone()
     }
 
@@ -410,17 +436,14 @@ impl Group {
         self.transferred_term.fetch_max(term, Ordering::AcqRel);
     }
 
-    pub(crate) fn status(&self) -> ReplicaStatus {
+    pub(crate) fn status(&self) -> GroupStatus {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        ReplicaStatus {
-            group: self.id,
+        GroupStatus {
             term: metrics.current_term,
             leader: self.leader().unwrap_or(0),
             last_index: metrics.last_log_index.unwrap_or(0),
             applied_index: metrics.last_applied.map_or(0, |applied| applied.index),
-            commits_per_minute: 0,
-            size_bytes: None,
         }
     }
 
@@ -428,7 +451,7 @@ impl Group {
     pub(crate) async fn shutdown(&self) {
         self.rpc.unregister(self.id);
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(group = self.id, %error, "a raft group did not stop cleanly");
+            tracing::warn!(group = self.id.0, %error, "a raft group did not stop cleanly");
         }
         self.verifier.stop().await;
     }

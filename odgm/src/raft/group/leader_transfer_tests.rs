@@ -134,7 +134,7 @@ async fn election_in_a_log_without_partitions_wakes_the_reconciler() {
     let host = Host::start(&network, TestDataDir::new()).await;
     let leaderships = Arc::new(HostLeaderships::new(NodeId(host.node)));
     let changed = leaderships.changed();
-    tokio::spawn(leaderships.follow_log(host.group.watch_leader()));
+    tokio::spawn(leaderships.follow_group(host.group.watch_leader()));
     host.group.initialize([host.node].into()).await.unwrap();
     let woken = tokio::time::timeout(Duration::from_mins(1), changed.notified());
     woken.await.unwrap();

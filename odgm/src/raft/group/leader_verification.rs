@@ -48,7 +48,7 @@ impl Group {
         let group = self.clone();
         self.verifier().spawn(async move {
             if let Err(reason) = group.send_state(to, receiver).await {
-                tracing::warn!(group = group.id(), %to, %reason, "cannot send the state to a quarantined replica");
+                tracing::warn!(group = group.id().0, %to, %reason, "cannot send the state to a quarantined replica");
             }
         });
     }

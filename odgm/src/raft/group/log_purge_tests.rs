@@ -85,7 +85,7 @@ async fn entries_are_purged_only_after_they_are_archived() {
     let read = |first, term_before| {
         let last = last_applied().index;
         let read = group.read_for_archive(&ReadEntries {
-            log,
+            group: log,
             first,
             last,
             term_before,
@@ -102,7 +102,10 @@ async fn entries_are_purged_only_after_they_are_archived() {
     assert_eq!(read(0, None), Ok(true));
 
     let index = archived.index;
-    group.rpc().archive_pin().set(&[LogPosition { log, index }]);
+    group
+        .rpc()
+        .archive_pin()
+        .set(&[LogPosition { group: log, index }]);
     take().await;
     // The archive has reached the first checkpoint, but not the later ones.
     let snapshot = || group.raft().data_metrics().borrow_watched().snapshot;

@@ -17,7 +17,7 @@ use crate::raft::types::TypeConfig;
 
 /// A replica that lacks no more than this number of entries has caught up.
 pub(crate) const CAUGHT_UP_ENTRIES: u64 = 1_024;
-/// Interval at which a replica tries to lead a new log, until there is a leader.
+/// Interval at which a replica tries to lead a new group, until there is a leader.
 const CAMPAIGN_INTERVAL: Duration = Duration::from_millis(50);
 /// After this time, the usual elections decide.
 const CAMPAIGN_MAX: Duration = Duration::from_secs(3);
@@ -164,8 +164,8 @@ impl Group {
         self.change(ChangeMembers::RemoveNodes(nodes), false).await
     }
 
-    /// Tries to lead a new log at once, so that its partitions do not wait for an election timeout. One replica should
-    /// do this: the one that led the log before the split.
+    /// Tries to lead a new group at once, so that its partitions do not wait for an election timeout. One replica should
+    /// do this: the one that led the group before the split.
     pub(crate) async fn campaign(&self) {
         let end = Instant::now() + CAMPAIGN_MAX;
         while self

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use oprc_mesh::testing::{Faults, LocalNetwork};
-use oprc_types::id::NodeId;
+use oprc_types::id::{ClassId, GroupId, NodeId, PartitionId};
 use oprc_types::wire::Tag;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -19,11 +19,11 @@ use crate::raft::apply::GroupKind;
 use crate::raft::network::{RaftRpc, RpcReceiver};
 use crate::raft::types::{Command, ProposalError, Reply};
 use crate::records::{Change, CommitBatch, CommitReply};
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 use crate::testing::{TestDataDir, commit, commits_to, fields, pairs};
 
-const GROUP: u64 = 7;
-const PARTITION: u64 = 1;
+const GROUP: GroupId = GroupId(7);
+const PARTITION: PartitionId = PartitionId(1);
 /// On a loaded machine the process may stand still until another replica is elected. Then a test starts
 /// again, up to this often.
 const ROUNDS: usize = 5;
@@ -35,7 +35,7 @@ struct Host {
     rpc: Arc<RaftRpc>,
     group: Arc<Group>,
     /// The only partition of the group.
-    state: Arc<GroupState>,
+    state: Arc<ReplicaState>,
     _stop: DropGuard,
 }
 
@@ -254,7 +254,7 @@ async fn commits_over_lossy_links_take_effect_once() {
     for host in all {
         until("the replica has all objects at version 1", || {
             let reader = Reader::newest(host.state.clone());
-            let (objects, _) = reader.objects(1, "o", "", 1000).unwrap();
+            let (objects, _) = reader.objects(ClassId(1), "o", "", 1000).unwrap();
             (objects.len() == 60 && objects.iter().all(|object| object.tag.version == 1))
                 .then_some(())
         })

@@ -80,7 +80,7 @@ impl Elections {
         if delay.is_zero() && !log.is_behind_tombstone() {
             return self.set_enabled(true);
         }
-        let seed = self.node ^ log.group;
+        let seed = self.node ^ log.group.0;
         let spread = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) % (lease() / 2).as_millis() as u64;
         let (elections, log) = (self.clone(), log.clone());
         tokio::spawn(stop.clone().run_until_cancelled_owned(async move {

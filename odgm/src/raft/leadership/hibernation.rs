@@ -23,6 +23,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::metrics::{RaftDataMetrics, RaftServerMetrics};
 use openraft::type_config::alias::WatchReceiverOf;
 use oprc_mesh::Priority;
+use oprc_types::id::GroupId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -39,7 +40,7 @@ const AGREEMENT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The hibernation of one replica.
 pub(crate) struct Hibernation {
-    group: u64,
+    group: GroupId,
     node: u64,
     raft: Raft<TypeConfig, EntryApplier>,
     server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
@@ -91,7 +92,7 @@ pub(super) struct SleepProposal {
 }
 
 impl Hibernation {
-    pub(crate) fn new(group: u64, node: u64, raft: &Raft<TypeConfig, EntryApplier>) -> Self {
+    pub(crate) fn new(group: GroupId, node: u64, raft: &Raft<TypeConfig, EntryApplier>) -> Self {
         Self {
             group,
             node,

@@ -3,9 +3,10 @@
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
+use oprc_types::id::PartitionId;
 use tokio::sync::watch;
 
-use crate::raft::apply::LogStates;
+use crate::raft::apply::StatesByPartition;
 use crate::raft::types::TypeConfig;
 
 /// The leader of a group at one time.
@@ -25,19 +26,19 @@ pub(crate) struct LeaderWatch {
     pub(crate) newest_term: watch::Receiver<u64>,
     /// The term of the last applied entry.
     pub(crate) applied_term: watch::Receiver<u64>,
-    /// See [`crate::storage::GroupState::watch_quarantine`].
+    /// See [`crate::storage::ReplicaState::watch_quarantine`].
     pub(crate) quarantine: watch::Receiver<Option<u64>>,
-    pub(crate) partitions: watch::Receiver<LogStates>,
+    pub(crate) partitions: watch::Receiver<StatesByPartition>,
     /// See [`Self::of_partition`].
-    pub(crate) partition: Option<u64>,
+    pub(crate) partition: Option<PartitionId>,
 }
 
 impl LeaderWatch {
-    /// Follows the leader of one of the log's partitions, which has none here after it has left the log.
+    /// Follows the leader of one of the group's partitions, which has none here after it has left the group.
     ///
-    /// Gateways remember the highest term of a partition. After a later term of the old log, they would ignore the leader
+    /// Gateways remember the highest term of a partition. After a later term of the old group, they would ignore the leader
     /// of the new one.
-    pub(crate) fn of_partition(self, partition: u64) -> Self {
+    pub(crate) fn of_partition(self, partition: PartitionId) -> Self {
         Self {
             partition: Some(partition),
             ..self

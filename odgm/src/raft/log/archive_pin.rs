@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use oprc_types::id::GroupId;
 use oprc_types::wire::LogPosition;
 use parking_lot::Mutex;
 
@@ -21,14 +22,14 @@ pub(crate) struct ArchivePin(Mutex<Option<Report>>);
 
 struct Report {
     /// The index of the first entry that is not archived, by log.
-    next: HashMap<u64, u64>,
+    next: HashMap<GroupId, u64>,
     until: Instant,
 }
 
 impl ArchivePin {
     /// Pins the entries after these, and all entries of other logs.
     pub(crate) fn set(&self, archived: &[LogPosition]) {
-        let next = |last: &LogPosition| (last.log, last.index.saturating_add(1));
+        let next = |last: &LogPosition| (last.group, last.index.saturating_add(1));
         *self.0.lock() = Some(Report {
             next: archived.iter().map(next).collect(),
             until: Instant::now() + PINNED_MAX,
@@ -37,11 +38,16 @@ impl ArchivePin {
 
     /// The index of the first entry of a log that must not be purged; `None` if nothing is pinned. `host_bytes` is the size of
     /// all logs of the host.
-    pub(crate) fn first_pinned(&self, log: u64, host_bytes: u64, now: Instant) -> Option<u64> {
+    pub(crate) fn first_pinned(
+        &self,
+        group: GroupId,
+        host_bytes: u64,
+        now: Instant,
+    ) -> Option<u64> {
         let report = self.0.lock();
         let report = report.as_ref()?;
         let is_valid = now <= report.until && host_bytes <= PINNED_BYTES_MAX;
-        is_valid.then(|| report.next.get(&log).copied().unwrap_or(0))
+        is_valid.then(|| report.next.get(&group).copied().unwrap_or(0))
     }
 }
 
@@ -53,14 +59,23 @@ mod tests {
     #[test]
     fn pin_is_bounded_by_size_and_time() {
         let pin = ArchivePin::default();
-        assert_eq!(pin.first_pinned(1, 0, Instant::now()), None);
-        pin.set(&[LogPosition { log: 1, index: 7 }]);
+        assert_eq!(pin.first_pinned(GroupId(1), 0, Instant::now()), None);
+        pin.set(&[LogPosition {
+            group: GroupId(1),
+            index: 7,
+        }]);
         let until = pin.0.lock().as_ref().unwrap().until;
-        assert_eq!(pin.first_pinned(1, PINNED_BYTES_MAX, until), Some(8));
-        assert_eq!(pin.first_pinned(2, 0, until), Some(0));
-        assert_eq!(pin.first_pinned(1, PINNED_BYTES_MAX + 1, until), None);
         assert_eq!(
-            pin.first_pinned(1, 0, until + Duration::from_millis(1)),
+            pin.first_pinned(GroupId(1), PINNED_BYTES_MAX, until),
+            Some(8)
+        );
+        assert_eq!(pin.first_pinned(GroupId(2), 0, until), Some(0));
+        assert_eq!(
+            pin.first_pinned(GroupId(1), PINNED_BYTES_MAX + 1, until),
+            None
+        );
+        assert_eq!(
+            pin.first_pinned(GroupId(1), 0, until + Duration::from_millis(1)),
             None
         );
     }

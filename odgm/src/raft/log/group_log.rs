@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use oprc_types::id::GroupId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -24,7 +25,7 @@ pub(crate) struct GroupLog {
     /// The term of the last vote since the start, even if it is not durable yet. openraft neither publishes metrics nor takes
     /// requests while it waits for that write, so only this tells a leader with a stuck disk that it is deposed.
     pub(crate) newest_term: watch::Sender<u64>,
-    pub(crate) group: u64,
+    pub(crate) group: GroupId,
     pub(crate) db: Arc<LogDb>,
     pub(crate) poison: Poison,
     pub(crate) writer: LogWriter,
@@ -59,7 +60,7 @@ impl GroupLog {
         db: &Arc<LogDb>,
         writer: &LogWriter,
         poison: &Poison,
-        group: u64,
+        group: GroupId,
     ) -> Result<Self, OdgmError> {
         let extent = db.extent(group)?;
         let purged = extent.purged.map(log_codec::log_id);
@@ -140,7 +141,7 @@ impl GroupLog {
 }
 
 /// The sizes of the entries up to `last` that a log has on the disk.
-fn stored_sizes(db: &LogDb, group: u64, last: Option<LogId>) -> Result<LogSizes, OdgmError> {
+fn stored_sizes(db: &LogDb, group: GroupId, last: Option<LogId>) -> Result<LogSizes, OdgmError> {
     let (Some(first), Some(last)) = (db.first_index(group)?, last) else {
         return Ok(LogSizes::default());
     };

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use oprc_types::catalog::CLUSTER_VERSION;
+use oprc_types::id::GroupId;
 
 use super::*;
 use crate::records::VoteRecord;
@@ -25,7 +26,7 @@ async fn log(dir: &TestDataDir, entries: std::ops::Range<u64>, purged: Option<u6
             .await
             .unwrap();
     }
-    GroupLog::open(&dir.store.log, &dir.writer, &dir.poison, 1).unwrap()
+    GroupLog::open(&dir.store.log, &dir.writer, &dir.poison, GroupId(1)).unwrap()
 }
 
 fn state(applied: Option<u64>, from_snapshot: bool) -> AppliedRecord {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use openraft::EntryPayload;
 use oprc_types::catalog::{CLUSTER_VERSION, ConfigEntry, ConfigValue, EncryptedSecret, Node};
+use oprc_types::id::{ClassId, GroupId, PartitionId};
 use oprc_types::wire::{AuditedOperation, ChangeConfig, ReplicaChecksum, Tag, Verification};
 
 use super::log_codec::{decode_entry, encode_entry, entry_log_id, log_id, vote, vote_record};
@@ -15,14 +16,14 @@ use crate::catalog::records::{CatalogChange, CatalogCommand};
 use crate::raft::types::{Command, Membership, RaftEntry};
 use crate::records::{
     BuildIndex, Change, CommitBatch, CommitPart, CrossPartitionCommit, IndexChange, IndexOperation,
-    LogIdRecord, PartitionCommits, PartitionIndexes, SharedCommits, SharedOperation, SplitLog,
+    LogIdRecord, PartitionCommits, PartitionIndexes, SharedCommits, SharedOperation, SplitGroup,
     VerifyReplicas, VoteRecord,
 };
 use crate::testing::{commit, commits_to};
 
 fn cross_partition_commit() -> Command {
     let commits = |partition| PartitionCommits {
-        partition,
+        partition: PartitionId(partition),
         batch: CommitBatch {
             commits: vec![commit("a", Tag::default(), Change::Merge, &[])],
             now_ms: 7,
@@ -65,7 +66,7 @@ pub(crate) fn entries() -> Vec<RaftEntry> {
         is_independent: true,
     }];
     let result = Some(Verification {
-        group: 5,
+        group: GroupId(5),
         index: 6,
         at_ms: 7,
         replicas,
@@ -78,9 +79,9 @@ pub(crate) fn entries() -> Vec<RaftEntry> {
             ..AuditedOperation::default()
         },
     );
-    let split = SharedOperation::Split(SplitLog {
-        new_log: 8,
-        partitions: vec![4, 6],
+    let split = SharedOperation::Split(SplitGroup {
+        new_group: GroupId(8),
+        partitions: vec![PartitionId(4), PartitionId(6)],
     });
     let build = BuildIndex {
         index: 8,
@@ -88,13 +89,13 @@ pub(crate) fn entries() -> Vec<RaftEntry> {
         is_last: true,
     };
     let indexes = IndexChange {
-        class: 7,
+        class: ClassId(7),
         operation: Some(IndexOperation::Build(build)),
     };
     let payloads = [
         EntryPayload::Blank,
         EntryPayload::Membership(Membership::new_with_defaults(voters, [5])),
-        EntryPayload::Normal(commits_to(4, CommitBatch { commits, now_ms: 7 }).into()),
+        EntryPayload::Normal(commits_to(PartitionId(4), CommitBatch { commits, now_ms: 7 }).into()),
         EntryPayload::Normal(Command::Catalog(Arc::new(node.into()))),
         EntryPayload::Normal(Command::Noop),
         EntryPayload::Normal(Command::Verify(Arc::new(VerifyReplicas {
@@ -109,7 +110,7 @@ pub(crate) fn entries() -> Vec<RaftEntry> {
         EntryPayload::Normal(Command::from(split)),
         EntryPayload::Normal(
             SharedOperation::Indexes(PartitionIndexes {
-                partition: 4,
+                partition: PartitionId(4),
                 change: indexes,
             })
             .into(),

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use oprc_types::id::GroupId;
 use parking_lot::Mutex;
 
 /// How long a log remains pinned after a transfer, so that the replica can catch up.
@@ -14,7 +15,7 @@ const CATCH_UP: Duration = Duration::from_secs(20);
 
 /// The pinned logs of a host. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct LogPins(Arc<Mutex<HashMap<u64, PinCount>>>);
+pub(crate) struct LogPins(Arc<Mutex<HashMap<GroupId, PinCount>>>);
 
 #[derive(Default)]
 struct PinCount {
@@ -27,11 +28,11 @@ struct PinCount {
 /// Pins the log of a group until it is dropped, and for [`CATCH_UP`] after that.
 pub(super) struct LogPin {
     pins: LogPins,
-    group: u64,
+    group: GroupId,
 }
 
 impl LogPins {
-    pub(crate) fn pin(&self, group: u64) -> LogPin {
+    pub(crate) fn pin(&self, group: GroupId) -> LogPin {
         self.0.lock().entry(group).or_default().transfers += 1;
         LogPin {
             pins: self.clone(),
@@ -40,7 +41,7 @@ impl LogPins {
     }
 
     /// Whether the group's log is pinned.
-    pub(crate) fn contains(&self, group: u64) -> bool {
+    pub(crate) fn contains(&self, group: GroupId) -> bool {
         let mut pins = self.0.lock();
         pins.retain(|_, pin| {
             pin.transfers > 0 || pin.until.is_some_and(|until| Instant::now() < until)
@@ -68,8 +69,8 @@ mod tests {
     fn log_is_pinned_during_all_transfers_and_for_a_while_after() {
         let pins = LogPins::default();
         assert!(!pins.contains(1));
-        let first = pins.pin(1);
-        let second = pins.pin(1);
+        let first = pins.pin(GroupId(1));
+        let second = pins.pin(GroupId(1));
         drop(first);
         assert!(pins.contains(1) && !pins.contains(2));
         drop(second);

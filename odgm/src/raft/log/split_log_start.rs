@@ -12,7 +12,7 @@ use oprc_types::id::NodeId;
 use crate::error::OdgmError;
 use crate::records::VoteRecord;
 use crate::storage::log_writer::{LogOp, LogWriter};
-use crate::storage::{GroupState, LogDb};
+use crate::storage::{LogDb, ReplicaState};
 
 /// Makes a new log ready to start on the host `node`. Returns `false` if the log is not new.
 ///
@@ -22,9 +22,9 @@ pub(crate) async fn prepare(
     node: NodeId,
     log: &LogDb,
     writer: &LogWriter,
-    state: &Arc<GroupState>,
+    state: &Arc<ReplicaState>,
 ) -> Result<bool, OdgmError> {
-    let group = state.space().group;
+    let group = state.space().group();
     let applied = state.applied()?;
     let Some(last) = applied.last_applied.filter(|_| applied.from_snapshot) else {
         return Ok(false);

@@ -19,7 +19,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use oprc_mesh::Priority;
-use oprc_types::id::NodeId;
+use oprc_types::id::{GroupId, NodeId};
 use oprc_types::limits::MIB;
 use oprc_types::wire::Severity;
 use tokio::time::Instant;
@@ -57,7 +57,7 @@ type AppendReply = Rpc<AppendResult<TypeConfig>>;
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) rpc: Arc<RaftRpc>,
-    pub(crate) group: u64,
+    pub(crate) group: GroupId,
     /// Set when the group has started.
     pub(crate) quorum_contact: Arc<OnceLock<QuorumContact>>,
     pub(crate) peers: PeerStates,

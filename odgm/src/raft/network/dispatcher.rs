@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use oprc_mesh::{DatagramReceiver, PeerNetwork, Priority};
-use oprc_types::id::NodeId;
+use oprc_types::id::{GroupId, NodeId};
 use parking_lot::RwLock;
 use prost::Message as _;
 use tokio::runtime::Handle;
@@ -32,7 +32,7 @@ const HEARTBEATS_PER_LEASE: u32 = 4;
 /// Idle groups are looked for once in this many heartbeats.
 const HEARTBEATS_PER_IDLE_CHECK: u32 = 4;
 /// The group number of messages between hosts that concern no group.
-const NO_GROUP: u64 = u64::MAX;
+const NO_GROUP: GroupId = GroupId(u64::MAX);
 
 /// The Raft messages of all groups of a host.
 pub(crate) struct RaftRpc {
@@ -42,7 +42,7 @@ pub(crate) struct RaftRpc {
     snapshot_senders: SnapshotSenders,
     archive_pin: ArchivePin,
     flow_control: AppendFlowControl,
-    groups: RwLock<HashMap<u64, Arc<RequestHandler>>>,
+    groups: RwLock<HashMap<GroupId, Arc<RequestHandler>>>,
     /// Locked for reading while an entry is proposed, and for writing while this host must propose none.
     proposals: Arc<AsyncRwLock<()>>,
 }
@@ -161,12 +161,12 @@ impl RaftRpc {
     }
 
     /// Starts to deliver requests to a group.
-    pub(crate) fn register(&self, group: u64, handler: Arc<RequestHandler>) {
+    pub(crate) fn register(&self, group: GroupId, handler: Arc<RequestHandler>) {
         self.groups.write().insert(group, handler);
     }
 
     /// Stops to deliver requests to a group.
-    pub(crate) fn unregister(&self, group: u64) {
+    pub(crate) fn unregister(&self, group: GroupId) {
         self.groups.write().remove(&group);
     }
 
@@ -202,7 +202,7 @@ impl RaftRpc {
         if number != 0
             && let Err(error) = self.client.send(to, number, body)
         {
-            tracing::debug!(to = %NodeId(to.node), group = to.group, %error, "a reply was lost");
+            tracing::debug!(to = %NodeId(to.node), group = to.group.0, %error, "a reply was lost");
         }
     }
 

@@ -6,7 +6,7 @@ use futures::channel::mpsc;
 use openraft::EntryPayload;
 use oprc_mesh::DatagramReceiver;
 use oprc_mesh::testing::LocalNetwork;
-use oprc_types::id::NodeId;
+use oprc_types::id::{GroupId, NodeId};
 use prost::Message as _;
 
 use super::*;
@@ -50,7 +50,7 @@ impl Replication {
         follower.receive_datagrams(Arc::new(Inbox(inbox)));
         let connections = Network {
             rpc: rpc.clone(),
-            group: 7,
+            group: GroupId(7),
             candidacy: Arc::default(),
             quorum_contact: Arc::default(),
             peers: PeerStates::default(),

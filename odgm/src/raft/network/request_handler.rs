@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use oprc_types::catalog::CATALOG_GROUP;
 use tokio::time::Instant;
 
-use crate::catalog::CATALOG_GROUP;
 use crate::raft::apply::EntryApplier;
 use crate::raft::leadership::{Elections, Hibernation, Staleness};
 use crate::raft::rpc::{
@@ -17,7 +17,7 @@ use crate::raft::rpc::{
 use crate::raft::snapshots::SnapshotReceiver;
 use crate::raft::types::TypeConfig;
 use crate::records::LogIdRecord;
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 use crate::storage::failure_latch::Poison;
 
 /// One replica, as other hosts see it.
@@ -30,7 +30,7 @@ pub(crate) struct RequestHandler {
     pub(crate) heartbeats: Arc<HostHeartbeats>,
     pub(crate) elections: Arc<Elections>,
     pub(crate) hibernation: Arc<Hibernation>,
-    pub(crate) state: Arc<GroupState>,
+    pub(crate) state: Arc<ReplicaState>,
     /// The last entry of an earlier replica that this host has destroyed. That replica may have acknowledged
     /// entries, so a candidate whose log ends before this one gets no vote.
     pub(crate) last_destroyed: Option<LogIdRecord>,
@@ -85,7 +85,8 @@ impl RequestHandler {
 
     /// Whether the disk has space for data of other leaders. The catalog is small, so it may use the reserve.
     fn has_room(&self) -> bool {
-        self.state.space().group == CATALOG_GROUP || self.state.db().disk.has_room_for_replication()
+        self.state.space().group() == CATALOG_GROUP
+            || self.state.db().disk.has_room_for_replication()
     }
 
     async fn append(&self, append: Append) -> Result<Body, String> {

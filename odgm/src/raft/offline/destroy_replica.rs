@@ -12,16 +12,18 @@
 //! After a crash, the next start continues from step 2, before it starts any group. So a log without its
 //! state, or a state without its log, is never taken for a replica.
 
+use oprc_types::id::GroupId;
+
 use crate::error::OdgmError;
 use crate::raft::group::GroupContext;
 use crate::raft::log::log_codec;
 use crate::records::{LogIdRecord, TombstoneRecord};
-use crate::storage::key_layout::KeySpace;
+use crate::storage::key_layout::{KeySpace, StateId};
 use crate::storage::log_writer::LogOp;
-use crate::storage::{GroupState, Store};
+use crate::storage::{ReplicaState, Store};
 
 /// Whether this host stores a replica of the group, and not only its promises.
-pub(crate) fn is_stored(store: &Store, group: u64) -> Result<bool, OdgmError> {
+pub(crate) fn is_stored(store: &Store, group: GroupId) -> Result<bool, OdgmError> {
     let extent = store.log.extent(group)?;
     let is_destroyed = extent
         .tombstone
@@ -29,11 +31,14 @@ pub(crate) fn is_stored(store: &Store, group: u64) -> Result<bool, OdgmError> {
     Ok(!is_destroyed
         || extent.last.is_some()
         || extent.purged.is_some()
-        || store.state.contains_group(group)?)
+        || store.state.contains(group.into())?)
 }
 
 /// Destroys the replica of a group, which must not be running.
-pub(crate) async fn destroy_replica(context: &GroupContext, group: u64) -> Result<(), OdgmError> {
+pub(crate) async fn destroy_replica(
+    context: &GroupContext,
+    group: GroupId,
+) -> Result<(), OdgmError> {
     // The new tombstone names the last entry that this host ever had, in this replica or an earlier one.
     let earlier = context
         .store
@@ -47,7 +52,10 @@ pub(crate) async fn destroy_replica(context: &GroupContext, group: u64) -> Resul
 }
 
 /// Deletes the promises too. Only for a group that no longer exists: its number must never be used again.
-pub(crate) async fn delete_tombstone(context: &GroupContext, group: u64) -> Result<(), OdgmError> {
+pub(crate) async fn delete_tombstone(
+    context: &GroupContext,
+    group: GroupId,
+) -> Result<(), OdgmError> {
     let deleted = context.writer.write(group, LogOp::DeleteGroup).await;
     deleted.map_err(|error| OdgmError::raft("delete the tombstone", group, error))
 }
@@ -64,7 +72,7 @@ pub(crate) async fn finish_destroying_replicas(context: &GroupContext) -> Result
 }
 
 /// The last entry that the replica of a group has, in its log or its state.
-pub(crate) fn last_entry(store: &Store, group: u64) -> Result<Option<LogIdRecord>, OdgmError> {
+pub(crate) fn last_entry(store: &Store, group: GroupId) -> Result<Option<LogIdRecord>, OdgmError> {
     let extent = store.log.extent(group)?;
     let in_log = extent
         .last
@@ -73,7 +81,7 @@ pub(crate) fn last_entry(store: &Store, group: u64) -> Result<Option<LogIdRecord
     let ids = [
         in_log.map(|id| log_codec::log_id_record(&id)),
         extent.purged,
-        GroupState::open(&store.state, group)?
+        ReplicaState::open(&store.state, group)?
             .applied()?
             .last_applied,
     ];
@@ -88,15 +96,19 @@ fn newest(ids: impl IntoIterator<Item = Option<LogIdRecord>>) -> Option<LogIdRec
 
 async fn delete_state(
     context: &GroupContext,
-    group: u64,
+    group: GroupId,
     last: Option<LogIdRecord>,
 ) -> Result<(), OdgmError> {
     let state = context.store.state.clone();
-    // If the group is a shared log, these use it. Each is deleted with the record that it does.
+    // These partitions use the group. Each is deleted with the record that it does.
     let partitions = context.store.partitions.claimed_by(group);
     let deletion = oprc_system::spawn_blocking(move || {
-        for deleted in partitions.into_iter().chain([group]) {
-            state.delete_prefix(&KeySpace::group_prefix(deleted))?;
+        for deleted in partitions
+            .into_iter()
+            .map(StateId::from)
+            .chain([group.into()])
+        {
+            state.delete_prefix(&KeySpace::owner_prefix(deleted))?;
         }
         state.flush_through(state.sequence())
     });
@@ -109,7 +121,7 @@ async fn delete_state(
 
 async fn write_tombstone(
     context: &GroupContext,
-    group: u64,
+    group: GroupId,
     last: Option<LogIdRecord>,
     state_deleted: bool,
 ) -> Result<(), OdgmError> {

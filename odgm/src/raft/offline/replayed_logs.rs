@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::EntryPayload;
+use oprc_types::id::GroupId;
 use prost::Message as _;
 
 use crate::error::OdgmError;
@@ -15,17 +16,17 @@ use crate::raft::apply::{EntryApplier, GroupKind};
 use crate::raft::group::{ArchivedEntries, EntryRun, GroupContext};
 use crate::raft::log::log_codec;
 use crate::raft::types::Command;
-use crate::storage::GroupState;
+use crate::storage::ReplicaState;
 
 /// Logs that entries of an archive are applied to.
 pub struct ReplayedLogs {
     /// Keeps the data directory open.
     _context: GroupContext,
-    logs: BTreeMap<u64, ReplayedLog>,
+    groups: BTreeMap<GroupId, ReplayedLog>,
 }
 
 struct ReplayedLog {
-    state: Arc<GroupState>,
+    state: Arc<ReplicaState>,
     applier: EntryApplier,
     /// The index of the entry that is applied next.
     next: u64,
@@ -35,11 +36,11 @@ impl ReplayedLogs {
     /// Opens the states of these logs. A log without a state begins with its first entry.
     pub(crate) fn open(
         context: GroupContext,
-        kinds: impl Iterator<Item = (u64, GroupKind)>,
+        kinds: impl Iterator<Item = (GroupId, GroupKind)>,
     ) -> Result<Self, OdgmError> {
-        let mut logs = BTreeMap::new();
-        for (log, kind) in kinds {
-            let state = Arc::new(GroupState::open(&context.store.state, log)?);
+        let mut groups = BTreeMap::new();
+        for (group, kind) in kinds {
+            let state = Arc::new(ReplicaState::open(&context.store.state, group)?);
             let replayed = ReplayedLog {
                 applier: EntryApplier::open(&state, kind, &context.poison, &context.garbage)?,
                 next: state
@@ -48,11 +49,11 @@ impl ReplayedLogs {
                     .map_or(0, |last| last.index + 1),
                 state,
             };
-            logs.insert(log, replayed);
+            groups.insert(group, replayed);
         }
         Ok(Self {
             _context: context,
-            logs,
+            groups,
         })
     }
 
@@ -64,8 +65,8 @@ impl ReplayedLogs {
         let entries = ArchivedEntries::decode(entries)
             .map_err(|error| OdgmError::corrupt("entries of the archive", error))?;
         for run in &entries.runs {
-            if let Some(log) = self.logs.get_mut(&run.log) {
-                log.apply(run)?;
+            if let Some(group) = self.groups.get_mut(&run.group) {
+                group.apply(run)?;
             }
         }
         Ok(())
@@ -75,14 +76,14 @@ impl ReplayedLogs {
     ///
     /// # Errors
     /// It has not: the archive does not fit the backup.
-    pub fn check_end(&self, log: u64, term: u64, index: u64) -> Result<(), OdgmError> {
-        let last = self.state(log)?.applied()?.last_applied;
+    pub fn check_end(&self, group: GroupId, term: u64, index: u64) -> Result<(), OdgmError> {
+        let last = self.state(group)?.applied()?.last_applied;
         if last.is_some_and(|last| last.term == term && last.index == index) {
             return Ok(());
         }
         let detail =
             format!("its entries do not lead from the backup to entry {index} of term {term}");
-        Err(corrupt_archive(log, detail))
+        Err(corrupt_archive(group, detail))
     }
 
     /// Reads the piece of a log's state that follows the key `after`, as a backup has it, and sets `after` to its last key. The
@@ -90,8 +91,12 @@ impl ReplayedLogs {
     ///
     /// # Errors
     /// Storage fails.
-    pub fn next_piece(&self, log: u64, after: &mut Bytes) -> Result<Option<Bytes>, OdgmError> {
-        let piece = self.state(log)?.view().read_backup_piece(after)?;
+    pub fn next_piece(
+        &self,
+        group: GroupId,
+        after: &mut Bytes,
+    ) -> Result<Option<Bytes>, OdgmError> {
+        let piece = self.state(group)?.view().read_backup_piece(after)?;
         if piece.records.is_empty() {
             return Ok(None);
         }
@@ -99,9 +104,10 @@ impl ReplayedLogs {
         Ok(Some(piece.encode_to_vec().into()))
     }
 
-    fn state(&self, log: u64) -> Result<&GroupState, OdgmError> {
-        let replayed = self.logs.get(&log);
-        let replayed = replayed.ok_or_else(|| corrupt_archive(log, "it is not replayed".into()))?;
+    fn state(&self, group: GroupId) -> Result<&ReplicaState, OdgmError> {
+        let replayed = self.groups.get(&group);
+        let replayed =
+            replayed.ok_or_else(|| corrupt_archive(group, "it is not replayed".into()))?;
         Ok(&replayed.state)
     }
 }
@@ -114,7 +120,7 @@ impl ReplayedLog {
                 self.next,
                 run.first - 1
             );
-            return Err(corrupt_archive(run.log, detail));
+            return Err(corrupt_archive(run.group, detail));
         };
         for bytes in run.entries.iter().skip(contained as usize) {
             let mut entry = log_codec::decode_entry(self.next, bytes)?;
@@ -131,6 +137,6 @@ impl ReplayedLog {
     }
 }
 
-fn corrupt_archive(log: u64, detail: String) -> OdgmError {
-    OdgmError::corrupt(format!("the archive of log {log}"), detail)
+fn corrupt_archive(group: GroupId, detail: String) -> OdgmError {
+    OdgmError::corrupt(format!("the archive of log {group}"), detail)
 }

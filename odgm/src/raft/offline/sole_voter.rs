@@ -10,8 +10,9 @@ use std::iter;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
+use oprc_types::catalog::CATALOG_GROUP;
+use oprc_types::id::{GroupId, PartitionId};
 
-use crate::catalog::CATALOG_GROUP;
 use crate::catalog::records::CatalogChange;
 use crate::error::OdgmError;
 use crate::raft::apply::{EntryApplier, GroupKind, numbers};
@@ -21,23 +22,14 @@ use crate::raft::types::{Command, Membership, RaftEntry};
 use crate::records::{LogIdRecord, SharedOperation, VoteRecord};
 use crate::state_machine::term_after_recovery;
 use crate::storage::log_writer::LogOp;
-use crate::storage::{GroupState, Store, StoredEntry};
+use crate::storage::{ReplicaState, Store, StoredEntry};
 
 /// Returns the groups whose replica on this host has entries.
-pub(crate) fn groups_with_entries(store: &Store) -> Result<BTreeSet<u64>, OdgmError> {
-    let stored: BTreeSet<u64> = store
-        .log
-        .groups()?
-        .into_iter()
-        .chain(store.state.groups()?)
-        .collect();
+pub(crate) fn groups_with_entries(store: &Store) -> Result<BTreeSet<GroupId>, OdgmError> {
     let mut groups = BTreeSet::new();
-    for group in stored
-        .into_iter()
-        .filter(|group| !store.partitions.contains(*group))
-    {
+    for group in store.groups()? {
         let log = store.log.extent(group)?;
-        let state = GroupState::open(&store.state, group)?.applied()?;
+        let state = ReplicaState::open(&store.state, group)?.applied()?;
         if log.last.is_some() || log.purged.is_some() || state.last_applied.is_some() {
             groups.insert(group);
         }
@@ -48,11 +40,11 @@ pub(crate) fn groups_with_entries(store: &Store) -> Result<BTreeSet<u64>, OdgmEr
 /// The entries of a group's log that its state does not have yet.
 fn unapplied_entries(
     store: &Store,
-    state: &GroupState,
+    state: &ReplicaState,
 ) -> Result<impl Iterator<Item = Result<RaftEntry, OdgmError>> + use<>, OdgmError> {
     let applied = state.applied()?.last_applied;
     let next = applied.map_or(0, |last| last.index + 1);
-    let group = state.space().group;
+    let group = state.space().group();
     let stored = store.log.read(group, next, u64::MAX, usize::MAX)?;
     let decode = |entry: StoredEntry| log_codec::decode_entry(entry.index, &entry.bytes);
     Ok(stored.into_iter().map(decode))
@@ -61,7 +53,7 @@ fn unapplied_entries(
 /// The changes in the catalog's log that its state does not have yet, by their positions in the log.
 pub(crate) fn unapplied_changes(
     store: &Store,
-    catalog: &GroupState,
+    catalog: &ReplicaState,
 ) -> Result<BTreeMap<u64, Arc<CatalogChange>>, OdgmError> {
     let mut changes = BTreeMap::new();
     for entry in unapplied_entries(store, catalog)? {
@@ -76,7 +68,7 @@ pub(crate) fn unapplied_changes(
 /// Looks for an operation among the entries of a log that its state does not have yet. Skips those that this build cannot decode.
 fn find_unapplied<T>(
     store: &Store,
-    state: &GroupState,
+    state: &ReplicaState,
     find: impl Fn(&SharedOperation) -> Option<T>,
 ) -> Result<Option<T>, OdgmError> {
     let mut entries = unapplied_entries(store, state)?.flatten();
@@ -89,35 +81,35 @@ fn find_unapplied<T>(
 }
 
 /// The partitions that this host will have when all entries of its logs are applied. Changes nothing.
-pub(crate) fn stored_partitions(store: &Store) -> Result<BTreeSet<u64>, OdgmError> {
-    let mut partitions: BTreeSet<u64> = store.partitions.claims().into_keys().collect();
-    // A split only moves partitions. New ones come from the entry that gives a log its first.
+pub(crate) fn stored_partitions(store: &Store) -> Result<BTreeSet<PartitionId>, OdgmError> {
+    let mut partitions: BTreeSet<PartitionId> = store.partitions.claims().into_keys().collect();
+    // A split only moves partitions. New ones come from the entry that gives a group its first.
     let added = |operation: &SharedOperation| match operation {
         SharedOperation::AddPartitions(added) => Some(added.numbers.clone()),
         _ => None,
     };
-    for log in &groups_with_entries(store)? - &store.partitions.logs() {
-        let state = GroupState::open(&store.state, log)?;
+    for group in &groups_with_entries(store)? - &store.partitions.groups() {
+        let state = ReplicaState::open(&store.state, group)?;
         partitions.extend(find_unapplied(store, &state, added)?.unwrap_or_default());
     }
     Ok(partitions)
 }
 
-/// Makes this host the only voter of all logs of partitions, and applies their entries. Blocks.
+/// Makes this host the only voter of all groups of partitions, and applies their entries. Blocks.
 ///
-/// The entries cannot wait for the next start: a split among them creates a log with the old voters. A log with an entry that
+/// The entries cannot wait for the next start: a split among them creates a group with the old voters. A group with an entry that
 /// this build cannot apply stops there, and halts again at the next start.
 ///
 /// # Errors
 /// Storage fails; log and state of a group do not match; a log halts before a split.
-pub(crate) async fn take_over_logs(context: &GroupContext) -> Result<(), OdgmError> {
+pub(crate) async fn take_over_groups(context: &GroupContext) -> Result<(), OdgmError> {
     let store = &context.store;
     let mut done = BTreeSet::from([CATALOG_GROUP]);
-    while let Some(&log) = groups_with_entries(store)?.difference(&done).next() {
-        become_sole_voter(context, log, None).await?;
-        let state = Arc::new(GroupState::open(&store.state, log)?);
+    while let Some(&group) = groups_with_entries(store)?.difference(&done).next() {
+        become_sole_voter(context, group, None).await?;
+        let state = Arc::new(ReplicaState::open(&store.state, group)?);
         let kind = GroupKind::SharedLog(store.partitions.clone());
-        let poison = context.poison.for_group(log);
+        let poison = context.poison.for_group(group);
         let mut applier = EntryApplier::open(&state, kind, &poison, &context.garbage)?;
         let result = unapplied_entries(store, &state)?
             .try_for_each(|entry| applier.apply_or_halt(&entry?).map(drop));
@@ -132,7 +124,7 @@ pub(crate) async fn take_over_logs(context: &GroupContext) -> Result<(), OdgmErr
         }
         // The state of a new log must be durable before the log has entries: see `split_log_start.rs`.
         store.state.flush_through(store.state.sequence())?;
-        done.insert(log);
+        done.insert(group);
     }
     Ok(())
 }
@@ -140,7 +132,7 @@ pub(crate) async fn take_over_logs(context: &GroupContext) -> Result<(), OdgmErr
 /// Makes this host the only voter of a group. `then` follows in the group's log.
 pub(crate) async fn become_sole_voter(
     context: &GroupContext,
-    group: u64,
+    group: GroupId,
     then: Option<CatalogChange>,
 ) -> Result<(), OdgmError> {
     let GroupContext {
@@ -151,7 +143,7 @@ pub(crate) async fn become_sole_voter(
     } = context;
     let node = context.node.0;
     let failed = |error| OdgmError::raft("change the voters", group, error);
-    let state = GroupState::open(&store.state, group)?.applied()?;
+    let state = ReplicaState::open(&store.state, group)?.applied()?;
     let log = GroupLog::open(&store.log, writer, poison, group)?;
     log.check(&state)?;
     let (vote, log_end) = {

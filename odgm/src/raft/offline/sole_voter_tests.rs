@@ -1,4 +1,4 @@
-//! A host continues alone in the middle of a split. The catalog and the split log are separate groups, so the host can have any stage
+//! A host continues alone in the middle of a split. The catalog and the split group are separate groups, so the host can have any stage
 //! of the one with any stage of the other.
 
 #![allow(clippy::unwrap_used)]
@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::EntryPayload;
-use oprc_types::catalog::PartitionInfo;
+use oprc_types::catalog::{CATALOG_GROUP, PartitionInfo};
+use oprc_types::id::{ClassId, GroupId};
 use oprc_types::wire::Tag;
 use tokio::time::{sleep, timeout};
 
 use super::destroy_replica::destroy_replica;
-use crate::catalog::CATALOG_GROUP;
-use crate::catalog::records::{CatalogCommand, MembersReport, SplitLogCommand};
+use crate::catalog::records::{CatalogCommand, MembersReport, SplitGroupCommand};
 use crate::config::OdgmConfig;
 use crate::disaster_recovery::SurvivingHost;
 use crate::node::Odgm;
@@ -23,16 +23,16 @@ use crate::raft::apply::{EntryApplier, GroupKind};
 use crate::raft::group::GroupContext;
 use crate::raft::log::log_codec;
 use crate::raft::types::{Command, Membership, RaftEntry};
-use crate::records::{Change, Commit, CommitReply, LogIdRecord, SharedOperation, SplitLog};
-use crate::storage::GroupState;
+use crate::records::{Change, Commit, CommitReply, LogIdRecord, SharedOperation, SplitGroup};
+use crate::storage::ReplicaState;
 use crate::storage::log_writer::LogOp;
 use crate::testing::{commit, copy_dir, id};
 
-/// The numbers in a new cluster: its 16 partitions share the first log.
-const LOG: u64 = 17;
-const NEW_LOG: u64 = 18;
+/// The numbers in a new cluster: its 16 partitions share the first group.
+const GROUP: GroupId = GroupId(17);
+const NEW_GROUP: GroupId = GroupId(18);
 /// Beyond the numbers that a recovery skips, whose objects are purged.
-const CLASS: u64 = 1 << 30;
+const CLASS: ClassId = ClassId(1 << 30);
 
 /// What the host's catalog knows of the split.
 #[derive(Debug, Clone, Copy)]
@@ -42,7 +42,7 @@ enum InCatalog {
     Ended,
 }
 
-/// What the host has of the entry that splits the log.
+/// What the host has of the entry that splits the group.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum InLog {
     Missing,
@@ -55,7 +55,7 @@ enum InLog {
 /// Appends entries to a log that does not run, and returns them.
 async fn append(
     context: &GroupContext,
-    group: u64,
+    group: GroupId,
     payloads: Vec<EntryPayload<Command, Membership>>,
 ) -> Vec<RaftEntry> {
     let last = context.store.log.extent(group).unwrap().last.unwrap();
@@ -78,13 +78,13 @@ async fn interrupt_split(dir: &Path, in_catalog: InCatalog, in_log: InLog) -> Lo
     let context = opened.offline().unwrap();
     let voters = [context.node.0, 1, 2];
     let steps = [
-        CatalogCommand::SplitLog(SplitLogCommand {
-            log: LOG,
+        CatalogCommand::SplitGroup(SplitGroupCommand {
+            group: GROUP,
             partitions: 16,
             moved: Vec::new(),
         }),
         CatalogCommand::ReportMembers(MembersReport {
-            group: NEW_LOG,
+            group: NEW_GROUP,
             members: voters.into(),
             placed: 0,
         }),
@@ -97,16 +97,16 @@ async fn interrupt_split(dir: &Path, in_catalog: InCatalog, in_log: InLog) -> Lo
     let members = Membership::new_with_defaults(vec![BTreeSet::from(voters)], voters);
     let mut payloads = vec![EntryPayload::Membership(members)];
     if in_log != InLog::Missing {
-        let split = SharedOperation::Split(SplitLog {
-            new_log: NEW_LOG,
+        let split = SharedOperation::Split(SplitGroup {
+            new_group: NEW_GROUP,
             partitions: (9..=16).collect(),
         });
         payloads.push(EntryPayload::Normal(split.into()));
     }
-    let entries = append(&context, LOG, payloads).await;
+    let entries = append(&context, GROUP, payloads).await;
     let store = &context.store;
     if matches!(in_log, InLog::Applied | InLog::Passed) {
-        let state = Arc::new(GroupState::open(&store.state, LOG).unwrap());
+        let state = Arc::new(ReplicaState::open(&store.state, GROUP).unwrap());
         let kind = GroupKind::SharedLog(store.partitions.clone());
         let mut log = EntryApplier::open(&state, kind, &context.poison, &context.garbage).unwrap();
         for entry in &entries {
@@ -115,7 +115,7 @@ async fn interrupt_split(dir: &Path, in_catalog: InCatalog, in_log: InLog) -> Lo
         store.state.flush_through(store.state.sequence()).unwrap();
     }
     if in_log == InLog::Passed {
-        destroy_replica(&context, NEW_LOG).await.unwrap();
+        destroy_replica(&context, NEW_GROUP).await.unwrap();
     }
     context.writer.stop();
     log_codec::log_id_record(&entries.last().unwrap().log_id)
@@ -127,7 +127,7 @@ async fn write_everywhere(odgm: &Odgm) -> usize {
     for info in odgm.catalog().view().partitions() {
         let serving = async {
             loop {
-                if let Some(partition) = odgm.partition(info.group)
+                if let Some(partition) = odgm.partition(info.id)
                     && let Ok(term) = partition.serving_term()
                 {
                     return (partition, term);
@@ -159,12 +159,12 @@ async fn host_keeps_and_serves_all_that_it_has_at_each_stage_of_a_split() {
     let odgm = Odgm::open(OdgmConfig::new(before.path())).await.unwrap();
     let mut views = odgm.catalog().watch();
     let settled = views.wait_for(|view| view.partitions().all(PartitionInfo::is_settled));
-    assert!(settled.await.unwrap().logs().into_keys().eq([LOG]));
+    assert!(settled.await.unwrap().groups().into_keys().eq([GROUP]));
     write_everywhere(&odgm).await;
     odgm.shutdown().await;
 
     for in_catalog in [InCatalog::Unknown, InCatalog::Begun, InCatalog::Ended] {
-        for (in_log, kept, logs) in [
+        for (in_log, kept, groups) in [
             (InLog::Missing, 16, 1),
             (InLog::Stored, 16, 2),
             (InLog::Applied, 16, 2),
@@ -177,13 +177,13 @@ async fn host_keeps_and_serves_all_that_it_has_at_each_stage_of_a_split() {
             let host = SurvivingHost::open(config.clone()).await.unwrap();
             assert_eq!((host.partitions(), host.lost_partitions()), (16, 16 - kept));
             let ends = host.log_ends().unwrap();
-            assert_eq!(ends[&LOG], (last.term, last.index));
+            assert_eq!(ends[&GROUP], (last.term, last.index));
             host.discard_other_hosts().await.unwrap();
 
             let serve = async {
                 let odgm = Odgm::open(config).await.unwrap();
                 assert_eq!(write_everywhere(&odgm).await, kept);
-                assert_eq!(odgm.catalog().view().logs().len(), logs);
+                assert_eq!(odgm.catalog().view().groups().len(), groups);
                 odgm.shutdown().await;
             };
             let served = timeout(Duration::from_mins(1), serve).await;
@@ -202,18 +202,18 @@ async fn log_that_is_being_rebuilt_ends_at_its_own_last_entry() {
         .unwrap()
         .offline()
         .unwrap();
-    destroy_replica(&context, LOG).await.unwrap();
+    destroy_replica(&context, GROUP).await.unwrap();
     let first = log_codec::encode_entry(&RaftEntry {
         log_id: log_codec::log_id(LogIdRecord { term: 0, index: 0 }),
         payload: EntryPayload::Blank,
     });
     context
         .writer
-        .write(LOG, LogOp::Append(vec![first]))
+        .write(GROUP, LogOp::Append(vec![first]))
         .await
         .unwrap();
     context.writer.stop();
     drop(context);
     let host = SurvivingHost::open(config).await.unwrap();
-    assert_eq!(host.log_ends().unwrap()[&LOG], (0, 0));
+    assert_eq!(host.log_ends().unwrap()[&GROUP], (0, 0));
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use oprc_mesh::{MeshError, PeerNetwork, Priority};
-use oprc_types::id::NodeId;
+use oprc_types::id::{GroupId, NodeId};
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::oneshot;
@@ -45,7 +45,7 @@ pub(crate) struct PendingRequest {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Destination {
     pub(crate) node: u64,
-    pub(crate) group: u64,
+    pub(crate) group: GroupId,
     pub(crate) priority: Priority,
 }
 

@@ -2,6 +2,7 @@
 //! frames.
 
 use bytes::Bytes;
+use oprc_types::id::GroupId;
 use prost::Message;
 
 use super::health_reports::HealthReport;
@@ -16,8 +17,8 @@ pub(crate) const UNKNOWN_REQUEST: &str = "this host does not know this kind of r
 /// One request or reply.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct GroupMessage {
-    #[prost(uint64, tag = "1")]
-    pub(crate) group: u64,
+    #[prost(message, required, tag = "1")]
+    pub(crate) group: GroupId,
     /// The sender's cluster; 0 if it has none yet. Group numbers of different clusters are unrelated.
     #[prost(uint64, tag = "2")]
     pub(crate) cluster: u64,

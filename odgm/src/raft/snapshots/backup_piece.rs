@@ -1,4 +1,4 @@
-//! The pieces in which a backup stores the state of a log.
+//! The pieces in which a backup stores the state of a group.
 //!
 //! The records themselves decide where a piece ends. So a change of the state changes the pieces around it, and the others
 //! are the same in the next backup, which need not store them again.
@@ -60,16 +60,17 @@ fn ends_piece(key: &[u8], record_bytes: usize) -> bool {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use oprc_types::id::{ClassId, PartitionId};
     use rocksdb::WriteBatch;
 
     use super::*;
-    use crate::storage::GroupState;
+    use crate::storage::ReplicaState;
     use crate::testing::TestDataDir;
 
     const RECORD_BYTES: usize = 32 * 1024;
 
-    fn pieces(group: &GroupState) -> Vec<BackupPiece> {
-        let view = group.view();
+    fn pieces(state: &ReplicaState) -> Vec<BackupPiece> {
+        let view = state.view();
         let mut pieces: Vec<BackupPiece> = Vec::new();
         loop {
             let after = pieces.last().map(BackupPiece::last_key).unwrap_or_default();
@@ -84,19 +85,19 @@ mod tests {
     #[test]
     fn most_pieces_are_the_same_after_a_change() {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
+        let state = dir.state(PartitionId(1));
         let put = |objects: &[String]| {
             let mut batch = WriteBatch::default();
             for object in objects {
-                batch.put(group.space().head(1, object), [7_u8; 8 * 1024]);
+                batch.put(state.space().head(ClassId(1), object), [7_u8; 8 * 1024]);
             }
             dir.store.state.write(batch).unwrap();
         };
         let objects: Vec<String> = (0..2_000).map(|number| format!("{number:04}")).collect();
         put(&objects);
-        let before = pieces(&group);
+        let before = pieces(&state);
         put(&["0500a".to_owned()]);
-        let after = pieces(&group);
+        let after = pieces(&state);
         let count = |pieces: &[BackupPiece]| {
             pieces
                 .iter()
@@ -115,10 +116,10 @@ mod tests {
     /// Stores `count` records of 32 KiB, of which all or none would end a piece. Returns the number of records in each piece.
     fn piece_lengths(count: usize, should_end: bool) -> Vec<usize> {
         let dir = TestDataDir::new();
-        let group = dir.group(1);
-        let space = group.space();
+        let state = dir.state(PartitionId(1));
+        let space = state.space();
         let omitted = space.prefix().len();
-        let keys = (0..).map(|number| space.head(1, &format!("{number:06}")));
+        let keys = (0..).map(|number| space.head(ClassId(1), &format!("{number:06}")));
         let chosen = keys.filter(|key| ends_piece(&key[omitted..], RECORD_BYTES) == should_end);
         let mut batch = WriteBatch::default();
         for key in chosen.take(count) {
@@ -126,7 +127,7 @@ mod tests {
             batch.put(key, value);
         }
         dir.store.state.write(batch).unwrap();
-        let pieces = pieces(&group);
+        let pieces = pieces(&state);
         pieces.iter().map(|piece| piece.records.len()).collect()
     }
 

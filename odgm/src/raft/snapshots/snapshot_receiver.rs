@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::Raft;
+use oprc_types::id::{GroupId, PartitionId};
 use tokio::sync::Mutex;
 
 use crate::error::{OdgmError, blocking};
@@ -20,14 +21,14 @@ use crate::raft::apply::{
 use crate::raft::log::log_codec;
 use crate::raft::rpc::{Append, Chunk, Pair, Stored, rpc_conversion};
 use crate::raft::types::TypeConfig;
-use crate::storage::{GroupState, PartitionStates};
+use crate::storage::{PartitionStates, ReplicaState};
 
 /// How long a transfer waits until the entries up to a split are applied. After that, the leader begins another one.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Receives snapshots for one group, one at a time.
 pub(crate) struct SnapshotReceiver {
-    group: Arc<GroupState>,
+    state: Arc<ReplicaState>,
     partitions: Arc<PartitionStates>,
     // Held while a piece is written: the pieces of a transfer are stored in order, and a second transfer
     // waits.
@@ -46,9 +47,9 @@ struct Transfer {
 }
 
 impl SnapshotReceiver {
-    pub(crate) fn new(group: &Arc<GroupState>, partitions: &Arc<PartitionStates>) -> Self {
+    pub(crate) fn new(state: &Arc<ReplicaState>, partitions: &Arc<PartitionStates>) -> Self {
         Self {
-            group: group.clone(),
+            state: state.clone(),
             partitions: partitions.clone(),
             current: Mutex::new(None),
         }
@@ -97,8 +98,8 @@ impl SnapshotReceiver {
             return Ok(Stored::default());
         };
         // Partitions without records are claimed now, because a failure during the installation would halt the group.
-        let numbers = self.group.log_partitions(transfer.to.log)?.numbers;
-        claim(&self.partitions, transfer.to.log.group, &numbers)?;
+        let numbers = self.state.group_partitions(transfer.to.log)?.numbers;
+        claim(&self.partitions, transfer.to.log.group(), &numbers)?;
         let snapshot = Snapshot {
             meta: snapshot_meta(&end),
             snapshot: SnapshotData::Received(transfer.to),
@@ -120,7 +121,7 @@ impl SnapshotReceiver {
         chunk: &Chunk,
     ) -> Result<(), String> {
         // A quarantined replica applies nothing. The leader defers its repair during a split.
-        let (Some(split), None) = (chunk.last_split, self.group.quarantined_at()) else {
+        let (Some(split), None) = (chunk.last_split, self.state.quarantined_at()) else {
             return Ok(());
         };
         // The snapshot proves that the entry is committed, so its sender could have sent this heartbeat.
@@ -142,9 +143,9 @@ impl SnapshotReceiver {
     }
 
     pub(crate) async fn new_generation(&self) -> Result<SnapshotTarget, OdgmError> {
-        let group = self.group.clone();
+        let state = self.state.clone();
         Ok(SnapshotTarget {
-            log: blocking(move || group.new_generation()).await??,
+            log: blocking(move || state.new_generation()).await??,
             partitions: BTreeMap::new(),
         })
     }
@@ -155,14 +156,14 @@ impl SnapshotReceiver {
         mut to: SnapshotTarget,
         records: Vec<Pair>,
     ) -> Result<SnapshotTarget, OdgmError> {
-        let db = self.group.db().clone();
+        let db = self.state.db().clone();
         let partitions = self.partitions.clone();
         blocking(move || {
             let partition_of = |pair: &Pair| split_key(&pair.key).0;
             for part in records.chunk_by(|left, right| partition_of(left) == partition_of(right)) {
                 let partition = partition_of(&part[0]);
                 if let Some(number) = partition.filter(|new| !to.partitions.contains_key(new)) {
-                    claim(&partitions, to.log.group, &[number])?;
+                    claim(&partitions, to.log.group(), &[number])?;
                     let state = partitions.state(number)?;
                     let target = PartitionTarget {
                         space: state.new_generation()?,
@@ -182,15 +183,19 @@ impl SnapshotReceiver {
     }
 }
 
-/// Claims partitions for a log.
+/// Claims partitions for a group.
 ///
 /// # Errors
-/// Another log on this host has one of them: this replica, or the sender's, has not applied a split yet. The sender tries
+/// Another group on this host has one of them: this replica, or the sender's, has not applied a split yet. The sender tries
 /// again later.
-fn claim(partitions: &PartitionStates, log: u64, numbers: &[u64]) -> Result<(), OdgmError> {
-    if partitions.claim(log, numbers) {
+fn claim(
+    partitions: &PartitionStates,
+    group: GroupId,
+    numbers: &[PartitionId],
+) -> Result<(), OdgmError> {
+    if partitions.claim(group, numbers) {
         return Ok(());
     }
     let detail = format!("another log on this host has one of the partitions {numbers:?}");
-    Err(OdgmError::raft("receive a snapshot", log, detail))
+    Err(OdgmError::raft("receive a snapshot", group, detail))
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use oprc_telemetry::metrics::Counter;
+use oprc_types::id::GroupId;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -59,12 +60,12 @@ impl Default for SnapshotSenders {
 }
 
 /// The replicas that snapshots are being sent to, each as group and node.
-type Receivers = Arc<Mutex<BTreeSet<(u64, u64)>>>;
+type Receivers = Arc<Mutex<BTreeSet<(GroupId, u64)>>>;
 
 /// Permits to send a snapshot to one replica. Another transfer to it can begin when this is dropped.
 pub(crate) struct SnapshotReceiverGuard {
     receivers: Receivers,
-    receiver: (u64, u64),
+    receiver: (GroupId, u64),
 }
 
 impl Drop for SnapshotReceiverGuard {
@@ -76,7 +77,7 @@ impl Drop for SnapshotReceiverGuard {
 impl SnapshotSenders {
     /// Begins a transfer to a replica. Returns `None` during another one, because a replica that receives two
     /// snapshots at a time completes neither.
-    pub(crate) fn begin(&self, group: u64, node: u64) -> Option<SnapshotReceiverGuard> {
+    pub(crate) fn begin(&self, group: GroupId, node: u64) -> Option<SnapshotReceiverGuard> {
         let receiver = (group, node);
         let is_new = self.receivers.lock().insert(receiver);
         is_new.then(|| SnapshotReceiverGuard {
@@ -99,7 +100,7 @@ impl SnapshotSenders {
     }
 
     /// Whether a snapshot is being sent to a replica.
-    pub(crate) fn is_sending(&self, group: u64, node: u64) -> bool {
+    pub(crate) fn is_sending(&self, group: GroupId, node: u64) -> bool {
         self.receivers.lock().contains(&(group, node))
     }
 }
@@ -123,7 +124,7 @@ pub(crate) async fn send(
     // Before the wait: the replica needs the entries after the view.
     let _pin = senders.log_pins.pin(to.group);
     let _slot = senders.slot(to.node).await;
-    tracing::info!(group = to.group, target = %format_args!("{:016x}", to.node), "sending a snapshot");
+    tracing::info!(group = to.group.0, target = %format_args!("{:016x}", to.node), "sending a snapshot");
     let last_split = view.last_split()?;
     let transfer = rpc.next_number();
     let start = Instant::now();
@@ -174,7 +175,7 @@ pub(crate) async fn send(
     }
     let vote = replica_vote.ok_or("the replica did not return its vote")?;
     senders.sent.increment();
-    tracing::info!(group = to.group, bytes = sent_bytes, took = ?start.elapsed(), "a snapshot was installed");
+    tracing::info!(group = to.group.0, bytes = sent_bytes, took = ?start.elapsed(), "a snapshot was installed");
     Ok(log_codec::vote(vote))
 }
 
@@ -220,14 +221,14 @@ mod tests {
     #[test]
     fn replica_receives_one_snapshot_at_a_time() {
         let senders = SnapshotSenders::default();
-        let first = senders.begin(1, 2);
-        assert!(first.is_some() && senders.is_sending(1, 2));
-        assert!(senders.begin(1, 2).is_none());
+        let first = senders.begin(GroupId(1), 2);
+        assert!(first.is_some() && senders.is_sending(GroupId(1), 2));
+        assert!(senders.begin(GroupId(1), 2).is_none());
         assert!(
-            senders.begin(1, 3).is_some() && senders.begin(2, 2).is_some(),
+            senders.begin(GroupId(1), 3).is_some() && senders.begin(GroupId(2), 2).is_some(),
             "these are other replicas"
         );
         drop(first);
-        assert!(senders.begin(1, 2).is_some());
+        assert!(senders.begin(GroupId(1), 2).is_some());
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use openraft::EntryPayload;
 use openraft::storage::{RaftSnapshotBuilder as _, RaftStateMachine as _};
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::wire::Tag;
 
 use crate::events::{EventFilter, read_events};
@@ -19,11 +20,11 @@ use crate::records::{Change, Commit, CommitBatch, LogIdRecord};
 use crate::storage::{DatabaseSnapshot, StateView};
 use crate::testing::{TestDataDir, commit, commits_to, fields, pairs};
 
-const PARTITION: u64 = 1;
+const PARTITION: PartitionId = PartitionId(1);
 
 fn open(dir: &TestDataDir) -> EntryApplier {
-    dir.partition(LOG, PARTITION);
-    shared_log_tests::open(dir, LOG)
+    dir.partition(GROUP, PARTITION);
+    shared_log_tests::open(dir, GROUP)
 }
 
 async fn apply(machine: &mut EntryApplier, index: u64, commits: Vec<Commit>) {
@@ -74,7 +75,7 @@ async fn installed_snapshot_replaces_the_state_and_survives_a_crash() {
     // the installation must have flushed the state itself
     drop(follower);
     let target = target.crash();
-    let reader = Reader::newest(target.partition(LOG, PARTITION));
+    let reader = Reader::newest(target.partition(GROUP, PARTITION));
     assert_eq!(fields(&reader, "a"), pairs(&[("x", "1")]));
     assert_eq!(fields(&reader, "b"), pairs(&[("x", "2")]));
     for absent in ["stray", "later"] {
@@ -107,7 +108,7 @@ async fn interrupted_installation_leaves_the_old_state() {
 
     let mut follower = open(&target);
     apply(&mut follower, 1, create("mine", "1")).await;
-    let group = target.partition(LOG, PARTITION);
+    let state = target.partition(GROUP, PARTITION);
     // a power failure after all records were copied and flushed, but before the new generation was activated
     let SnapshotData::Local(view) = built.snapshot else {
         panic!("a built snapshot is local")
@@ -118,18 +119,18 @@ async fn interrupted_installation_leaves_the_old_state() {
         .state
         .flush_through(target.store.state.sequence())
         .unwrap();
-    drop((follower, group));
+    drop((follower, state));
     let target = target.crash();
-    let group = target.partition(LOG, PARTITION);
+    let state = target.partition(GROUP, PARTITION);
     assert_eq!(
-        group.keys(&to.class_prefix(1), 10).unwrap(),
+        state.keys(&to.class_prefix(ClassId(1)), 10).unwrap(),
         Vec::<Vec<u8>>::new()
     );
     assert_ne!(
-        group.new_generation().unwrap(),
-        group.new_generation().unwrap()
+        state.new_generation().unwrap(),
+        state.new_generation().unwrap()
     );
-    let reader = Reader::newest(group);
+    let reader = Reader::newest(state);
     assert_eq!(fields(&reader, "mine"), pairs(&[("x", "1")]));
     assert_eq!(fields(&reader, "a"), pairs(&[]));
 }
@@ -137,10 +138,10 @@ async fn interrupted_installation_leaves_the_old_state() {
 #[tokio::test(flavor = "multi_thread")]
 async fn next_snapshot_uses_the_view_of_the_checkpoint() {
     let dir = TestDataDir::new();
-    dir.partition(LOG, PARTITION);
-    let group = dir.group(LOG);
+    dir.partition(GROUP, PARTITION);
+    let state = dir.state(GROUP);
     let mut machine = EntryApplier::open(
-        &group,
+        &state,
         GroupKind::SharedLog(dir.store.partitions.clone()),
         &dir.poison,
         &Arc::default(),
@@ -153,9 +154,9 @@ async fn next_snapshot_uses_the_view_of_the_checkpoint() {
         .flush_through(dir.store.state.sequence())
         .unwrap();
     apply(&mut machine, 2, create("b", "1")).await;
-    group.set_checkpoint(StateView {
+    state.set_checkpoint(StateView {
         view,
-        space: group.space(),
+        space: state.space(),
     });
     let mut indexes = Vec::new();
     for _ in 0..2 {
@@ -184,12 +185,12 @@ async fn event_log_continues_after_an_installed_snapshot() {
         .build_snapshot()
         .await
         .unwrap();
-    let group = target.partition(LOG, PARTITION);
+    let state = target.partition(GROUP, PARTITION);
     let mut follower = open(&target);
-    let mut other_class = group.event_notify.waiter(2);
+    let mut other_class = state.event_notify.waiter(ClassId(2));
     apply(&mut follower, 1, create("stray", "1")).await;
     assert_eq!(other_class.woken().now_or_never(), None);
-    let newest = group.event_notify.follow();
+    let newest = state.event_notify.follow();
     assert_eq!(*newest.borrow(), 1);
     install(built, &target, &mut follower).await;
     assert_eq!(*newest.borrow(), 2, "waiting readers are notified");
@@ -200,7 +201,7 @@ async fn event_log_continues_after_an_installed_snapshot() {
         prefix: "",
         exact: false,
     };
-    let page = read_events(&group, all, 0).unwrap();
+    let page = read_events(&state, all, 0).unwrap();
     let events: Vec<_> = page
         .items
         .iter()
@@ -214,10 +215,10 @@ async fn event_log_continues_after_an_installed_snapshot() {
 fn snapshot_has_only_the_outcomes_that_have_not_expired() {
     use crate::idempotency::stored_tests::{HOUR, call};
     let dir = TestDataDir::new();
-    let group = dir.group(1);
-    crate::testing::apply_timed(&group, 1, 0, &[call("old")]);
-    crate::testing::apply_timed(&group, 2, 2 * HOUR, &[call("new")]);
-    let records = group.view().read(None, usize::MAX).unwrap();
+    let state = dir.state(PartitionId(1));
+    crate::testing::apply_timed(&state, 1, 0, &[call("old")]);
+    crate::testing::apply_timed(&state, 2, 2 * HOUR, &[call("new")]);
+    let records = state.view().read(None, usize::MAX).unwrap();
     let has = |id: &[u8]| records.iter().any(|record| record.key.ends_with(id));
     assert!(has(b"new") && !has(b"old"));
 }

@@ -9,6 +9,7 @@ use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
 use openraft::storage::RaftStateMachine as _;
 use oprc_mesh::testing::LocalNetwork;
+use oprc_types::id::PartitionId;
 use oprc_types::wire::Tag;
 
 use super::snapshot_receiver::SnapshotReceiver;
@@ -20,11 +21,11 @@ use crate::raft::network::RaftRpc;
 use crate::raft::rpc::Chunk;
 use crate::raft::types::{Command, Membership, RaftEntry};
 use crate::records::{
-    Change, CommitBatch, LogIdRecord, LogPartitions, SharedOperation, SplitLog, VoteRecord,
+    Change, CommitBatch, GroupPartitions, LogIdRecord, SharedOperation, SplitGroup, VoteRecord,
 };
 use crate::testing::{TestDataDir, commit, commits_to, pairs};
 
-/// A later leader than the one that has split the log.
+/// A later leader than the one that has split the group.
 const LEADER: VoteRecord = VoteRecord {
     term: 2,
     node: 1,
@@ -49,14 +50,14 @@ fn entries() -> Vec<RaftEntry> {
             vec![BTreeSet::from([LEADER.node])],
             [],
         )),
-        normal(SharedOperation::AddPartitions(LogPartitions {
-            numbers: vec![1, 2],
+        normal(SharedOperation::AddPartitions(GroupPartitions {
+            numbers: vec![PartitionId(1), PartitionId(2)],
             last_split: None,
         })),
         create(2),
-        normal(SharedOperation::Split(SplitLog {
-            new_log: NEW_LOG,
-            partitions: vec![2],
+        normal(SharedOperation::Split(SplitGroup {
+            new_group: NEW_GROUP,
+            partitions: vec![PartitionId(2)],
         })),
         create(1),
     ];
@@ -70,14 +71,14 @@ fn entries() -> Vec<RaftEntry> {
 /// The snapshot of a host that has applied all entries, and has restarted since.
 async fn snapshot() -> Chunk {
     let dir = TestDataDir::new();
-    let mut log = open(&dir, LOG);
+    let mut log = open(&dir, GROUP);
     for entry in entries() {
         log.apply_or_halt(&entry).unwrap();
     }
     flush(&dir);
     drop(log);
     let dir = dir.crash();
-    let offered = open(&dir, LOG).get_current_snapshot().await.unwrap();
+    let offered = open(&dir, GROUP).get_current_snapshot().await.unwrap();
     let SnapshotData::Local(view) = offered.unwrap().snapshot else {
         panic!("the host offers no state")
     };
@@ -103,7 +104,7 @@ async fn replica_after_snapshot(stored: &[RaftEntry]) -> TestDataDir {
         garbage: Arc::default(),
     };
     let kind = GroupKind::SharedLog(dir.store.partitions.clone());
-    let group = Group::start(&context, LOG, kind).await.unwrap();
+    let group = Group::start(&context, GROUP, kind).await.unwrap();
     let append = AppendEntriesRequest {
         vote: log_codec::vote(VoteRecord { term: 1, ..LEADER }),
         prev_log_id: None,
@@ -123,14 +124,14 @@ async fn replica_after_snapshot(stored: &[RaftEntry]) -> TestDataDir {
 #[tokio::test(flavor = "multi_thread")]
 async fn replica_that_has_stored_the_split_keeps_the_moved_partitions() {
     let dir = replica_after_snapshot(&entries()[..=SPLIT_INDEX]).await;
-    assert_eq!(value(&dir, 1, "a"), pairs(&[("x", "1")]));
-    assert_eq!(dir.store.partitions.claimed_by(NEW_LOG), [2]);
-    assert_eq!(value(&dir, 2, "a"), pairs(&[("x", "1")]));
+    assert_eq!(value(&dir, PartitionId(1), "a"), pairs(&[("x", "1")]));
+    assert_eq!(dir.store.partitions.claimed_by(NEW_GROUP), [2]);
+    assert_eq!(value(&dir, PartitionId(2), "a"), pairs(&[("x", "1")]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replica_without_the_split_leaves_the_moved_partitions_to_the_new_log() {
     let dir = replica_after_snapshot(&entries()[..SPLIT_INDEX]).await;
-    assert_eq!(value(&dir, 1, "a"), pairs(&[("x", "1")]));
+    assert_eq!(value(&dir, PartitionId(1), "a"), pairs(&[("x", "1")]));
     assert!(!dir.store.partitions.contains(2));
 }

@@ -1,6 +1,8 @@
 //! The log entries that change messages without a turn: deliveries between partitions, due timers,
 //! asynchronous calls and actions on dead letters. [`crate::messaging::apply_command`] applies them. Tags never change.
 
+use oprc_types::id::{ClassId, PartitionId};
+
 use super::message::{Message, ReadyKey};
 use super::state::DeadLetterKey;
 
@@ -25,10 +27,10 @@ pub(crate) struct MessageCommand {
 )]
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(crate) enum MessageOperation {
-    /// Accept messages from another group's outbox.
+    /// Accept messages from another partition's outbox.
     #[prost(message, tag = "10")]
     Accept(AcceptMessages),
-    /// Delete messages from the outbox that the receiving group has accepted.
+    /// Delete messages from the outbox that the receiving partition has accepted.
     #[prost(message, tag = "11")]
     TrimOutbox(TrimOutbox),
     /// Send the messages of due timers.
@@ -37,7 +39,7 @@ pub(crate) enum MessageOperation {
     /// Retry or delete dead letters.
     #[prost(message, tag = "13")]
     ChangeDeadLetters(ChangeDeadLetters),
-    /// Take messages back from the outbox, because the receiving group was deleted.
+    /// Take messages back from the outbox, because the receiving partition was deleted.
     #[prost(message, tag = "14")]
     ReturnOutbox(TrimOutbox),
     /// Accept a client's asynchronous call.
@@ -51,11 +53,11 @@ pub(crate) enum MessageOperation {
     PurgeQueues(PurgeQueues),
 }
 
-/// Messages from another group's outbox.
+/// Messages from another partition's outbox.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct AcceptMessages {
-    #[prost(uint64, tag = "1")]
-    pub(crate) from_group: u64,
+    #[prost(message, required, tag = "1")]
+    pub(crate) from_partition: PartitionId,
     /// The number of the first message; the others have the numbers after it.
     #[prost(uint64, tag = "2")]
     pub(crate) first: u64,
@@ -80,8 +82,8 @@ impl AcceptMessages {
 /// The oldest messages of an outbox.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct TrimOutbox {
-    #[prost(uint64, tag = "1")]
-    pub(crate) to_group: u64,
+    #[prost(message, required, tag = "1")]
+    pub(crate) to_partition: PartitionId,
     /// The number of the last one.
     #[prost(uint64, tag = "2")]
     pub(crate) through: u64,
@@ -103,8 +105,8 @@ pub(crate) struct FireTimers {
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct PurgeQueues {
     /// The number of the receivers' class; 0 if it is not deployed.
-    #[prost(uint64, tag = "1")]
-    pub(crate) class: u64,
+    #[prost(message, required, tag = "1")]
+    pub(crate) class: ClassId,
     /// The first message of each queue. Keys without a ready message are ignored.
     #[prost(message, repeated, tag = "2")]
     pub(crate) queues: Vec<ReadyKey>,
@@ -153,8 +155,8 @@ pub(crate) struct EnqueueInvocation {
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct RunSchedule {
     /// The number of the class.
-    #[prost(uint64, tag = "1")]
-    pub(crate) class: u64,
+    #[prost(message, required, tag = "1")]
+    pub(crate) class: ClassId,
     /// The name of the schedule.
     #[prost(string, tag = "2")]
     pub(crate) name: String,

@@ -1,5 +1,7 @@
 //! The timers that end the time of objects and of single fields. Their messages delete them.
 
+use oprc_types::id::PartitionId;
+
 use super::message::{Message, OutgoingMessage};
 
 /// The name of an object's timer. Guests and clients can neither see nor cancel it, because their names have no control
@@ -24,8 +26,8 @@ pub fn field_timer(key: &str) -> String {
 }
 
 impl OutgoingMessage {
-    /// The timer of an object in the partition `group`. It replaces an earlier one.
-    pub fn expiry(class: &str, object: &str, group: u64, due_ms: u64) -> Self {
+    /// The timer of an object in `partition`. It replaces an earlier one.
+    pub fn expiry(class: &str, object: &str, partition: PartitionId, due_ms: u64) -> Self {
         let message = Message {
             from_class: EXPIRY_SENDER.to_owned(),
             from_object: object.to_owned(),
@@ -36,15 +38,21 @@ impl OutgoingMessage {
         };
         Self {
             message,
-            to_group: group,
+            to_partition: partition,
             due_ms,
             key: Some(EXPIRY_TIMER.to_owned()),
         }
     }
 
-    /// The timer of a field, for an object in the partition `group`. It replaces an earlier one.
-    pub fn field_expiry(class: &str, object: &str, group: u64, key: &str, due_ms: u64) -> Self {
-        let mut timer = Self::expiry(class, object, group, due_ms);
+    /// The timer of a field, for an object in `partition`. It replaces an earlier one.
+    pub fn field_expiry(
+        class: &str,
+        object: &str,
+        partition: PartitionId,
+        key: &str,
+        due_ms: u64,
+    ) -> Self {
+        let mut timer = Self::expiry(class, object, partition, due_ms);
         timer.message.from_class = FIELD_SENDER.into();
         timer.message.method = FIELD_METHOD.into();
         timer.message.payload = key.to_owned().into();

@@ -1,6 +1,7 @@
 //! The records of jobs, which are tasks and workflows. Tags never change.
 
 use bytes::Bytes;
+use oprc_types::id::ClassId;
 use oprc_types::wire::{JobKind, Outcome, StepKind};
 
 /// Counted for each entry of a journal besides its encoding, for its key.
@@ -10,7 +11,7 @@ const ENTRY_OVERHEAD_BYTES: u64 = 64;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct JobAddress<'a> {
     /// The number of the class.
-    pub class: u64,
+    pub class: ClassId,
     /// Its kind.
     pub kind: JobKind,
     /// The id of the object that it belongs to.
@@ -97,8 +98,8 @@ pub struct StepEnd {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Suspension {
     /// The number of the class that has run. The sender of the message may not have known it.
-    #[prost(uint64, tag = "1")]
-    pub class: u64,
+    #[prost(message, required, tag = "1")]
+    pub class: ClassId,
     /// The length of the journal that the turn has read. If it is longer by now, the workflow runs again at once.
     #[prost(uint64, tag = "2")]
     pub read_entries: u64,

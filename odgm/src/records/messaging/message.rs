@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use oprc_types::error::Problem;
+use oprc_types::id::{ClassId, PartitionId};
 use oprc_types::text::truncated;
 use oprc_types::wire::{Header, JobKind, Outcome, TaskRun, TurnEffects};
 
@@ -65,11 +66,11 @@ pub struct Message {
     #[prost(bool, tag = "15")]
     pub delayed: bool,
     /// The number that the receiver's class had when the message was sent. Absent if no class had the name.
-    #[prost(uint64, optional, tag = "17")]
-    pub class_number: Option<u64>,
+    #[prost(message, optional, tag = "17")]
+    pub class_number: Option<ClassId>,
     /// The number of the sender's class; assigned with the id. Absent for an asynchronous call and for the run of a schedule.
-    #[prost(uint64, optional, tag = "18")]
-    pub sender_number: Option<u64>,
+    #[prost(message, optional, tag = "18")]
+    pub sender_number: Option<ClassId>,
     /// What it asks for.
     #[prost(enumeration = "MessageKind", tag = "19")]
     pub kind: i32,
@@ -123,9 +124,9 @@ impl MessageKind {
 /// Where in its sender the reply to a message goes.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ReplyAddress {
-    /// The group of the sender's partition.
-    #[prost(uint64, tag = "1")]
-    pub group: u64,
+    /// The sender's partition.
+    #[prost(message, required, tag = "1")]
+    pub partition: PartitionId,
     /// The method to call, unless `workflow` is set.
     #[prost(string, tag = "2")]
     pub method: String,
@@ -149,7 +150,7 @@ impl Message {
         };
         let has_key = kind == JobKind::Task && !self.key.is_empty();
         Some(JobAddress {
-            class: self.bound_class().unwrap_or(0),
+            class: self.bound_class().unwrap_or(ClassId::NONE),
             kind,
             object,
             name: if has_key { &self.key } else { &self.id },
@@ -165,15 +166,17 @@ impl Message {
     }
 
     /// The number of the only class that may run or read this message. `None` if any class with the name may.
-    pub fn bound_class(&self) -> Option<u64> {
+    pub fn bound_class(&self) -> Option<ClassId> {
         let of_call = self.async_invocation.as_ref().map(|call| call.class);
         of_call.or(self.class_number)
     }
 
     /// The number of the class whose limits the message counts for. That is its sender, so that a class that floods another one
     /// does not use up the limits of that one. A message without a sender counts for its receiver.
-    pub(crate) fn owner(&self) -> u64 {
-        self.sender_number.or(self.bound_class()).unwrap_or(0)
+    pub(crate) fn owner(&self) -> ClassId {
+        self.sender_number
+            .or(self.bound_class())
+            .unwrap_or(ClassId::NONE)
     }
 
     /// Whether it calls a method or function. The other messages cancel a job, or delete an object or a field that has expired.
@@ -207,8 +210,8 @@ impl Message {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct AsyncInvocation {
     /// The number of the receiver's class.
-    #[prost(uint64, tag = "1")]
-    pub class: u64,
+    #[prost(message, required, tag = "1")]
+    pub class: ClassId,
     /// The invocation id, unique for the object.
     #[prost(string, tag = "2")]
     pub invocation: String,
@@ -245,9 +248,9 @@ pub struct OutgoingMessage {
     /// The message, without its id.
     #[prost(message, required, tag = "1")]
     pub message: Message,
-    /// The group of the receiver's partition. Messages to functions stay in the sender's partition.
-    #[prost(uint64, tag = "2")]
-    pub to_group: u64,
+    /// The receiver's partition. Messages to functions stay in the sender's partition.
+    #[prost(message, required, tag = "2")]
+    pub to_partition: PartitionId,
     /// Do not deliver it before this time; 0 to deliver it at once.
     #[prost(uint64, tag = "3")]
     pub due_ms: u64,
@@ -300,7 +303,7 @@ impl MessageEffects {
     }
 }
 
-/// Identifies a ready message or a timer within its group. Keys sort by time, then by log position.
+/// Identifies a ready message or a timer within its partition. Keys sort by time, then by log position.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Message)]
 pub struct ReadyKey {
     /// The message must not run before this time.
@@ -354,9 +357,9 @@ pub struct SettleMessage {
     /// The error of the last attempt, for [`SettleAction::Dead`] and for an asynchronous call that runs again.
     #[prost(message, optional, tag = "4")]
     pub problem: Option<Problem>,
-    /// The group of the receiver's partition, for [`SettleAction::Forward`].
-    #[prost(uint64, tag = "5")]
-    pub to_group: u64,
+    /// The receiver's partition, for [`SettleAction::Forward`].
+    #[prost(message, required, tag = "5")]
+    pub to_partition: PartitionId,
     /// For [`SettleAction::Dead`], if the message's durable turn is released.
     #[prost(message, optional, tag = "6")]
     pub effects: Option<TurnEffects>,

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use oprc_types::error::Problem;
+use oprc_types::id::ClassId;
 use oprc_types::wire::TurnEffects;
 
 use super::message::{Message, OutgoingMessage, ReadyKey};
@@ -15,8 +16,8 @@ pub(crate) struct TimerRecord {
     #[prost(message, required, tag = "1")]
     pub(crate) outgoing: OutgoingMessage,
     /// The number of the sender's class.
-    #[prost(uint64, tag = "2")]
-    pub(crate) class: u64,
+    #[prost(message, required, tag = "2")]
+    pub(crate) class: ClassId,
 }
 
 /// Number and size of the messages of one object that are not due yet, or wait because a turn holds the object.
@@ -30,7 +31,7 @@ pub struct TimerTotals {
     pub bytes: u64,
 }
 
-/// The messages to one group: those that it has not accepted yet have the numbers after `trimmed`, up to
+/// The messages to one partition: those that it has not accepted yet have the numbers after `trimmed`, up to
 /// `last`, except for `skipped`. Numbers count from 1 and are never reused.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct OutboxRecord {
@@ -258,7 +259,7 @@ pub struct DeadLetterRecord {
     pub is_synchronous: bool,
 }
 
-/// Identifies a dead letter within its group and class.
+/// Identifies a dead letter within its partition and class.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Message)]
 pub struct DeadLetterKey {
     /// The log position of the entry that created the dead letter.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use oprc_types::id::ClassId;
 use oprc_types::wire::Tag;
 
 use super::records::{BALANCE, CLASS, NO_CLASS, read_change, read_lock};
@@ -78,7 +79,7 @@ impl Partition {
         };
         let before = self.store.clone();
         let (writes, mut replies) =
-            before.decide_groups(&batch, &[batch.commits.len()], self.term, self.last_index);
+            before.decide_together(&batch, &[batch.commits.len()], self.term, self.last_index);
         if !writes.is_empty() {
             let mut after = Model::clone(&before);
             after.store(writes);
@@ -117,7 +118,7 @@ impl Partition {
 
 impl View {
     fn read(store: &Model, accounts: impl Iterator<Item = usize>) -> Self {
-        let holder = |class: u64, object: &str| {
+        let holder = |class: ClassId, object: &str| {
             let held = store.held.get(&(class, object.to_owned()))?;
             Some(read_lock(&held.turn).0)
         };

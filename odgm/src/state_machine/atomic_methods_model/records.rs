@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::ClassId;
 use oprc_types::wire::{Invoked, Tag};
 use prost::Message as _;
 
@@ -10,9 +11,9 @@ use crate::records::{BeginLock, Change, Commit, CommitOutcome, LockChange, Store
 use crate::testing::commit;
 
 /// The class of the accounts.
-pub(super) const CLASS: u64 = 1;
+pub(super) const CLASS: ClassId = ClassId(1);
 /// The class of the records of decisions.
-pub(super) const NO_CLASS: u64 = 0;
+pub(super) const NO_CLASS: ClassId = ClassId(0);
 pub(super) const BALANCE: &str = "balance";
 
 /// Clients may repeat their calls for longer than any order of events lasts.

@@ -9,6 +9,7 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
+use oprc_types::id::ClassId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -18,7 +19,7 @@ pub(crate) struct EventNotify {
     /// The number of the newest event that readers may see. It changes only while `waiting` is locked.
     newest: watch::Sender<u64>,
     /// By class. A class is removed when its readers are woken, or when the last one leaves.
-    waiting: Mutex<HashMap<u64, ClassWaiters>>,
+    waiting: Mutex<HashMap<ClassId, ClassWaiters>>,
 }
 
 /// The readers that wait for the next event of one class.
@@ -32,7 +33,7 @@ struct ClassWaiters {
 /// Waits for the next event of one class.
 pub struct EventWaiter<'a> {
     notify: &'a EventNotify,
-    class: u64,
+    class: ClassId,
     woken_after: watch::Receiver<Option<u64>>,
 }
 
@@ -49,7 +50,7 @@ impl EventNotify {
 
     /// Publishes the events up to number `last`. `classes` has the class of each new event. If it does not account
     /// for all new numbers, as after a snapshot or a recovery, the readers of all classes are woken.
-    pub(crate) fn publish(&self, last: u64, classes: &[u64]) {
+    pub(crate) fn publish(&self, last: u64, classes: &[ClassId]) {
         let mut waiting = self.waiting.lock();
         let before = self.newest();
         if last == before {
@@ -68,7 +69,7 @@ impl EventNotify {
     }
 
     /// Begins to wait for the next event of `class`.
-    pub(crate) fn waiter(&self, class: u64) -> EventWaiter<'_> {
+    pub(crate) fn waiter(&self, class: ClassId) -> EventWaiter<'_> {
         let mut waiting = self.waiting.lock();
         let waiters = waiting.entry(class).or_default();
         waiters.count += 1;
@@ -123,12 +124,12 @@ mod tests {
     #[test]
     fn entry_wakes_only_the_waiters_of_its_classes() {
         let notify = EventNotify::default();
-        let mut waiters = [1, 1, 2, 3].map(|class| notify.waiter(class));
-        notify.publish(2, &[4, 4]);
+        let mut waiters = [1, 1, 2, 3].map(|class| notify.waiter(ClassId(class)));
+        notify.publish(2, &[4, 4].map(ClassId));
         notify.publish(2, &[]);
         assert_eq!(waiters.each_mut().map(is_woken), [false; 4]);
-        notify.publish(5, &[4, 1, 3]);
-        notify.publish(6, &[1]);
+        notify.publish(5, &[4, 1, 3].map(ClassId));
+        notify.publish(6, &[ClassId(1)]);
         assert_eq!(waiters.each_mut().map(is_woken), [true, true, false, true]);
         assert_eq!(waiters.each_ref().map(EventWaiter::skip_to), [2, 2, 6, 2]);
     }
@@ -138,8 +139,8 @@ mod tests {
         // a snapshot, an older snapshot, and a recovery that skips numbers
         for (last, classes) in [(9, &[][..]), (1, &[]), (1 << 48, &[1])] {
             let notify = EventNotify::default();
-            notify.publish(2, &[1, 1]);
-            let mut waiter = notify.waiter(2);
+            notify.publish(2, &[1, 1].map(ClassId));
+            let mut waiter = notify.waiter(ClassId(2));
             notify.publish(last, classes);
             assert!(is_woken(&mut waiter), "{last}");
             assert_eq!(waiter.skip_to(), 2);
@@ -149,15 +150,15 @@ mod tests {
     #[test]
     fn class_is_forgotten_with_its_last_waiter() {
         let notify = EventNotify::default();
-        let woken = notify.waiter(1);
-        notify.publish(1, &[1]);
-        let leaving = notify.waiter(1);
-        let mut staying = notify.waiter(1);
+        let woken = notify.waiter(ClassId(1));
+        notify.publish(1, &[ClassId(1)]);
+        let leaving = notify.waiter(ClassId(1));
+        let mut staying = notify.waiter(ClassId(1));
         drop((woken, leaving));
         assert!(!is_woken(&mut staying));
-        notify.publish(2, &[1]);
+        notify.publish(2, &[ClassId(1)]);
         assert_eq!((is_woken(&mut staying), staying.skip_to()), (true, 1));
-        drop(notify.waiter(1));
+        drop(notify.waiter(ClassId(1)));
         assert!(notify.waiting.lock().is_empty());
     }
 }

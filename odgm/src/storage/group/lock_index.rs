@@ -1,4 +1,4 @@
-//! What is known of a group's durable turns without the database.
+//! What is known of a partition's durable turns without the database.
 //!
 //! `apply` decides by this index, so it must equal the stored turns before each entry. Entries change these only by
 //! `put_lock`, which stages the change; the applier publishes it before the next entry. Snapshots and restores write a new replica
@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::Bound;
 
+use oprc_types::id::ClassId;
 use parking_lot::{Mutex, RwLock};
 
 use crate::error::OdgmError;
@@ -16,9 +17,9 @@ use crate::storage::scan::{ScanSource, decode};
 use crate::storage::state_key::StateKey;
 
 /// The class and the id of an object.
-type LockId = (u64, String);
+type LockId = (ClassId, String);
 
-/// Number, size, age, objects and messages of a group's durable turns.
+/// Number, size, age, objects and messages of a partition's durable turns.
 #[derive(Default)]
 pub(crate) struct LockIndex {
     held: RwLock<Locks>,
@@ -31,7 +32,7 @@ struct Locks {
     /// The database reads a turn of up to 16 MiB even to find its key.
     objects: BTreeMap<LockId, LockHeader>,
     /// For each class that has durable turns, and under `None` for all.
-    totals: HashMap<Option<u64>, LockTotals>,
+    totals: HashMap<Option<ClassId>, LockTotals>,
     /// The messages that durable turns were run for.
     messages: HashSet<ReadyKey>,
     /// The same as `objects`, each after the invocation id of its turn. The objects of a transaction all have its id.
@@ -61,7 +62,7 @@ impl LockIndex {
 
     /// Sets or removes the lock of an object, but not before [`Self::publish`]. A reader that does not see a lock any longer must
     /// see what its last commit has changed.
-    pub(crate) fn stage(&self, class: u64, object: &str, held: Option<LockHeader>) {
+    pub(crate) fn stage(&self, class: ClassId, object: &str, held: Option<LockHeader>) {
         self.staged.lock().push(((class, object.to_owned()), held));
     }
 
@@ -81,11 +82,11 @@ impl LockIndex {
         self.held.read().messages.contains(&key)
     }
 
-    pub(crate) fn has_object(&self, class: u64, object: &str) -> bool {
+    pub(crate) fn has_object(&self, class: ClassId, object: &str) -> bool {
         self.header(class, object).is_some()
     }
 
-    pub(crate) fn header(&self, class: u64, object: &str) -> Option<LockHeader> {
+    pub(crate) fn header(&self, class: ClassId, object: &str) -> Option<LockHeader> {
         let held = self.held.read();
         // Most classes have no locks, and need no allocated key then.
         held.totals.get(&Some(class))?;
@@ -93,7 +94,7 @@ impl LockIndex {
     }
 
     /// The size of the turn that holds an object; 0 if there is none.
-    pub(crate) fn turn_bytes(&self, class: u64, object: &str) -> usize {
+    pub(crate) fn turn_bytes(&self, class: ClassId, object: &str) -> usize {
         self.header(class, object).map_or(0, |held| held.turn_bytes)
     }
 
@@ -113,7 +114,7 @@ impl LockIndex {
             .collect()
     }
 
-    pub(crate) fn totals(&self, class: Option<u64>) -> LockTotals {
+    pub(crate) fn totals(&self, class: Option<ClassId>) -> LockTotals {
         let held = self.held.read();
         held.totals.get(&class).copied().unwrap_or_default()
     }
@@ -154,6 +155,8 @@ impl Locks {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use oprc_types::id::PartitionId;
+
     use super::*;
     use crate::records::ObjectLock;
     use crate::testing::TestDataDir;
@@ -172,10 +175,10 @@ mod tests {
     fn staged_changes_are_seen_when_they_are_published() {
         let index = LockIndex::default();
         for after in [Some(held(1)), None] {
-            index.stage(1, "o", after.clone());
-            assert_ne!(index.header(1, "o"), after);
+            index.stage(ClassId(1), "o", after.clone());
+            assert_ne!(index.header(ClassId(1), "o"), after);
             index.publish();
-            assert_eq!(index.header(1, "o"), after);
+            assert_eq!(index.header(ClassId(1), "o"), after);
         }
     }
 
@@ -183,12 +186,12 @@ mod tests {
     fn changes_of_a_failed_entry_do_not_outlast_a_snapshot() {
         let dir = TestDataDir::new();
         let index = LockIndex::default();
-        index.stage(1, "o", Some(held(1)));
+        index.stage(ClassId(1), "o", Some(held(1)));
         index
-            .load(dir.store.state.newest(), dir.group(1).space())
+            .load(dir.store.state.newest(), dir.state(PartitionId(1)).space())
             .unwrap();
         index.publish();
-        assert_eq!(index.header(1, "o"), None);
+        assert_eq!(index.header(ClassId(1), "o"), None);
     }
 
     #[test]
@@ -201,14 +204,14 @@ mod tests {
         let first = index.objects(None, 2);
         assert_eq!(first, [(1, "a".to_owned()), (1, "b".to_owned())]);
         assert_eq!(index.objects(first.last(), 2), [(2, "a".to_owned())]);
-        let totals = [None, Some(1), Some(3)].map(|class| index.totals(class));
+        let totals = [None, Some(ClassId(1)), Some(ClassId(3))].map(|class| index.totals(class));
         assert_eq!(
             totals.map(|totals| (totals.turns, totals.bytes)),
             [(3, 65), (2, 35), (0, 0)]
         );
         assert_eq!(index.oldest_ms(), Some(10));
-        index.stage(1, "a", None);
-        index.stage(1, "b", None);
+        index.stage(ClassId(1), "a", None);
+        index.stage(ClassId(1), "b", None);
         index.publish();
         assert_eq!(index.oldest_ms(), Some(30));
         assert_eq!(index.objects_of("t"), [(2, "a".to_owned())]);

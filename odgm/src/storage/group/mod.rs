@@ -5,13 +5,13 @@
 //! only when the entry is stored.
 
 mod event_notify;
-mod group_state;
 mod lock_index;
 mod message_notify;
 mod partition_states;
+mod replica_state;
 
 pub use self::event_notify::EventWaiter;
-pub(crate) use self::group_state::{FIRST_GENERATION, GroupState, StateView};
 pub(crate) use self::lock_index::lock_id;
 pub(crate) use self::message_notify::Wakeups;
 pub(crate) use self::partition_states::{PartitionStates, put_generation};
+pub(crate) use self::replica_state::{FIRST_GENERATION, ReplicaState, StateView};

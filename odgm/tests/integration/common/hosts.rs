@@ -9,6 +9,7 @@ use oprc_mesh::OperationHandler;
 use oprc_mesh::testing::LocalNetwork;
 use oprc_odgm::{Change, CommitReply, Odgm, OdgmConfig, OdgmError, Partition};
 use oprc_types::error::{Code, Problem};
+use oprc_types::id::PartitionId;
 use oprc_types::wire::{Answer, Op};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -65,27 +66,30 @@ pub(crate) async fn stop(network: &LocalNetwork, odgm: Arc<Odgm>) {
     timeout(TIMEOUT, odgm.shutdown()).await.unwrap();
 }
 
-/// Waits until one of the hosts leads a group. Returns its partition.
-pub(crate) async fn leader(hosts: &[Arc<Odgm>], group: u64) -> Arc<Partition> {
+/// Waits until one of the hosts leads a partition, and returns its replica.
+pub(crate) async fn leader(hosts: &[Arc<Odgm>], partition_id: PartitionId) -> Arc<Partition> {
     let end = Instant::now() + TIMEOUT;
     loop {
-        let all = hosts.iter().filter_map(|host| host.partition(group));
+        let all = hosts.iter().filter_map(|host| host.partition(partition_id));
         if let Some(leader) = all
             .into_iter()
             .find(|partition| partition.leader_term().is_ok())
         {
             return leader;
         }
-        assert!(Instant::now() < end, "group {group} has no leader");
+        assert!(
+            Instant::now() < end,
+            "partition {partition_id} has no leader"
+        );
         sleep(Duration::from_millis(20)).await;
     }
 }
 
 /// Sets a field of object `a` in a partition. Retries until the partition accepts it.
-pub(crate) async fn set(hosts: &[Arc<Odgm>], group: u64, value: &str) {
+pub(crate) async fn set(hosts: &[Arc<Odgm>], partition_id: PartitionId, value: &str) {
     let end = Instant::now() + TIMEOUT;
     loop {
-        let partition = leader(hosts, group).await;
+        let partition = leader(hosts, partition_id).await;
         // a leader whose process was suspended may have lost its majority
         if partition.serving_term().is_ok() {
             let base = tag(&partition.reader(), "a");
@@ -99,7 +103,7 @@ pub(crate) async fn set(hosts: &[Arc<Odgm>], group: u64, value: &str) {
         }
         assert!(
             Instant::now() < end,
-            "timed out: group {group} accepts no commit"
+            "timed out: partition {partition_id} accepts no commit"
         );
         sleep(Duration::from_millis(20)).await;
     }

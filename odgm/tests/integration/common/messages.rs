@@ -8,12 +8,18 @@ use oprc_odgm::{
     Change, Commit, CommitReply, Message, MessageEffects, Odgm, OutgoingMessage, Partition,
     ReadyEntry, ReadyKey, SettleAction, SettleMessage,
 };
+use oprc_types::id::PartitionId;
 use tokio::time::{Instant, sleep};
 
 use super::hosts::TIMEOUT;
 use super::{commit, tag, write};
 
-pub(crate) fn outgoing(from: &str, to: &str, to_group: u64, payload: &str) -> OutgoingMessage {
+pub(crate) fn outgoing(
+    from: &str,
+    to: &str,
+    to_partition: PartitionId,
+    payload: &str,
+) -> OutgoingMessage {
     let message = Message {
         from_class: "S".into(),
         from_object: from.into(),
@@ -25,7 +31,7 @@ pub(crate) fn outgoing(from: &str, to: &str, to_group: u64, payload: &str) -> Ou
     };
     OutgoingMessage {
         message,
-        to_group,
+        to_partition,
         ..OutgoingMessage::default()
     }
 }

@@ -12,7 +12,7 @@ use oprc_odgm::{
     Rejection,
 };
 use oprc_types::catalog::ClassSettings;
-use oprc_types::id::{ClassName, Digest, ObjectId};
+use oprc_types::id::{ClassId, ClassName, Digest, ObjectId};
 use oprc_types::wire::{AuditedOperation, FieldWrite, Tag};
 
 pub(crate) async fn open(dir: &Path) -> Arc<Odgm> {
@@ -70,7 +70,7 @@ pub(crate) fn commit(
 ) -> Commit {
     Commit {
         term: partition.leader_term().unwrap(),
-        class: 1,
+        class: ClassId(1),
         revision: 1,
         object: object.into(),
         base,
@@ -92,7 +92,7 @@ pub(crate) async fn committed(partition: &Partition, commit: Commit) -> Tag {
 /// The version of an object of class 1; `(0, 0)` if it does not exist.
 pub(crate) fn tag(reader: &Reader, object: &str) -> Tag {
     reader
-        .head(1, &id(object))
+        .head(ClassId(1), &id(object))
         .unwrap()
         .map(|head| head.tag)
         .unwrap_or_default()
@@ -100,11 +100,16 @@ pub(crate) fn tag(reader: &Reader, object: &str) -> Tag {
 
 /// All fields of an object of class 1 as text; empty if it does not exist.
 pub(crate) fn fields(reader: &Reader, object: &str) -> Vec<(String, String)> {
-    let Some(head) = reader.head(1, &id(object)).unwrap() else {
+    let Some(head) = reader.head(ClassId(1), &id(object)).unwrap() else {
         return Vec::new();
     };
     let (fields, more) = reader
-        .fields(1, &id(object), &head, FieldRange::first(1000, 1 << 20))
+        .fields(
+            ClassId(1),
+            &id(object),
+            &head,
+            FieldRange::first(1000, 1 << 20),
+        )
         .unwrap();
     assert!(!more);
     fields

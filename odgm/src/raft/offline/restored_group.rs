@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::storage::RaftStateMachine as _;
+use oprc_types::id::GroupId;
 use prost::Message as _;
 
 use crate::error::OdgmError;
@@ -19,14 +20,14 @@ use crate::raft::rpc::Pair;
 use crate::raft::snapshots::{BackupPiece, SnapshotReceiver};
 use crate::raft::types::{Membership, SnapshotMeta, StoredMembership};
 use crate::records::{LogIdRecord, ObjectLock, StoredOutcomeRecord};
-use crate::storage::GroupState;
-use crate::storage::key_layout::KeySpace;
+use crate::storage::ReplicaState;
+use crate::storage::key_layout::{KeySpace, StateId};
 use crate::storage::scan::decode;
 use crate::storage::state_key::StateKey;
 
 /// A replica that gets its state from a backup.
-pub struct RestoredLog {
-    log: u64,
+pub struct RestoredGroup {
+    group: GroupId,
     node: u64,
     /// The age of the backup.
     age_ms: u64,
@@ -35,19 +36,19 @@ pub struct RestoredLog {
     to: SnapshotTarget,
 }
 
-impl RestoredLog {
+impl RestoredGroup {
     pub(crate) async fn begin(
         context: &GroupContext,
-        log: u64,
+        group: GroupId,
         kind: GroupKind,
         age_ms: u64,
     ) -> Result<Self, OdgmError> {
-        let state = Arc::new(GroupState::open(&context.store.state, log)?);
+        let state = Arc::new(ReplicaState::open(&context.store.state, group)?);
         let receiver = SnapshotReceiver::new(&state, &context.store.partitions);
         let applier = EntryApplier::open(&state, kind, &context.poison, &context.garbage)?;
         let to = receiver.new_generation().await?;
         Ok(Self {
-            log,
+            group,
             node: context.node.0,
             age_ms,
             receiver,
@@ -78,7 +79,7 @@ impl RestoredLog {
     /// Storage fails.
     pub async fn finish(self, term: u64, index: u64) -> Result<(), OdgmError> {
         let Self {
-            log,
+            group,
             node,
             mut applier,
             to,
@@ -93,7 +94,7 @@ impl RestoredLog {
         let installed = applier
             .install_snapshot(&meta, SnapshotData::Received(to))
             .await;
-        installed.map_err(|error| OdgmError::raft("restore the state", log, error))
+        installed.map_err(|error| OdgmError::raft("restore the state", group, error))
     }
 }
 
@@ -105,7 +106,7 @@ fn extend_retention(mut record: Pair, by_ms: u64) -> Result<Pair, OdgmError> {
         Some(StateKey::OutcomeExpiry { at_ms, class }) => {
             let partition = &record.key[..record.key.len() - key.len()];
             let space = KeySpace {
-                group: 0,
+                owner: StateId(0),
                 generation: 0,
             };
             let expiry = space.outcome_expiry(at_ms.saturating_add(by_ms), class);
@@ -130,12 +131,14 @@ fn extend_retention(mut record: Pair, by_ms: u64) -> Result<Pair, OdgmError> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use oprc_types::id::ClassId;
+
     use super::*;
 
     #[test]
     fn outcomes_and_object_locks_get_the_age_of_the_backup() {
         let space = KeySpace {
-            group: 0,
+            owner: StateId(0),
             generation: 0,
         };
         let relative = |key: Vec<u8>| key[space.prefix().len()..].to_vec();
@@ -162,20 +165,20 @@ mod tests {
             };
             for (before, after) in [
                 (
-                    record(space.stored_outcome(1, "a", "i"), outcome(1_000)),
-                    record(space.stored_outcome(1, "a", "i"), outcome(1_600)),
+                    record(space.stored_outcome(ClassId(1), "a", "i"), outcome(1_000)),
+                    record(space.stored_outcome(ClassId(1), "a", "i"), outcome(1_600)),
                 ),
                 (
-                    record(space.outcome_expiry(1_000, 5), b"x".to_vec()),
-                    record(space.outcome_expiry(1_600, 5), b"x".to_vec()),
+                    record(space.outcome_expiry(1_000, ClassId(5)), b"x".to_vec()),
+                    record(space.outcome_expiry(1_600, ClassId(5)), b"x".to_vec()),
                 ),
                 (
-                    record(space.object_lock(1, "a"), held(1_000)),
-                    record(space.object_lock(1, "a"), held(1_600)),
+                    record(space.object_lock(ClassId(1), "a"), held(1_000)),
+                    record(space.object_lock(ClassId(1), "a"), held(1_600)),
                 ),
                 (
-                    record(space.head(1, "a"), held(1_000)),
-                    record(space.head(1, "a"), held(1_000)),
+                    record(space.head(ClassId(1), "a"), held(1_000)),
+                    record(space.head(ClassId(1), "a"), held(1_000)),
                 ),
             ] {
                 assert_eq!(extend_retention(before, 600).unwrap(), after);

@@ -1,15 +1,16 @@
 //! The state of one group or partition in the state database: its replica generations and its last applied entry.
 //!
-//! A partition with a shared log has a state of its own, and the log has another one with the last applied entry.
+//! A partition has a state of its own, and its Raft group has another one with the last applied entry.
 //!
 //! An installed snapshot is written to a new generation while the current one still serves reads.
-//! [`GroupState::activate`] then switches to it with one durable write, so a crash leaves either the old
+//! [`ReplicaState::activate`] then switches to it with one durable write, so a crash leaves either the old
 //! state or the new one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use oprc_types::catalog::CLUSTER_VERSION;
+use oprc_types::id::ClassId;
 use parking_lot::Mutex;
 use prost::Message;
 use rocksdb::WriteBatch;
@@ -20,20 +21,20 @@ use super::lock_index::LockIndex;
 use super::message_notify::MessageNotify;
 use crate::error::OdgmError;
 use crate::load_statistics::CommitRate;
-use crate::records::{AppliedRecord, GenerationRecord, LogPartitions, NumberRecord};
+use crate::records::{AppliedRecord, GenerationRecord, GroupPartitions, NumberRecord};
 use crate::storage::database_snapshot::DatabaseSnapshot;
 use crate::storage::key_encoding::{last_number, prefix_end};
-use crate::storage::key_layout::KeySpace;
+use crate::storage::key_layout::{KeySpace, StateId};
 use crate::storage::object_cache::CachedState;
 use crate::storage::read_meter::read_within;
 use crate::storage::scan::decode;
 use crate::storage::state_db::StateDb;
 use crate::storage::usage_index::{UsageIndex, UsageTable};
 
-/// The state of one group, or of one partition with a shared log, on this host.
-pub(crate) struct GroupState {
+/// The state of one Raft group or partition on this host.
+pub(crate) struct ReplicaState {
     pub(crate) db: Arc<StateDb>,
-    id: u64,
+    id: StateId,
     /// The current generation.
     generation: AtomicU64,
     /// The next generation. Each number is used for one installation, even if it fails.
@@ -53,17 +54,18 @@ pub(crate) struct GroupState {
     pub(crate) quarantine: watch::Sender<Option<u64>>,
 }
 
-/// The state of a group at one time. While a view lives, the database keeps the old versions that it sees.
+/// A state at one time. While a view lives, the database keeps the old versions that it sees.
 #[derive(Clone)]
 pub(crate) struct StateView {
     pub(crate) view: Arc<DatabaseSnapshot>,
-    /// The group's generation at that time.
+    /// Its generation at that time.
     pub(crate) space: KeySpace,
 }
 
-impl GroupState {
-    /// Opens the current generation of a group; a new group begins with generation 1. Deletes all others.
-    pub(crate) fn open(db: &Arc<StateDb>, id: u64) -> Result<Self, OdgmError> {
+impl ReplicaState {
+    /// Opens the current generation of a state; a new state begins with generation 1. Deletes all others.
+    pub(crate) fn open(db: &Arc<StateDb>, id: impl Into<StateId>) -> Result<Self, OdgmError> {
+        let id = id.into();
         let current: Option<GenerationRecord> =
             db.newest().get(&KeySpace::generation_pointer(id))?;
         let generation = current.map_or(FIRST_GENERATION, |current| current.generation);
@@ -129,7 +131,7 @@ impl GroupState {
 
     fn load_usage(&self) -> Result<(), OdgmError> {
         let stored = self.db.newest().prefix(self.space().class_usages_prefix());
-        let records = stored.map(|key, value| Ok((last_number(key)?, decode(value)?)));
+        let records = stored.map(|key, value| Ok((ClassId(last_number(key)?), decode(value)?)));
         self.usage.reset(records.collect::<Result<_, _>>()?);
         Ok(())
     }
@@ -162,7 +164,7 @@ impl GroupState {
 
     fn space_of(&self, generation: u64) -> KeySpace {
         KeySpace {
-            group: self.id,
+            owner: self.id,
             generation,
         }
     }
@@ -182,9 +184,9 @@ impl GroupState {
         checked(self.db.newest().get(&self.space().applied_state())?)
     }
 
-    /// The partitions that use this group as their log, by the state in `space`. Empty for the catalog.
-    pub(crate) fn log_partitions(&self, space: KeySpace) -> Result<LogPartitions, OdgmError> {
-        let stored = self.db.newest().get(&space.log_partitions())?;
+    /// The partitions that use this group, by the state in `space`. Empty for the catalog.
+    pub(crate) fn group_partitions(&self, space: KeySpace) -> Result<GroupPartitions, OdgmError> {
+        let stored = self.db.newest().get(&space.group_partitions())?;
         Ok(stored.unwrap_or_default())
     }
 
@@ -244,7 +246,7 @@ impl GroupState {
         applied: &AppliedRecord,
         mut batch: WriteBatch,
     ) -> Result<(), OdgmError> {
-        debug_assert_eq!(to.group, self.id);
+        debug_assert_eq!(to.owner, self.id);
         debug_assert!(
             to.generation > self.space().generation,
             "generations only grow"
@@ -261,7 +263,7 @@ impl GroupState {
         batch.put(to.installed_snapshot(), last.encode_to_vec());
         let current = GenerationRecord {
             generation: to.generation,
-            log: None,
+            group: None,
         };
         batch.put(
             KeySpace::generation_pointer(self.id),
@@ -315,8 +317,8 @@ impl GroupState {
 
     /// Returns the highest generation that had records.
     fn delete_generations(&self, is_unused: impl Fn(u64) -> bool) -> Result<u64, OdgmError> {
-        let group = KeySpace::group_prefix(self.id);
-        let stored = self.db.newest().numbers_after(&group)?;
+        let prefix = KeySpace::owner_prefix(self.id);
+        let stored = self.db.newest().numbers_after(&prefix)?;
         for &generation in &stored {
             // The pointer to the current generation is stored before the first one.
             if generation >= FIRST_GENERATION && is_unused(generation) {
@@ -337,7 +339,7 @@ impl GroupState {
         let state = self.clone();
         oprc_system::spawn_blocking(move || search(state.as_ref()))
             .await
-            .map_err(|error| OdgmError::raft("search the state", self.space().group, error))?
+            .map_err(|error| OdgmError::raft("search the state", self.space().group(), error))?
     }
 
     /// Up to `limit` keys that begin with `prefix`, which must contain a class number.
@@ -350,7 +352,7 @@ impl GroupState {
 /// A search that counts more in the read meter leaves the threads of the runtime. This is about a millisecond.
 const SHORT_SEARCH_BYTES_MAX: u64 = 128 * 1024;
 
-/// The generation of a new group.
+/// The generation of a new state.
 pub(crate) const FIRST_GENERATION: u64 = 1;
 
 const APPLIED_STATE: &str = "the last applied entry of a group";

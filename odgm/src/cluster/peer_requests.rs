@@ -53,11 +53,11 @@ impl PeerRequests {
         let unknown = || Problem::not_run(Code::Invalid, "this host does not know this request");
         let result = match request.operation.ok_or_else(unknown)? {
             PeerOperation::Hello(hello) => answer_to(&hello)(self.identity.greeting()),
-            PeerOperation::Pledge(vote) if vote.withdraw => {
-                answer_to(&vote)(self.identity.withdraw_pledge(request.from, vote.attempt)?)
+            PeerOperation::BootstrapVote(vote) if vote.withdraw => {
+                answer_to(&vote)(self.identity.withdraw_vote(request.from, vote.attempt)?)
             }
-            PeerOperation::Pledge(vote) => {
-                answer_to(&vote)(self.identity.pledge(request.from, vote.attempt)?)
+            PeerOperation::BootstrapVote(vote) => {
+                answer_to(&vote)(self.identity.vote_for(request.from, vote.attempt)?)
             }
             PeerOperation::Propose(propose) => {
                 answer_to(&propose)(self.catalog.run_for_peer(&propose, deadline).await?)

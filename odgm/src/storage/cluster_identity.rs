@@ -1,6 +1,6 @@
-//! The cluster that this host belongs to, and before that, the founder that it is pledged to.
+//! The cluster that this host belongs to, and before that, the founder that it has voted for.
 //!
-//! Both are stored durably before any other host hears of them. If a host forgot its pledge, the same hosts
+//! Both are stored durably before any other host hears of them. If a host forgot its bootstrap vote, the same hosts
 //! could found two clusters.
 
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::data_dir::BootstrapVote;
 use super::store::Store;
 use crate::error::OdgmError;
 
-/// This host's cluster and pledge, in memory and in the data directory.
+/// This host's cluster and bootstrap vote, in memory and in the data directory.
 pub(crate) struct ClusterIdentity {
     store: Arc<Store>,
     start: HostStart,
@@ -29,7 +29,7 @@ pub(crate) struct ClusterIdentity {
 struct StoredIdentity {
     /// 0 before the host has one.
     cluster: u64,
-    pledge: Option<BootstrapVote>,
+    vote: Option<BootstrapVote>,
 }
 
 impl ClusterIdentity {
@@ -38,7 +38,7 @@ impl ClusterIdentity {
         let dir = store.dir();
         let stored = StoredIdentity {
             cluster: dir.cluster()?.unwrap_or(0),
-            pledge: dir.pledge()?,
+            vote: dir.bootstrap_vote()?,
         };
         let mut writes_at_start = store.log.write_count().at_open();
         if stored.cluster != 0 {
@@ -93,8 +93,8 @@ impl ClusterIdentity {
         let stored = self.stored.lock();
         stored.cluster != 0
             && stored
-                .pledge
-                .is_some_and(|pledge| pledge.founder == self.node().0)
+                .vote
+                .is_some_and(|vote| vote.founder == self.node().0)
     }
 
     /// The identity as other hosts receive it.
@@ -107,60 +107,54 @@ impl ClusterIdentity {
             node: self.node().0,
             cluster: stored.cluster,
             expect: self.expect,
-            founder: stored.pledge.map_or(0, |pledge| pledge.founder),
-            attempt: stored.pledge.map_or(0, |pledge| pledge.attempt),
+            founder: stored.vote.map_or(0, |vote| vote.founder),
+            attempt: stored.vote.map_or(0, |vote| vote.attempt),
         }
     }
 
-    /// Pledges this host to `founder`, unless it is pledged to another one or has a cluster. The returned
-    /// greeting tells which founder it is pledged to now.
-    pub(crate) fn pledge(&self, founder: u64, attempt: u64) -> Result<Greeting, OdgmError> {
+    /// Votes for `founder`, unless it has voted for another one or has a cluster. The returned
+    /// greeting tells which founder it has voted for now.
+    pub(crate) fn vote_for(&self, founder: u64, attempt: u64) -> Result<Greeting, OdgmError> {
         let mut stored = self.stored.lock();
-        let pledge = Some(BootstrapVote { founder, attempt });
-        let is_free = stored
-            .pledge
-            .is_none_or(|current| current.founder == founder);
-        if stored.cluster == 0 && is_free && stored.pledge != pledge {
-            self.store.dir().store_pledge(pledge)?;
-            stored.pledge = pledge;
+        let vote = Some(BootstrapVote { founder, attempt });
+        let is_free = stored.vote.is_none_or(|current| current.founder == founder);
+        if stored.cluster == 0 && is_free && stored.vote != vote {
+            self.store.dir().store_bootstrap_vote(vote)?;
+            stored.vote = vote;
         }
         Ok(self.greeting_from(*stored))
     }
 
-    /// Withdraws the pledge to this attempt of `founder`. A pledge to a later attempt remains.
-    pub(crate) fn withdraw_pledge(
-        &self,
-        founder: u64,
-        attempt: u64,
-    ) -> Result<Greeting, OdgmError> {
+    /// Withdraws the vote for this attempt of `founder`. A vote for a later attempt remains.
+    pub(crate) fn withdraw_vote(&self, founder: u64, attempt: u64) -> Result<Greeting, OdgmError> {
         let mut stored = self.stored.lock();
-        if stored.cluster == 0 && stored.pledge == Some(BootstrapVote { founder, attempt }) {
-            self.store.dir().store_pledge(None)?;
-            stored.pledge = None;
+        if stored.cluster == 0 && stored.vote == Some(BootstrapVote { founder, attempt }) {
+            self.store.dir().store_bootstrap_vote(None)?;
+            stored.vote = None;
         }
         Ok(self.greeting_from(*stored))
     }
 
-    /// Sets the cluster that this host founds. The host must be pledged to itself.
+    /// Sets the cluster that this host founds. The host must have voted for itself.
     pub(crate) fn found_cluster(&self, cluster: u64) -> Result<(), OdgmError> {
         let mut stored = self.stored.lock();
         debug_assert!(
             stored
-                .pledge
-                .is_some_and(|pledge| pledge.founder == self.node().0),
-            "a host that is pledged to another founder must not found a cluster"
+                .vote
+                .is_some_and(|vote| vote.founder == self.node().0),
+            "a host that has voted for another founder must not found a cluster"
         );
         self.store.dir().store_cluster(cluster)?;
         stored.cluster = cluster;
         Ok(())
     }
 
-    /// Joins an existing cluster. The pledge is deleted, so that this host never counts as the cluster's
+    /// Joins an existing cluster. The bootstrap vote is deleted, so that this host never counts as the cluster's
     /// founder.
     pub(crate) fn join_cluster(&self, cluster: u64) -> Result<(), OdgmError> {
         let mut stored = self.stored.lock();
-        self.store.dir().store_pledge(None)?;
-        stored.pledge = None;
+        self.store.dir().store_bootstrap_vote(None)?;
+        stored.vote = None;
         self.store.dir().store_cluster(cluster)?;
         stored.cluster = cluster;
         Ok(())

@@ -1,7 +1,7 @@
 //! The data directory: its lock, cluster version, node id and cluster, and the check that none of its parts is
 //! missing.
 //!
-//! Files: `lock`, `format` (the cluster version), `node-id`, `cluster`, `enlisted` (the founder that this host is pledged to),
+//! Files: `lock`, `format` (the cluster version), `node-id`, `cluster`, `enlisted` (the founder that this host has voted for),
 //! `starts` (their number), and the directories `log` and `state`. `restoring` exists while
 //! a backup is restored, and `start-writes` while a start is unconfirmed or refused ([`DataDir::pin_writes`]).
 //! `rebuild` exists until damaged databases are replaced, and `rebuilds` counts how often that has happened.
@@ -24,7 +24,7 @@ pub(super) const DATABASES: [&str; 2] = ["log", "state"];
 
 const FORMAT: &str = "format";
 const CLUSTER: &str = "cluster";
-const PLEDGE: &str = "enlisted";
+const BOOTSTRAP_VOTE: &str = "enlisted";
 const NODE_ID: &str = "node-id";
 const STARTS: &str = "starts";
 const START_WRITES: &str = "start-writes";
@@ -119,27 +119,35 @@ impl DataDir {
         write_durably(&self.path, CLUSTER, &format!("{cluster:016x}"))
     }
 
-    /// The founder that this host is pledged to, if any.
-    pub(crate) fn pledge(&self) -> Result<Option<BootstrapVote>, OdgmError> {
-        read(&self.path, PLEDGE, "a founder's id and attempt", |text| {
-            let (founder, attempt) = text.split_once(' ')?;
-            Some(BootstrapVote {
-                founder: hexadecimal(founder)?,
-                attempt: hexadecimal(attempt)?,
-            })
-        })
+    /// The founder that this host has voted for, if any.
+    pub(crate) fn bootstrap_vote(&self) -> Result<Option<BootstrapVote>, OdgmError> {
+        read(
+            &self.path,
+            BOOTSTRAP_VOTE,
+            "a founder's id and attempt",
+            |text| {
+                let (founder, attempt) = text.split_once(' ')?;
+                Some(BootstrapVote {
+                    founder: hexadecimal(founder)?,
+                    attempt: hexadecimal(attempt)?,
+                })
+            },
+        )
     }
 
-    /// Stores or deletes the pledge durably.
-    pub(crate) fn store_pledge(&self, pledge: Option<BootstrapVote>) -> Result<(), OdgmError> {
-        if let Some(BootstrapVote { founder, attempt }) = pledge {
+    /// Stores or deletes the bootstrap vote durably.
+    pub(crate) fn store_bootstrap_vote(
+        &self,
+        vote: Option<BootstrapVote>,
+    ) -> Result<(), OdgmError> {
+        if let Some(BootstrapVote { founder, attempt }) = vote {
             return write_durably(
                 &self.path,
-                PLEDGE,
+                BOOTSTRAP_VOTE,
                 &format!("{founder:016x} {attempt:016x}"),
             );
         }
-        remove_durably(&self.path, PLEDGE)
+        remove_durably(&self.path, BOOTSTRAP_VOTE)
     }
 
     /// Marks the directory as incomplete, so that it cannot be opened, until [`Self::end_restore`].
@@ -207,7 +215,7 @@ impl DataDir {
         write_durably(&self.path, REBUILDS, &format!("{:x}", self.rebuilds()? + 1))?;
         self.unpin_writes()?;
         // A founder with an empty catalog would found the cluster again.
-        self.store_pledge(None)?;
+        self.store_bootstrap_vote(None)?;
         Ok(Some(permits))
     }
 

@@ -106,28 +106,31 @@ fn directory_is_rejected_after_an_interrupted_restore() {
 }
 
 #[test]
-fn cluster_and_pledge_are_stored() {
+fn cluster_and_bootstrap_vote_are_stored() {
     let temp = tempfile::tempdir().unwrap();
     let dir = DataDir::open(temp.path()).unwrap();
-    let pledge = BootstrapVote {
+    let vote = BootstrapVote {
         founder: u64::MAX,
         attempt: 3,
     };
     assert_eq!(
-        (dir.cluster().unwrap(), dir.pledge().unwrap()),
+        (dir.cluster().unwrap(), dir.bootstrap_vote().unwrap()),
         (None, None)
     );
     dir.store_cluster(7).unwrap();
-    dir.store_pledge(Some(pledge)).unwrap();
+    dir.store_bootstrap_vote(Some(vote)).unwrap();
     assert_eq!(
-        (dir.cluster().unwrap(), dir.pledge().unwrap()),
-        (Some(7), Some(pledge))
+        (dir.cluster().unwrap(), dir.bootstrap_vote().unwrap()),
+        (Some(7), Some(vote))
     );
-    dir.store_pledge(None).unwrap();
-    dir.store_pledge(None).unwrap();
-    assert_eq!(dir.pledge().unwrap(), None);
-    fs::write(temp.path().join(PLEDGE), "x").unwrap();
-    assert!(matches!(dir.pledge(), Err(OdgmError::Corrupt { .. })));
+    dir.store_bootstrap_vote(None).unwrap();
+    dir.store_bootstrap_vote(None).unwrap();
+    assert_eq!(dir.bootstrap_vote().unwrap(), None);
+    fs::write(temp.path().join(BOOTSTRAP_VOTE), "x").unwrap();
+    assert!(matches!(
+        dir.bootstrap_vote(),
+        Err(OdgmError::Corrupt { .. })
+    ));
 }
 
 #[test]
@@ -215,10 +218,10 @@ mod fuzz_tests {
             let temp = tempfile::tempdir().unwrap();
             let write = |name: &str, text: &str| fs::write(temp.path().join(name), text).unwrap();
             let dir = DataDir::open(temp.path()).unwrap();
-            for name in [CLUSTER, PLEDGE, STARTS] {
+            for name in [CLUSTER, BOOTSTRAP_VOTE, STARTS] {
                 write(name, &text);
             }
-            let _ = (dir.cluster(), dir.pledge());
+            let _ = (dir.cluster(), dir.bootstrap_vote());
             let next = text.trim().parse::<u64>().ok().and_then(|starts| starts.checked_add(1));
             prop_assert_eq!(dir.count_start().ok().map(|start| start.number), next);
             drop(dir);

@@ -33,10 +33,10 @@ pub enum PeerOperation {
     /// Exchange information about each other. Answered by a [`Greeting`].
     #[prost(message, tag = "10")]
     Hello(Greeting),
-    /// Pledge support to the requesting host, which founds a cluster. Answered by a [`Greeting`] that names
+    /// Vote for the requesting host, which founds a cluster. Answered by a [`Greeting`] that names
     /// the founder whom this host supports.
     #[prost(message, tag = "11")]
-    Pledge(BootstrapVote),
+    BootstrapVote(BootstrapVote),
     /// Commit a change of the catalog. Sent to the leader of group 0, answered by [`Proposed`].
     #[prost(message, tag = "12")]
     Propose(Propose),
@@ -72,7 +72,7 @@ pub struct PeerResponse {
 /// The results of [`PeerOperation`]s.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum PeerResult {
-    /// Of [`PeerOperation::Hello`] and [`PeerOperation::Pledge`].
+    /// Of [`PeerOperation::Hello`] and [`PeerOperation::BootstrapVote`].
     #[prost(message, tag = "10")]
     Greeting(Greeting),
     /// Of [`PeerOperation::Propose`].
@@ -115,7 +115,7 @@ pub struct Greeting {
     pub attempt: u64,
 }
 
-/// Requests a pledge for the requesting host as the founder, or withdraws the request.
+/// Requests a bootstrap vote for the requesting host as the founder, or withdraws the request.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct BootstrapVote {
     /// The founder chooses a new number for each attempt. The withdrawal of another attempt has no effect.

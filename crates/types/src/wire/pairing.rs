@@ -174,7 +174,7 @@ protocol! {
     PeerOperation => PeerResult;
 
     Hello(Greeting) => Greeting(Greeting),
-    Pledge(BootstrapVote) => Greeting(Greeting),
+    BootstrapVote(BootstrapVote) => Greeting(Greeting),
     Propose(Propose) => Proposed(Proposed),
     Leave(LeaveGroup) => Leave(LeaveGroup),
     Deliver(Deliver) => Delivered(Delivered),

@@ -1,10 +1,10 @@
 //! Decides what a host without a cluster does next.
 //!
 //! Among the hosts that are to found a cluster together, the one with the lowest id gathers the others. Each
-//! host pledges itself to one founder at a time, and stores the pledge before it reports it. A founder with
-//! the expected number of pledges founds the cluster.
+//! host votes for one founder at a time, and stores the vote before it reports it. A founder with
+//! the expected number of votes founds the cluster.
 //!
-//! A founder that finds a host with a lower id gives up its attempt, and no longer counts the pledges to it.
+//! A founder that finds a host with a lower id gives up its attempt, and no longer counts the votes for it.
 //! A withdrawal names the attempt, so that a late one cannot release a host from a later attempt. So the
 //! expected hosts never found two clusters.
 
@@ -23,21 +23,21 @@ pub(super) enum BootstrapDecision {
     Wait(String),
     /// Join this cluster.
     Join(u64),
-    /// Begin a new attempt to found a cluster: pledge this host to itself.
+    /// Begin a new attempt to found a cluster: vote for this host.
     BeginAttempt,
-    /// Ask these hosts to pledge themselves to this one.
-    RequestPledges(BTreeSet<u64>),
-    /// Release hosts from their pledges. If `own` is set, give up this host's attempt.
-    Withdraw { own: bool, others: Vec<Pledge> },
-    /// Found the cluster: all expected hosts are pledged.
+    /// Ask these hosts to vote for this one.
+    RequestVotes(BTreeSet<u64>),
+    /// Release hosts from their votes. If `own` is set, give up this host's attempt.
+    Withdraw { own: bool, others: Vec<Vote> },
+    /// Found the cluster: all expected hosts have voted for this one.
     Found,
     /// Stop, because it is unclear which cluster to join.
     Fail(String),
 }
 
-/// A host's pledge to an attempt of this host.
+/// A host's vote for an attempt of this host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Pledge {
+pub(super) struct Vote {
     pub(super) host: u64,
     pub(super) attempt: u64,
 }
@@ -85,28 +85,28 @@ pub(super) fn decide(me: &Greeting, others: &[Greeting]) -> BootstrapDecision {
     if me.founder == 0 {
         return BootstrapDecision::BeginAttempt;
     }
-    let is_pledged = |other: &&&Greeting| other.founder == me.node && other.attempt == me.attempt;
-    if candidates.iter().filter(is_pledged).count() + 1 >= me.expect as usize {
+    let has_voted = |other: &&&Greeting| other.founder == me.node && other.attempt == me.attempt;
+    if candidates.iter().filter(has_voted).count() + 1 >= me.expect as usize {
         return BootstrapDecision::Found;
     }
     let available: BTreeSet<u64> = candidates
         .iter()
         .filter(|other| other.founder == 0 || other.founder == me.node)
-        .filter(|other| !is_pledged(other))
+        .filter(|other| !has_voted(other))
         .map(|other| other.node)
         .collect();
     if available.is_empty() {
-        return BootstrapDecision::Wait("reachable hosts are pledged to another founder".into());
+        return BootstrapDecision::Wait("reachable hosts have voted for another founder".into());
     }
-    BootstrapDecision::RequestPledges(available)
+    BootstrapDecision::RequestVotes(available)
 }
 
 /// Gives up this host's attempts in favour of the host with the lower id.
 fn yield_to(lower: u64, me: &Greeting, candidates: &[&Greeting]) -> BootstrapDecision {
-    let others: Vec<Pledge> = candidates
+    let others: Vec<Vote> = candidates
         .iter()
         .filter(|other| other.founder == me.node)
-        .map(|other| Pledge {
+        .map(|other| Vote {
             host: other.node,
             attempt: other.attempt,
         })

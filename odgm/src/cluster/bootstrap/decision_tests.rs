@@ -18,7 +18,7 @@ fn host(node: u64) -> Greeting {
     }
 }
 
-fn pledged(node: u64, founder: u64, attempt: u64) -> Greeting {
+fn voted(node: u64, founder: u64, attempt: u64) -> Greeting {
     Greeting {
         founder,
         attempt,
@@ -87,18 +87,18 @@ fn host_with_the_lowest_id_gathers_the_others_and_founds() {
         decide(&host(1), &[host(2), host(3)]),
         BootstrapDecision::BeginAttempt
     );
-    let me = pledged(1, 1, 5);
+    let me = voted(1, 1, 5);
     assert_eq!(
         decide(&me, &[host(2), host(3)]),
-        BootstrapDecision::RequestPledges([2, 3].into())
+        BootstrapDecision::RequestVotes([2, 3].into())
     );
     assert_eq!(
-        decide(&me, &[pledged(2, 1, 5), pledged(3, 1, 4)]),
-        BootstrapDecision::RequestPledges([3].into())
+        decide(&me, &[voted(2, 1, 5), voted(3, 1, 4)]),
+        BootstrapDecision::RequestVotes([3].into())
     );
-    assert!(waits(me, &[pledged(2, 1, 5), pledged(3, 2, 9)]));
+    assert!(waits(me, &[voted(2, 1, 5), voted(3, 2, 9)]));
     assert_eq!(
-        decide(&me, &[pledged(2, 1, 5), pledged(3, 1, 5)]),
+        decide(&me, &[voted(2, 1, 5), voted(3, 1, 5)]),
         BootstrapDecision::Found
     );
 }
@@ -106,25 +106,25 @@ fn host_with_the_lowest_id_gathers_the_others_and_founds() {
 #[test]
 fn hosts_with_higher_ids_wait_or_withdraw() {
     assert!(waits(host(2), &[host(1), host(3)]));
-    assert!(waits(pledged(2, 1, 5), &[pledged(1, 1, 5), host(3)]));
-    let decision = decide(&pledged(2, 2, 6), &[host(1), pledged(3, 2, 6)]);
+    assert!(waits(voted(2, 1, 5), &[voted(1, 1, 5), host(3)]));
+    let decision = decide(&voted(2, 2, 6), &[host(1), voted(3, 2, 6)]);
     assert_eq!(
         decision,
         BootstrapDecision::Withdraw {
             own: true,
-            others: vec![Pledge {
+            others: vec![Vote {
                 host: 3,
                 attempt: 6
             }]
         }
     );
-    // A late message has pledged host 3.
-    let decision = decide(&host(2), &[host(1), pledged(3, 2, 6)]);
+    // A late message has made host 3 vote.
+    let decision = decide(&host(2), &[host(1), voted(3, 2, 6)]);
     assert_eq!(
         decision,
         BootstrapDecision::Withdraw {
             own: false,
-            others: vec![Pledge {
+            others: vec![Vote {
                 host: 3,
                 attempt: 6
             }]
@@ -187,7 +187,7 @@ impl World {
                 mine.founder = id;
                 mine.attempt = self.attempts;
             }
-            BootstrapDecision::RequestPledges(hosts) => {
+            BootstrapDecision::RequestVotes(hosts) => {
                 let attempt = me.attempt;
                 let messages = hosts.into_iter().map(|to| Message {
                     from: id,
@@ -202,10 +202,10 @@ impl World {
                     mine.founder = 0;
                     mine.attempt = 0;
                 }
-                let messages = others.into_iter().map(|pledge| Message {
+                let messages = others.into_iter().map(|vote| Message {
                     from: id,
-                    to: pledge.host,
-                    attempt: pledge.attempt,
+                    to: vote.host,
+                    attempt: vote.attempt,
                     withdraw: true,
                 });
                 self.messages.extend(messages);

@@ -13,7 +13,7 @@ use oprc_types::limits::DEFAULT_GRID_PARTITIONS;
 use oprc_types::wire::{BootstrapVote, Greeting, Operation, PeerOperation};
 use tokio::time::Instant;
 
-use super::decision::{BootstrapDecision, Pledge, decide};
+use super::decision::{BootstrapDecision, Vote, decide};
 use crate::catalog::{is_rolled_back, old_copy};
 use crate::catalog_client::Catalog;
 use crate::config::{JoinConfig, OdgmConfig};
@@ -148,12 +148,14 @@ struct PeerReplies {
 impl Bootstrap {
     /// Founds a cluster with this host alone.
     fn found_alone(&self) -> Result<(), OdgmError> {
-        let greeting = self.identity.pledge(self.identity.node().0, random_id())?;
+        let greeting = self
+            .identity
+            .vote_for(self.identity.node().0, random_id())?;
         if greeting.founder == greeting.node {
             return self.identity.found_cluster(random_id());
         }
         let founder = NodeId(greeting.founder);
-        let detail = format!("this host is pledged to found a cluster with host {founder}");
+        let detail = format!("this host has voted to found a cluster with host {founder}");
         let hint =
             "start it with the same --bootstrap-expect as before, or with an empty data directory";
         Err(OdgmError::Catalog(
@@ -171,22 +173,22 @@ impl Bootstrap {
                 BootstrapDecision::Wait(reason) => log.log(reason),
                 BootstrapDecision::Join(cluster) => return self.identity.join_cluster(cluster),
                 BootstrapDecision::BeginAttempt => {
-                    self.identity.pledge(me, random_id())?;
+                    self.identity.vote_for(me, random_id())?;
                     continue;
                 }
-                BootstrapDecision::RequestPledges(hosts) => {
+                BootstrapDecision::RequestVotes(hosts) => {
                     let attempt = self.identity.greeting().attempt;
-                    let pledges = hosts.into_iter().map(|host| Pledge { host, attempt });
-                    self.send_pledges(pledges, false).await;
+                    let votes = hosts.into_iter().map(|host| Vote { host, attempt });
+                    self.send_vote_requests(votes, false).await;
                     // The next round reads which hosts have agreed.
                     continue;
                 }
                 BootstrapDecision::Withdraw { own, others } => {
                     if own {
                         self.identity
-                            .withdraw_pledge(me, self.identity.greeting().attempt)?;
+                            .withdraw_vote(me, self.identity.greeting().attempt)?;
                     }
-                    self.send_pledges(others.into_iter(), true).await;
+                    self.send_vote_requests(others.into_iter(), true).await;
                 }
                 BootstrapDecision::Found => return self.identity.found_cluster(random_id()),
                 BootstrapDecision::Fail(detail) => {
@@ -268,11 +270,11 @@ impl Bootstrap {
         self.peers.request(host, operation, deadline).await
     }
 
-    /// Requests or withdraws pledges to this host.
-    async fn send_pledges(&self, pledges: impl Iterator<Item = Pledge>, withdraw: bool) {
-        let requests = pledges.map(|Pledge { host, attempt }| {
-            let pledge = BootstrapVote { attempt, withdraw };
-            self.request_greeting(NodeId(host), pledge)
+    /// Requests or withdraws votes for this host.
+    async fn send_vote_requests(&self, votes: impl Iterator<Item = Vote>, withdraw: bool) {
+        let requests = votes.map(|Vote { host, attempt }| {
+            let vote = BootstrapVote { attempt, withdraw };
+            self.request_greeting(NodeId(host), vote)
         });
         join_all(requests).await;
     }

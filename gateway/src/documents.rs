@@ -23,7 +23,7 @@ pub use crate::admin::classes::indexes::{IndexDocument, IndexState};
 pub use crate::admin::classes::statistics::{
     CallSummary, IntervalDocument, MethodStatisticsDocument, StatisticsDocument, StorageDocument,
 };
-pub use crate::admin::cluster::backup::{BackupDocument, MarkDocument, MarkedLog};
+pub use crate::admin::cluster::backup::{BackupDocument, LogStateDocument, RestorePointDocument};
 pub use crate::admin::cluster::hosts::NodeStateDocument;
 pub use crate::admin::cluster::resize::BegunSplitDocument;
 pub use crate::admin::cluster::status::{

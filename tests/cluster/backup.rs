@@ -1,5 +1,5 @@
 //! A backup of a busy cluster is one state, and a new cluster continues with it: no money is lost or made, although accounts in
-//! different partitions pay each other all the time. The same holds for a mark of the archive.
+//! different partitions pay each other all the time. The same holds for a restore point of the archive.
 
 use oprc_tests::{Bank, Class, Cluster, Party, Plan, TransferKind, eventually, guests, run, seed};
 use oprc_types::id::Digest;
@@ -21,7 +21,7 @@ async fn continue_with_a_backup(plan: Plan) {
     let mut rng = seed::rng("new_cluster_continues_with_a_backup");
     let cluster = plan.start().await;
     let _logs_on_panic = cluster.show_logs_on_panic();
-    // This creates a backup without the banks, so all of them are replayed for the mark.
+    // This creates a backup without the banks, so all of them are replayed for the restore point.
     archive(&cluster).await;
     let mut banks = Vec::new();
     let mut loads = Vec::new();
@@ -36,7 +36,7 @@ async fn continue_with_a_backup(plan: Plan) {
     for bank in &banks {
         bank.progress(100).await;
     }
-    let mark = archive(&cluster).await;
+    let restore_point = archive(&cluster).await;
     cluster.cli(&["backup", "create", "backups"]).await.ok();
     for load in loads {
         load.stop().await;
@@ -44,7 +44,7 @@ async fn continue_with_a_backup(plan: Plan) {
 
     (1..HOSTS).for_each(|host| cluster.kill(Party::Host(host)));
     (1..HOSTS).for_each(|host| cluster.wipe(host));
-    restore_first_host(&cluster, &["--at", &mark], &banks).await;
+    restore_first_host(&cluster, &["--at", &restore_point], &banks).await;
     restore_first_host(&cluster, &[], &banks).await;
     for host in 1..HOSTS {
         cluster.start_host(host).await;
@@ -96,9 +96,9 @@ fn new_host_and_backup_get_the_component_of_an_earlier_version() {
     });
 }
 
-/// Adds a mark to the archive, and returns its time.
+/// Adds a restore point to the archive, and returns its time.
 async fn archive(cluster: &Cluster) -> String {
-    eventually("a mark is archived", || async {
+    eventually("a restore point is archived", || async {
         let out = cluster.cli(&["backup", "archive", "backups"]).await.out;
         Some(out.trim().rsplit_once("archived up to ")?.1.to_owned())
     })

@@ -24,11 +24,12 @@ const SEGMENTS: &str = "archive/segments";
 const ENTRIES: &str = "archive/entries";
 const COMPONENTS: &str = "archive/components";
 
-/// The entries from one mark or backup to the next mark.
+/// The entries from one restore point or backup to the next restore point.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Segment {
-    /// What a backup at the mark would consist of, without the pieces.
-    pub(crate) mark: Manifest,
+    /// What a backup at the restore point would consist of, without the pieces.
+    #[serde(rename = "mark")]
+    pub(crate) restore_point: Manifest,
     /// The digests of the files with the entries, in order.
     pub(crate) entries: Vec<String>,
 }
@@ -67,7 +68,9 @@ impl BackupStore {
         let content = self.files.get(&file).await?;
         let segment = content.and_then(|content| parse_segment(name, &content));
         let segment = segment.ok_or_else(|| Failure::DamagedBackup(self.files.full_name(&file)))?;
-        segment.mark.check_version(&format!("the segment {name}"))?;
+        segment
+            .restore_point
+            .check_version(&format!("the segment {name}"))?;
         Ok(segment)
     }
 
@@ -122,7 +125,7 @@ impl BackupStore {
         self.read_checked(&format!("{COMPONENTS}/"), digest).await
     }
 
-    /// Deletes the segments whose marks are before a time, and their entries. Returns the number of these segments.
+    /// Deletes the segments whose restore points are before a time, and their entries. Returns the number of these segments.
     pub(crate) async fn delete_segments(&self, before_ms: u64) -> Result<usize> {
         // The segments first, so that an interruption leaves none without its entries.
         let segments = self.delete_older(SEGMENTS, before_ms).await?;
@@ -159,7 +162,7 @@ impl BackupStore {
 fn parse_segment(name: &SegmentName, content: &[u8]) -> Option<Segment> {
     let (digest, text) = std::str::from_utf8(content).ok()?.split_once('\n')?;
     let segment: Segment = serde_json::from_str(text).ok()?;
-    let origin = &segment.mark.origin;
+    let origin = &segment.restore_point.origin;
     let has_name = origin.time_ms == name.to_ms && origin.cluster == name.cluster;
     (has_name && Digest::of(text.as_bytes()).to_string() == digest).then_some(segment)
 }
@@ -173,10 +176,10 @@ mod tests {
     async fn segment_of_another_cluster_version_is_refused() {
         let temp = tempfile::tempdir().unwrap();
         let store = BackupStore::open(temp.path()).unwrap();
-        let mark =
+        let restore_point =
             r#"{"created_at_ms":9,"origin":{"cluster":"a","time_ms":9},"logs":[],"components":[]}"#;
         let segment = Segment {
-            mark: serde_json::from_str(mark).unwrap(),
+            restore_point: serde_json::from_str(restore_point).unwrap(),
             entries: Vec::new(),
         };
         let name = SegmentName::parse("9-1-a").unwrap();

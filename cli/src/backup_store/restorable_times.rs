@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::manifest::Origin;
 
-/// The name of a segment: it leads from one backup or mark of a cluster to a later mark.
+/// The name of a segment: it leads from one backup or restore point of a cluster to a later restore point.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SegmentName {
     pub(crate) to_ms: u64,
@@ -58,7 +58,7 @@ pub(crate) struct TimeRange {
 pub(crate) struct ReplayPlan<'t> {
     pub(crate) base: &'t Base,
     pub(crate) segments: Vec<&'t SegmentName>,
-    /// The segment with the first mark after the requested time.
+    /// The segment with the first restore point after the requested time.
     pub(crate) next: Option<&'t SegmentName>,
 }
 
@@ -74,7 +74,7 @@ impl Timeline {
         let mut ranges: Vec<TimeRange> = Vec::new();
         for base in &self.bases {
             let first_ms = base.origin.time_ms;
-            let last_ms = self.marks_after(base).into_keys().next_back();
+            let last_ms = self.restore_points_after(base).into_keys().next_back();
             let last_ms = last_ms.unwrap_or(first_ms);
             match ranges.last_mut() {
                 Some(range) if first_ms <= range.last_ms => {
@@ -86,22 +86,33 @@ impl Timeline {
         ranges
     }
 
-    /// The way to the last backup or mark up to this time. `None` if the time is outside the [ranges](Self::ranges): the cluster
+    /// The way to the last backup or restore point up to this time. `None` if the time is outside the [ranges](Self::ranges): the cluster
     /// may then have had any number of later states before it.
     pub(crate) fn plan(&self, time_ms: u64) -> Option<ReplayPlan<'_>> {
         let earlier = |base: &&Base| base.origin.time_ms <= time_ms;
         self.bases.iter().rev().filter(earlier).find_map(|base| {
-            let marks = self.marks_after(base);
+            let restore_points = self.restore_points_after(base);
             let begin_ms = base.origin.time_ms;
-            if time_ms > marks.keys().next_back().copied().unwrap_or(begin_ms) {
+            if time_ms
+                > restore_points
+                    .keys()
+                    .next_back()
+                    .copied()
+                    .unwrap_or(begin_ms)
+            {
                 return None;
             }
-            let last = marks.range(..=time_ms).next_back().map(|(_, last)| *last);
+            let last = restore_points
+                .range(..=time_ms)
+                .next_back()
+                .map(|(_, last)| *last);
             let last = last.filter(|last| last.to_ms > begin_ms);
-            let before = |segment: &&SegmentName| marks.get(&segment.from_ms).copied();
+            let before = |segment: &&SegmentName| restore_points.get(&segment.from_ms).copied();
             let mut segments: Vec<_> = std::iter::successors(last, before).collect();
             segments.reverse();
-            let next = marks.into_values().find(|next| next.to_ms > time_ms);
+            let next = restore_points
+                .into_values()
+                .find(|next| next.to_ms > time_ms);
             Some(ReplayPlan {
                 base,
                 segments,
@@ -120,20 +131,21 @@ impl Timeline {
         self.plan(time_ms).map(|plan| plan.base).or_else(newest)
     }
 
-    /// The segments that follow a backup without a gap, by the times of their marks. The first one may begin before the backup.
-    fn marks_after(&self, base: &Base) -> BTreeMap<u64, &SegmentName> {
+    /// The segments that follow a backup without a gap, by the times of their restore points. The first one may begin before the backup.
+    fn restore_points_after(&self, base: &Base) -> BTreeMap<u64, &SegmentName> {
         let Origin { cluster, time_ms } = &base.origin;
         let earlier = self
             .segments
             .partition_point(|segment| segment.to_ms < *time_ms);
-        let mut marks = BTreeMap::new();
+        let mut restore_points = BTreeMap::new();
         for segment in &self.segments[earlier..] {
-            let follows = segment.from_ms <= *time_ms || marks.contains_key(&segment.from_ms);
+            let follows =
+                segment.from_ms <= *time_ms || restore_points.contains_key(&segment.from_ms);
             if follows && segment.cluster == *cluster {
-                marks.insert(segment.to_ms, segment);
+                restore_points.insert(segment.to_ms, segment);
             }
         }
-        marks
+        restore_points
     }
 }
 
@@ -165,14 +177,15 @@ mod tests {
     }
 
     #[test]
-    fn plan_leads_from_the_newest_backup_to_the_last_mark_up_to_the_time() {
+    fn plan_leads_from_the_newest_backup_to_the_last_restore_point_up_to_the_time() {
         let timeline = timeline();
         let plan = |time_ms| {
             let plan = timeline.plan(time_ms)?;
-            let marks: Vec<u64> = plan.segments.iter().map(|segment| segment.to_ms).collect();
-            Some((plan.base.origin.time_ms, marks))
+            let restore_points: Vec<u64> =
+                plan.segments.iter().map(|segment| segment.to_ms).collect();
+            Some((plan.base.origin.time_ms, restore_points))
         };
-        for (time_ms, base, marks) in [
+        for (time_ms, base, restore_points) in [
             (10, 10, vec![]),
             (19, 10, vec![]),
             (20, 10, vec![20]),
@@ -182,7 +195,7 @@ mod tests {
             (40, 25, vec![30, 40]),
             (60, 50, vec![60]),
         ] {
-            assert_eq!(plan(time_ms), Some((base, marks)), "{time_ms}");
+            assert_eq!(plan(time_ms), Some((base, restore_points)), "{time_ms}");
         }
         for time_ms in [5, 9, 41, 49, 61, 70, 90] {
             assert_eq!(plan(time_ms), None, "{time_ms}");

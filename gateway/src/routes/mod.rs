@@ -199,7 +199,7 @@ fn cluster(table: Table) -> Table {
         .route("split partitions of", Admin, routes!(resize::split))
         .route("create backup of", Admin, routes!(backup::create))
         .route("read backup of", Admin, routes!(backup::read))
-        .route("mark logs of", Admin, routes!(archive::mark))
+        .route("mark logs of", Admin, routes!(archive::restore_point))
         .route("read log entries of", Admin, routes!(archive::read))
         .route("pin log entries of", Admin, routes!(archive::pin))
         .with_body(Some(archive::BODY_BYTES_MAX))

@@ -5,7 +5,7 @@
 //! 1. Each host that leads a group [pauses](HostBackup::pause).
 //! 2. When all have paused, each one [keeps its states](HostBackup::end_pause), and commits again.
 //!
-//! A mark of the archive takes the same steps, but keeps nothing. `docs/internals/backup.md` says why they are
+//! A restore point of the archive takes the same steps, but keeps nothing. `docs/internals/backup.md` says why they are
 //! enough.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -143,7 +143,7 @@ impl HostBackup {
                 self.pause(number, groups).await;
                 answer_to(&pause)(Empty {})
             }
-            BackupStep::PauseForMark(pause) => {
+            BackupStep::PauseForRestorePoint(pause) => {
                 self.pause(number, groups).await;
                 answer_to(&pause)(Empty {})
             }
@@ -153,7 +153,9 @@ impl HostBackup {
                 answer_to(&keep)(kept)
             }
             BackupStep::ReadPiece(read) => answer_to(&read)(self.read_piece(number, read).await?),
-            BackupStep::Mark(mark) => answer_to(&mark)(self.end_pause(number).await?.0),
+            BackupStep::RestorePoint(restore_point) => {
+                answer_to(&restore_point)(self.end_pause(number).await?.0)
+            }
             BackupStep::ReadEntries(read) => {
                 let group = groups.into_iter().find(|group| group.id() == read.group);
                 let group =
@@ -209,7 +211,7 @@ impl HostBackup {
             });
             states.insert(group.id(), view);
         }
-        // Within the pause, so that backups and marks have the order of their times.
+        // Within the pause, so that backups and restore points have the order of their times.
         let time_ms = now_ms();
         let catalog = states.get(&CATALOG_GROUP).map(|view| self.catalog_in(view));
         drop(pause);

@@ -1,4 +1,4 @@
-//! The archive restores the state of each of its marks: for a cluster, a class or an object. Gaps and damage are never silent.
+//! The archive restores the state of each of its restore points: for a cluster, a class or an object. Gaps and damage are never silent.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 const OWN_LOG: &str = "grid = { partitions = 1, replicas = 1 }";
 
-/// A mark, and the warnings on the way to it.
+/// A restore point, and the warnings on the way to it.
 struct Archived {
     time: String,
     warnings: String,

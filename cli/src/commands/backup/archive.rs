@@ -1,6 +1,6 @@
 //! `oprc backup archive`: stores the entries of all logs beside the backups, so that the times between them can be restored.
 //!
-//! Each round finds a mark, which is a consistent position of all logs, and stores the entries up to it as a segment.
+//! Each round finds a restore point, which is a consistent position of all logs, and stores the entries up to it as a segment.
 
 use std::collections::{BTreeSet, HashMap};
 use std::convert::Infallible;
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use oprc_gateway::documents::{MarkDocument, MarkedLog};
+use oprc_gateway::documents::{LogStateDocument, RestorePointDocument};
 use oprc_types::id::{Digest, GroupId};
 use reqwest::Method;
 use serde_json::json;
@@ -55,7 +55,7 @@ pub(crate) struct ArchiveArgs {
 
 /// Why a round has stored no segment.
 enum RoundError {
-    /// The logs do not continue the backup or mark, for this reason.
+    /// The logs do not continue the backup or restore point, for this reason.
     Gap(String),
     Failed(Failure),
 }
@@ -69,11 +69,11 @@ impl From<Failure> for RoundError {
 struct Archiver {
     client: Client,
     store: BackupStore,
-    /// The pause between two marks.
+    /// The pause between two restore points.
     interval: Duration,
-    /// The backups and marks that the archive can continue; the last one is tried first.
+    /// The backups and restore points that the archive can continue; the last one is tried first.
     starts: Vec<Manifest>,
-    /// The components of the last mark, which the archive is known to have.
+    /// The components of the last restore point, which the archive is known to have.
     components: Mutex<BTreeSet<String>>,
     /// The new backups that ended in a gap since the last segment.
     backups_with_gap: u32,
@@ -106,7 +106,7 @@ pub(super) async fn run(client: &Client, args: ArchiveArgs) -> Result<()> {
     Ok(())
 }
 
-/// The newest backup, and the last mark that can be restored. The mark comes first, so that its range of times continues.
+/// The newest backup, and the last usable restore point. The restore point comes first, so that its range of times continues.
 async fn starts(store: &BackupStore) -> Result<Vec<Manifest>> {
     let timeline = store.timeline().await?;
     let mut starts = Vec::new();
@@ -121,7 +121,7 @@ async fn starts(store: &BackupStore) -> Result<Vec<Manifest>> {
     }
     if let Some(last) = last {
         match store.segment(last).await {
-            Ok(segment) => starts.push(segment.mark),
+            Ok(segment) => starts.push(segment.restore_point),
             Err(damage @ Failure::DamagedBackup(_)) => {
                 warn_of_gap(last.from_ms, &damage.to_string());
             }
@@ -173,7 +173,7 @@ impl Archiver {
         }
     }
 
-    /// Stores the next segment, after a new backup if there is a gap. Returns the time of its mark.
+    /// Stores the next segment, after a new backup if there is a gap. Returns the time of its restore point.
     async fn round(&mut self) -> Result<PastTime> {
         let mut has_backed_up = false;
         loop {
@@ -186,9 +186,9 @@ impl Archiver {
             let origin = &start.origin;
             let segment = self.store_segment(&start);
             match self.while_pinned(&start.logs, segment).await {
-                Ok(mark) => {
-                    let time = PastTime(mark.created_at_ms);
-                    self.starts = vec![mark];
+                Ok(restore_point) => {
+                    let time = PastTime(restore_point.created_at_ms);
+                    self.starts = vec![restore_point];
                     self.backups_with_gap = 0;
                     return Ok(time);
                 }
@@ -206,7 +206,7 @@ impl Archiver {
     }
 
     /// Creates a backup, and stores the entries after it meanwhile: the hosts cannot keep all of them during a long backup.
-    /// Returns the backup or the last mark.
+    /// Returns the backup or the last restore point.
     async fn back_up(&self) -> Result<Manifest> {
         let backup = self
             .while_pinned(&[], BegunBackup::begin(&self.client, &self.store))
@@ -222,7 +222,7 @@ impl Archiver {
             while copied.run_until_cancelled(pause()).await.is_some() {
                 let segment = self.store_segment(&last);
                 match self.while_pinned(&last.logs, segment).await {
-                    Ok(mark) => last = mark,
+                    Ok(restore_point) => last = restore_point,
                     Err(RoundError::Failed(failure)) => warn_of_retry(&failure),
                     Err(RoundError::Gap(_)) => break, // the round after the backup reports it
                 }
@@ -260,29 +260,29 @@ impl Archiver {
         request.json(&body).send().await.map(drop)
     }
 
-    /// Stores the entries from `start` to a new mark. Returns the mark.
+    /// Stores the entries from `start` to a new restore point. Returns the restore point.
     async fn store_segment(&self, start: &Manifest) -> Result<Manifest, RoundError> {
         let origin = &start.origin;
-        let mut mark: MarkDocument = self.client.post(&PATH).read().await?;
-        if mark.cluster != origin.cluster {
+        let mut restore_point: RestorePointDocument = self.client.post(&PATH).read().await?;
+        if restore_point.cluster != origin.cluster {
             return Err(RoundError::Gap(
                 "this is another cluster, or it was restored or recovered".to_owned(),
             ));
         }
         let name = SegmentName {
             // A clock may step back. A later time is safe: the state has no call that began after it.
-            to_ms: mark.time_ms.max(origin.time_ms.saturating_add(1)),
+            to_ms: restore_point.time_ms.max(origin.time_ms.saturating_add(1)),
             from_ms: origin.time_ms,
-            cluster: mark.cluster.clone(),
+            cluster: restore_point.cluster.clone(),
         };
-        stream::iter(&mark.components)
+        stream::iter(&restore_point.components)
             .map(Ok)
             .try_for_each_concurrent(TRANSFERS_MAX, |digest| self.store_component(digest))
             .await?;
-        *self.components.lock().await = mark.components.iter().cloned().collect();
+        *self.components.lock().await = restore_point.components.iter().cloned().collect();
         let mut entries = Vec::new();
         if let Err(error) = self
-            .store_entries(&name, start, &mark.logs, &mut entries)
+            .store_entries(&name, start, &restore_point.logs, &mut entries)
             .await
         {
             // The next attempt has another name, so it stores the same entries again.
@@ -294,20 +294,23 @@ impl Archiver {
             }
             return Err(error);
         }
-        mark.time_ms = name.to_ms;
-        let mark = manifest_of(mark, name.to_ms);
-        let segment = Segment { mark, entries };
+        restore_point.time_ms = name.to_ms;
+        let restore_point = manifest_of(restore_point, name.to_ms);
+        let segment = Segment {
+            restore_point,
+            entries,
+        };
         // If this fails, the segment may exist nevertheless. So its entries remain.
         self.store.add_segment(&name, &segment).await?;
-        Ok(segment.mark)
+        Ok(segment.restore_point)
     }
 
-    /// Stores the entries after `start` up to a mark. Adds the digest of each stored file to `digests`.
+    /// Stores the entries after `start` up to a restore point. Adds the digest of each stored file to `digests`.
     async fn store_entries(
         &self,
         name: &SegmentName,
         start: &Manifest,
-        logs: &[MarkedLog],
+        logs: &[LogStateDocument],
         digests: &mut Vec<String>,
     ) -> Result<(), RoundError> {
         let archived: HashMap<GroupId, &LogState> =
@@ -338,7 +341,7 @@ impl Archiver {
     /// Appends entries from the index `first` on to `file`. `term` is that of the entry before. Returns the index of the last one.
     async fn read_entries(
         &self,
-        log: &MarkedLog,
+        log: &LogStateDocument,
         first: u64,
         term: Option<u64>,
         file: &mut Vec<u8>,
@@ -381,7 +384,7 @@ fn pause(interval: Duration, backups_with_gap: u32) -> Duration {
 }
 
 /// Whether a log can have come from one state to another. It cannot if its hosts have started with old copies of their data.
-fn is_continued(before: &LogState, now: &MarkedLog) -> bool {
+fn is_continued(before: &LogState, now: &LogStateDocument) -> bool {
     before.index < now.index || (before.index == now.index && before.term == now.term)
 }
 

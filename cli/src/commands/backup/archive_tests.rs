@@ -19,11 +19,11 @@ use crate::client::ClientArgs;
 #[derive(Clone)]
 struct Gateway {
     state_read: CancellationToken,
-    /// Gets a permit for each mark.
-    marks: Arc<Semaphore>,
+    /// Gets a permit for each restore point.
+    restore_points: Arc<Semaphore>,
 }
 
-/// A backup or mark of an idle cluster with one empty component.
+/// A backup or restore point of an idle cluster with one empty component.
 fn positions() -> String {
     let log = json!({ "host": "h", "log": 0, "term": 1, "index": 1 });
     let positions = json!({
@@ -33,18 +33,23 @@ fn positions() -> String {
     positions.to_string()
 }
 
-/// The component waits for the read of the state, and the state for three marks.
+/// The component waits for the read of the state, and the state for three restore points.
 async fn read(State(gateway): State<Gateway>, RawQuery(query): RawQuery) {
     if query.unwrap().contains("component") {
         return gateway.state_read.cancelled().await;
     }
     gateway.state_read.cancel();
-    gateway.marks.acquire_many(3).await.unwrap().forget();
+    gateway
+        .restore_points
+        .acquire_many(3)
+        .await
+        .unwrap()
+        .forget();
 }
 
 async fn start_gateway() -> Client {
-    let mark = async |State(gateway): State<Gateway>| {
-        gateway.marks.add_permits(1);
+    let restore_point = async |State(gateway): State<Gateway>| {
+        gateway.restore_points.add_permits(1);
         positions()
     };
     let router = Router::new()
@@ -52,10 +57,13 @@ async fn start_gateway() -> Client {
             "/api/v1/cluster/backup",
             post(async || positions()).get(read),
         )
-        .route("/api/v1/cluster/archive", post(mark).put(async || ()))
+        .route(
+            "/api/v1/cluster/archive",
+            post(restore_point).put(async || ()),
+        )
         .with_state(Gateway {
             state_read: CancellationToken::new(),
-            marks: Arc::new(Semaphore::new(0)),
+            restore_points: Arc::new(Semaphore::new(0)),
         });
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server = format!("http://{}", listener.local_addr().unwrap());

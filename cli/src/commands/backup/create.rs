@@ -7,7 +7,7 @@ use std::{io, mem};
 use bytes::Bytes;
 use clap::Args;
 use indicatif::HumanBytes;
-use oprc_gateway::documents::{BackupDocument, MarkDocument, MarkedLog};
+use oprc_gateway::documents::{BackupDocument, LogStateDocument, RestorePointDocument};
 use oprc_types::clock::now_ms;
 use oprc_types::id::Digest;
 use tokio::task::JoinSet;
@@ -65,8 +65,11 @@ impl BegunBackup {
         let before = last.into_iter().flat_map(|last| last.logs);
         let mut known: HashMap<_, _> = before.map(|log| (log.log, log.pieces)).collect();
         let writer = BackupWriter::begin(dir).await?;
-        let BackupDocument { backup, mark } = client.post(&["cluster", "backup"]).read().await?;
-        let logs = mark.logs.iter().map(|log| LogCopy {
+        let BackupDocument {
+            backup,
+            restore_point,
+        } = client.post(&["cluster", "backup"]).read().await?;
+        let logs = restore_point.logs.iter().map(|log| LogCopy {
             host: log.host.clone(),
             state: state_of(log),
             is_complete: false,
@@ -75,7 +78,7 @@ impl BegunBackup {
         Ok(Self {
             number: backup,
             logs: logs.collect(),
-            manifest: manifest_of(mark, created_at_ms),
+            manifest: manifest_of(restore_point, created_at_ms),
             writer,
         })
     }
@@ -205,21 +208,21 @@ fn by_begin(pieces: Vec<Piece>) -> HashMap<String, Piece> {
         .collect()
 }
 
-/// The manifest of a mark, without pieces.
-pub(super) fn manifest_of(mark: MarkDocument, created_at_ms: u64) -> Manifest {
+/// The manifest of a restore point, without pieces.
+pub(super) fn manifest_of(restore_point: RestorePointDocument, created_at_ms: u64) -> Manifest {
     Manifest {
-        cluster_version: mark.cluster_version,
+        cluster_version: restore_point.cluster_version,
         created_at_ms,
         origin: Origin {
-            cluster: mark.cluster,
-            time_ms: mark.time_ms,
+            cluster: restore_point.cluster,
+            time_ms: restore_point.time_ms,
         },
-        logs: mark.logs.iter().map(state_of).collect(),
-        components: mark.components,
+        logs: restore_point.logs.iter().map(state_of).collect(),
+        components: restore_point.components,
     }
 }
 
-fn state_of(log: &MarkedLog) -> LogState {
+fn state_of(log: &LogStateDocument) -> LogState {
     LogState {
         log: log.log,
         term: log.term,

@@ -35,8 +35,8 @@ pub(crate) struct BackupChoice {
     pub(super) at: Option<PastTime>,
 }
 
-/// A mark that is older at the requested time is restored only if no log has changed until the next mark.
-const MARK_AGE_MS_MAX: u64 = 60_000;
+/// A restore point that is older at the requested time is restored only if no log has changed until the next restore point.
+const RESTORE_POINT_AGE_MS_MAX: u64 = 60_000;
 
 /// `oprc backup prune-archive`.
 #[derive(Debug, Args)]
@@ -59,7 +59,7 @@ pub(crate) struct SelectedBackup {
 }
 
 impl SelectedBackup {
-    /// Without a time, selects the backup with this name, or the newest. With a time, makes a backup of the last mark up to it;
+    /// Without a time, selects the backup with this name, or the newest. With a time, makes a backup of the last restore point up to it;
     /// the name then restricts which backup is continued. Prints a note if no time is named and the archive has later changes.
     ///
     /// # Errors
@@ -83,7 +83,7 @@ impl SelectedBackup {
                 store.files
             )));
         };
-        check_mark_age(&store, &plan, time).await?;
+        check_restore_point_age(&store, &plan, time).await?;
         let base = Self::stored(store, Some(plan.base.name.clone())).await?;
         match plan.segments.last() {
             None => Ok(base),
@@ -123,7 +123,7 @@ impl SelectedBackup {
 
     /// Applies segments, which end with `last`, to this backup.
     async fn continued(&self, segments: &[&SegmentName], last: &SegmentName) -> Result<Self> {
-        let mut manifest = self.store.segment(last).await?.mark;
+        let mut manifest = self.store.segment(last).await?.restore_point;
         let temporary = tempfile::Builder::new()
             .prefix("oprc-replay-")
             .permissions(fs::Permissions::from_mode(0o700))
@@ -161,17 +161,17 @@ impl SelectedBackup {
         })
     }
 
-    /// Restores the logs that still exist at `mark` into `data_dir`, and applies segments to them.
+    /// Restores the logs that still exist at `restore_point` into `data_dir`, and applies segments to them.
     async fn replay(
         &self,
         segments: &[&SegmentName],
-        mark: &Manifest,
+        restore_point: &Manifest,
         data_dir: &Path,
     ) -> Result<ReplayedLogs> {
         let failed = |error| self.failed(error);
         let cluster = RestoredCluster::begin(OdgmConfig::new(data_dir), Duration::ZERO).await;
         let cluster = cluster.map_err(failed)?;
-        let logs: Vec<GroupId> = mark.logs.iter().map(|log| log.log).collect();
+        let logs: Vec<GroupId> = restore_point.logs.iter().map(|log| log.log).collect();
         let steps = self.manifest.pieces().count() + segments.len();
         let progress = output::step_progress("replaying", steps as u64);
         for log in self
@@ -227,28 +227,39 @@ async fn timeline_from(store: &BackupStore, name: Option<&str>) -> Result<Timeli
 }
 
 /// Fails if the state of a plan may lack much of what happened before `time`, as when the archiver was not running.
-async fn check_mark_age(store: &BackupStore, plan: &ReplayPlan<'_>, time: PastTime) -> Result<()> {
+async fn check_restore_point_age(
+    store: &BackupStore,
+    plan: &ReplayPlan<'_>,
+    time: PastTime,
+) -> Result<()> {
     let last = plan.segments.last();
-    let mark_ms = last.map_or(plan.base.origin.time_ms, |last| last.to_ms);
-    let Some(next) = plan.next.filter(|_| time.0 - mark_ms > MARK_AGE_MS_MAX) else {
+    let restore_point_ms = last.map_or(plan.base.origin.time_ms, |last| last.to_ms);
+    let Some(next) = plan
+        .next
+        .filter(|_| time.0 - restore_point_ms > RESTORE_POINT_AGE_MS_MAX)
+    else {
         return Ok(());
     };
     // Not the entries of the next segment: they may begin before a backup.
-    let mark = match last {
-        Some(last) => store.segment(last).await?.mark,
+    let restore_point = match last {
+        Some(last) => store.segment(last).await?.restore_point,
         None => store.manifest(&plan.base.name).await?,
     };
-    let indexes = |mark: Manifest| -> BTreeMap<GroupId, u64> {
-        mark.logs.iter().map(|log| (log.log, log.index)).collect()
+    let indexes = |restore_point: Manifest| -> BTreeMap<GroupId, u64> {
+        restore_point
+            .logs
+            .iter()
+            .map(|log| (log.log, log.index))
+            .collect()
     };
-    if indexes(mark) == indexes(store.segment(next).await?.mark) {
+    if indexes(restore_point) == indexes(store.segment(next).await?.restore_point) {
         return Ok(());
     }
     Err(Failure::Usage(format!(
         "{} cannot restore {time}: the last state before it is more than a minute older, and changes followed; \
-         name the time of that state, {}, or of the next mark, {}",
+         name the time of that state, {}, or of the next restore point, {}",
         store.files,
-        PastTime(mark_ms),
+        PastTime(restore_point_ms),
         PastTime(next.to_ms)
     )))
 }
@@ -317,7 +328,7 @@ async fn verify_segment(
     for digest in &segment.entries {
         store.entries(name, digest).await?;
     }
-    for digest in segment.mark.components {
+    for digest in segment.restore_point.components {
         if components.insert(digest.clone()) {
             store.archived_component(&digest).await?;
         }
@@ -352,7 +363,7 @@ mod tests {
         }
     }
 
-    /// A backup at the time 0, and a mark after each of three hours. The log does not change in the second hour.
+    /// A backup at the time 0, and a restore point after each of three hours. The log does not change in the second hour.
     async fn hourly_archive(dir: &Path) -> BackupStore {
         let store = BackupStore::open(dir).unwrap();
         store.add("first", &manifest(0, 5)).await.unwrap();
@@ -364,7 +375,7 @@ mod tests {
                 cluster: "a".to_owned(),
             };
             let segment = Segment {
-                mark: manifest(to_ms, index),
+                restore_point: manifest(to_ms, index),
                 entries: Vec::new(),
             };
             store.add_segment(&name, &segment).await.unwrap();
@@ -373,26 +384,29 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn old_mark_is_refused_if_changes_followed() {
+    async fn old_restore_point_is_refused_if_changes_followed() {
         let temp = tempfile::tempdir().unwrap();
         let store = hourly_archive(temp.path()).await;
         let timeline = store.timeline().await.unwrap();
         for time_ms in [
-            MARK_AGE_MS_MAX,
+            RESTORE_POINT_AGE_MS_MAX,
             2 * HOUR_MS - 1,
-            2 * HOUR_MS + MARK_AGE_MS_MAX,
+            2 * HOUR_MS + RESTORE_POINT_AGE_MS_MAX,
             3 * HOUR_MS,
         ] {
             let plan = timeline.plan(time_ms).unwrap();
-            check_mark_age(&store, &plan, PastTime(time_ms))
+            check_restore_point_age(&store, &plan, PastTime(time_ms))
                 .await
                 .unwrap();
         }
-        for mark_ms in [0, 2 * HOUR_MS] {
-            let time = PastTime(mark_ms + MARK_AGE_MS_MAX + 1);
+        for restore_point_ms in [0, 2 * HOUR_MS] {
+            let time = PastTime(restore_point_ms + RESTORE_POINT_AGE_MS_MAX + 1);
             let opened = SelectedBackup::open(temp.path(), None, Some(time)).await;
             let error = opened.err().unwrap().to_string();
-            let advice = format!("name the time of that state, {}", PastTime(mark_ms));
+            let advice = format!(
+                "name the time of that state, {}",
+                PastTime(restore_point_ms)
+            );
             assert!(error.contains(&advice), "{error}");
         }
     }

@@ -1,5 +1,5 @@
 //! Backups: each host keeps the states of the groups that it leads, as of one time, and clients read them in pieces.
-//! An archiver reads the entries after them, from one mark to the next.
+//! An archiver reads the entries after them, from one restore point to the next.
 
 use bytes::Bytes;
 
@@ -29,12 +29,12 @@ pub enum BackupStep {
     /// Read a piece of a kept state.
     #[prost(message, tag = "12")]
     ReadPiece(ReadPiece),
-    /// Like [`Self::Pause`], for a mark of the archive. A backup in progress continues.
+    /// Like [`Self::Pause`], for a restore point of the archive. A backup in progress continues.
     #[prost(message, tag = "13")]
-    PauseForMark(PauseForMark),
+    PauseForRestorePoint(PauseForRestorePoint),
     /// Like [`Self::KeepStates`], but only report the states.
     #[prost(message, tag = "14")]
-    Mark(MarkStates),
+    RestorePoint(ReportStates),
     /// Read committed entries of a log.
     #[prost(message, tag = "15")]
     ReadEntries(ReadEntries),
@@ -53,11 +53,11 @@ pub struct KeepStates {}
 
 /// Pauses the commits of a host for a restore point of the archive.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct PauseForMark {}
+pub struct PauseForRestorePoint {}
 
 /// Ends the pause, and only reports the states as they were during it.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct MarkStates {}
+pub struct ReportStates {}
 
 /// Reads the records of a group's state that follow a key.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -84,10 +84,10 @@ pub struct BackupResult {
 /// The result of a [`BackupStep`].
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum BackupStepResult {
-    /// Of [`BackupStep::Pause`] and [`BackupStep::PauseForMark`].
+    /// Of [`BackupStep::Pause`] and [`BackupStep::PauseForRestorePoint`].
     #[prost(message, tag = "10")]
     Paused(Empty),
-    /// Of [`BackupStep::KeepStates`] and [`BackupStep::Mark`].
+    /// Of [`BackupStep::KeepStates`] and [`BackupStep::RestorePoint`].
     #[prost(message, tag = "11")]
     Kept(KeptStates),
     /// Of [`BackupStep::ReadPiece`].

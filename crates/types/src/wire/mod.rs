@@ -40,8 +40,8 @@ mod verification;
 pub use audit::{AuditPage, AuditRecord, AuditedOperation, Initiator, ReadAuditLog};
 pub use backup::{
     BackupRequest, BackupResult, BackupStep, BackupStepResult, EntriesRead, KeepStates,
-    KeptCatalog, KeptState, KeptStates, LogPosition, MarkStates, PauseCommits, PauseForMark,
-    PinEntries, ReadEntries, ReadPiece, StatePiece,
+    KeptCatalog, KeptState, KeptStates, LogPosition, PauseCommits, PauseForRestorePoint,
+    PinEntries, ReadEntries, ReadPiece, ReportStates, StatePiece,
 };
 pub use call_listings::{CallListing, CallPage, InboxPurged, ListCalls, ListedCall, PurgeInbox};
 pub use calls::{

@@ -1,4 +1,4 @@
-//! `/cluster/archive`, for `oprc backup archive`: POST finds a mark, GET reads the entries up to it, and PUT lets the hosts keep the
+//! `/cluster/archive`, for `oprc backup archive`: POST finds a restore point, GET reads the entries up to it, and PUT lets the hosts keep the
 //! entries after it.
 //!
 //! The audit log records none of them. An archiver repeats them every few seconds, which would displace its other records.
@@ -7,11 +7,11 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use oprc_types::error::{Code, Problem};
 use oprc_types::id::{GroupId, NodeId};
-use oprc_types::wire::{LogPosition, MarkStates, PauseForMark, PinEntries, ReadEntries};
+use oprc_types::wire::{LogPosition, PauseForRestorePoint, PinEntries, ReadEntries, ReportStates};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
-use super::backup::{MarkDocument, STEP_MAX, operation, piece_response, take_states};
+use super::backup::{RestorePointDocument, STEP_MAX, operation, piece_response, take_states};
 use crate::admin::requests::ask_hosts;
 use crate::context::Context;
 use crate::error::{ApiError, Result};
@@ -43,11 +43,11 @@ struct ArchivedEntry {
 ///
 /// Commits wait for some milliseconds. There is one attempt, because the archiver repeats it anyway.
 #[utoipa::path(post, path = "/api/v1/cluster/archive", operation_id = "markLogs",
-    responses((status = 200, description = "The mark.", body = MarkDocument)))]
-pub(crate) async fn mark(context: Context) -> Result<Json<MarkDocument>> {
+    responses((status = 200, description = "The restore point.", body = RestorePointDocument)))]
+pub(crate) async fn restore_point(context: Context) -> Result<Json<RestorePointDocument>> {
     let number = rand::random();
-    let pause = operation(number, PauseForMark {});
-    let report = operation(number, MarkStates {});
+    let pause = operation(number, PauseForRestorePoint {});
+    let report = operation(number, ReportStates {});
     take_states(&context, &pause, &report).await.map(Json)
 }
 

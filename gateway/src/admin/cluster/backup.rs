@@ -51,13 +51,13 @@ pub struct BackupDocument {
     /// The number of the backup.
     pub backup: u64,
     #[serde(flatten)]
-    pub mark: MarkDocument,
+    pub restore_point: RestorePointDocument,
 }
 
 /// The states of all logs as of one time.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = Mark)]
-pub struct MarkDocument {
+pub struct RestorePointDocument {
     /// The id of the cluster. A restore or recovery changes it.
     pub cluster: String,
     /// The time, by the clock of the host that leads the catalog, in milliseconds since the Unix epoch.
@@ -65,7 +65,7 @@ pub struct MarkDocument {
     /// The cluster version of the hosts. Only a program with this version can restore the backup.
     pub cluster_version: u32,
     /// One state for each log. All are of the same time.
-    pub logs: Vec<MarkedLog>,
+    pub logs: Vec<LogStateDocument>,
     /// The SHA-256 digests of all components.
     pub components: Vec<String>,
 }
@@ -73,7 +73,7 @@ pub struct MarkDocument {
 /// The state of one log.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = BackupLog)]
-pub struct MarkedLog {
+pub struct LogStateDocument {
     /// The Raft group; 0 is the catalog.
     #[schema(value_type = u64)]
     pub log: GroupId,
@@ -98,7 +98,15 @@ pub(crate) async fn create(context: Context) -> Result<(StatusCode, Json<BackupD
         let pause = operation(backup, PauseCommits {});
         let keep = operation(backup, KeepStates {});
         match take_states(&context, &pause, &keep).await {
-            Ok(mark) => return Ok((StatusCode::CREATED, Json(BackupDocument { backup, mark }))),
+            Ok(restore_point) => {
+                return Ok((
+                    StatusCode::CREATED,
+                    Json(BackupDocument {
+                        backup,
+                        restore_point,
+                    }),
+                ));
+            }
             Err(error) if attempts == ATTEMPTS_MAX => return Err(error),
             Err(_) => attempts += 1,
         }
@@ -127,7 +135,7 @@ pub(super) async fn take_states(
     context: &Context,
     pause: &impl Operation,
     report: &impl Operation<Answer = KeptStates>,
-) -> Result<MarkDocument> {
+) -> Result<RestorePointDocument> {
     let hosts = hosts_to_pause(context.state.mesh.directory());
     let mut answers = ask_hosts(context, hosts, pause, STEP_MAX).await;
     // Another host may pause too late. Then its states would be of a later time.
@@ -138,7 +146,7 @@ pub(super) async fn take_states(
     for (host, answer) in ask_hosts(context, paused, report, STEP_MAX).await {
         match answer {
             Ok(kept) => {
-                let document = |state: &KeptState| MarkedLog {
+                let document = |state: &KeptState| LogStateDocument {
                     log: state.group,
                     host: host.to_string(),
                     term: state.term,
@@ -163,7 +171,7 @@ pub(super) async fn take_states(
     let hint = "`oprc status` shows the hosts and the leaders of all logs";
     let catalog = complete.ok_or_else(|| failure.hint(hint))?;
     groups.retain(|group, _| catalog.groups.contains(group));
-    Ok(MarkDocument {
+    Ok(RestorePointDocument {
         cluster: format!("{:016x}", catalog.cluster),
         time_ms: catalog.time_ms,
         cluster_version: catalog.cluster_version,

@@ -65,7 +65,7 @@ impl Odgm {
     /// log says what it waits for.
     ///
     /// # Errors
-    /// This host was removed from its cluster, or has started from an old copy of its data directory; only
+    /// This host was removed from its cluster, or has started from a rolled-back data directory; only
     /// hosts of other clusters are on the mesh; those of [`Self::failed`].
     pub async fn ready(&self) -> Result<(), OdgmError> {
         let joined = tokio::select! {
@@ -163,7 +163,7 @@ impl Odgm {
         self.peer_requests.handle(request, deadline).await
     }
 
-    /// Waits until the cluster no longer accepts this host: it was removed, or has started from an old copy of
+    /// Waits until the cluster no longer accepts this host: it was removed, or has started after a rollback of
     /// its data directory. It must stop then. Returns the reason.
     pub async fn removed(&self) -> String {
         let me = self.node_id();
@@ -312,9 +312,9 @@ impl Odgm {
         self.stalled.subscribe()
     }
 
-    /// The other hosts that this one refuses, because they have started from old copies of their data directories.
-    pub fn old_copies(&self) -> Vec<u64> {
-        self.context.rpc.old_copies().refused()
+    /// The other hosts that this one refuses, because they have started from rolled-back data directories.
+    pub fn rolled_back_hosts(&self) -> Vec<u64> {
+        self.context.rpc.rollback_detector().refused()
     }
 
     /// The other hosts of the catalog from which this one has got no heartbeat for some seconds.

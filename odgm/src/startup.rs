@@ -153,8 +153,8 @@ impl OpenedDataDir {
         let identity = Arc::new(ClusterIdentity::open(&context.store, expect)?);
         context.rpc.set_cluster(identity.cluster());
         let writes = context.store.log.write_count().clone();
-        let old_copies = context.rpc.old_copies();
-        old_copies.begin(identity.start().number, identity.writes_at_start(), writes);
+        let rollback_detector = context.rpc.rollback_detector();
+        rollback_detector.begin(identity.start().number, identity.writes_at_start(), writes);
         if identity.cluster() != 0 {
             context.rpc.hold_back(); // until `join_cluster`
         }

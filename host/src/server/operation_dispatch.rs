@@ -269,7 +269,7 @@ impl Server {
             catalog: Some(self.odgm.catalog_status()),
             verifications: self.odgm.verifications(),
             stalled: self.odgm.stalled_replicas().borrow().clone(),
-            old_copies: self.odgm.old_copies(),
+            rolled_back_hosts: self.odgm.rolled_back_hosts(),
             unheard: self.odgm.unheard_hosts(),
             reached_limits: self.odgm.reached_limits(),
             processor_percent: self.odgm.processor_percent(),

@@ -20,11 +20,11 @@ mod classes;
 #[cfg(test)]
 mod classes_tests;
 mod compatibility;
+mod data_rollback;
 mod initial_placement;
 mod lost_hosts;
 pub(crate) mod new_revision;
 mod nodes;
-mod old_copies;
 mod partitions;
 #[cfg(test)]
 mod partitions_tests;
@@ -47,7 +47,7 @@ pub(crate) mod test_catalog;
 
 pub(crate) use self::change_set::CatalogReply;
 pub(crate) use self::classes::version_summary;
-pub(crate) use self::old_copies::{check_start, is_rolled_back, old_copy};
+pub(crate) use self::data_rollback::{check_start, is_rolled_back, rollback_error};
 #[cfg(test)]
 pub(crate) use self::records::DeployRecord;
 pub(crate) use self::records::{

@@ -5,7 +5,7 @@ use oprc_types::error::{Code, Problem};
 use oprc_types::id::NodeId;
 
 use super::change_set::{Accepted, ChangeSet, CommandResult, put, unchanged};
-use super::old_copies::check_start;
+use super::data_rollback::check_start;
 use super::record_keys::CatalogWrite;
 use super::state::{CatalogState, DEFAULT_GRID};
 use crate::catalog::records::{CatalogItem, NodeStateChange};

@@ -173,7 +173,7 @@ fn returning_host_is_live_unless_it_is_drained_or_removed() {
 }
 
 #[test]
-fn start_from_an_old_copy_is_rejected() {
+fn start_from_a_rolled_back_directory_is_rejected() {
     let mut catalog = TestCatalog::settled();
     let revision = catalog.view().revision;
     let started = |number, id| Node {

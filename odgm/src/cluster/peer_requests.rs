@@ -13,7 +13,7 @@ use oprc_types::wire::{
 };
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::catalog::{check_start, old_copy};
+use crate::catalog::{check_start, rollback_error};
 use crate::catalog_client::Catalog;
 use crate::partition::accept_delivery;
 use crate::partition::group_command::run_command;
@@ -40,8 +40,8 @@ impl PeerRequests {
     /// Handles one request.
     ///
     /// # Errors
-    /// `denied` for a host of another cluster; `conflict` for a host that was removed or has started from an
-    /// old copy of its data directory; the error of the operation.
+    /// `denied` for a host of another cluster; `conflict` for a host that was removed or has started from a
+    /// rolled-back data directory; the error of the operation.
     pub(crate) async fn handle(
         &self,
         request: PeerRequest,
@@ -115,15 +115,15 @@ impl PeerRequests {
         Err(removed.hint("start it with an empty data directory, so that it joins as a new host"))
     }
 
-    /// Rejects hosts that have started from an old copy: by their starts in the catalog, and by their write counts.
+    /// Rejects hosts that have started from a rolled-back directory: by their starts in the catalog, and by their write counts.
     fn check_rollback(&self, request: &PeerRequest) -> Result<(), Problem> {
         let from = NodeId(request.from);
-        let detector = self.rpc.old_copies();
+        let detector = self.rpc.rollback_detector();
         let checked = match (request.start, request.writes_at_start) {
             (Some(start), Some(writes))
                 if detector.has_lost_writes(from.0, start.number, writes) =>
             {
-                Err(old_copy(from))
+                Err(rollback_error(from))
             }
             (start, _) => check_start(self.catalog.view().node(from), start),
         };

@@ -175,7 +175,7 @@ impl LocalPartitions {
     /// Declares that the catalog has accepted this start of the host, and that the local copy of the catalog is
     /// at least as new as before this host's last stop. No partition starts before.
     ///
-    /// The catalog rejects a host that has started from an old copy of its data directory, which may have
+    /// The catalog rejects a host that has started from a rolled-back data directory, which may have
     /// forgotten what it acknowledged. And after a crash, the copy of the catalog on the disk may be older than
     /// the changes that this host has already acted on. By such a copy, a group may look as if it had yet to be
     /// founded.

@@ -225,7 +225,7 @@ impl DataDir {
     }
 
     /// The write count that the log database begins with. It exceeds all counts of replaced databases, so that other hosts
-    /// do not take a rebuilt directory for an old copy.
+    /// do not take a rebuild for a rollback.
     pub(super) fn first_write_count(&self) -> Result<u64, OdgmError> {
         Ok(self.rebuilds()? << SEQUENCE_BITS)
     }
@@ -239,7 +239,7 @@ impl DataDir {
         self.node
     }
 
-    /// Counts a start durably, and returns it. By this number, other hosts recognize an old copy of the
+    /// Counts a start durably, and returns it. By this number, other hosts recognize a rollback of the
     /// directory: its starts are counted already.
     pub(crate) fn count_start(&self) -> Result<HostStart, OdgmError> {
         let successor = |text: &str| text.parse::<u64>().ok()?.checked_add(1);
@@ -252,7 +252,7 @@ impl DataDir {
         Ok(start)
     }
 
-    /// Takes back a start that the cluster has refused. Otherwise an old copy that is started again and again would reach a
+    /// Takes back a start that the cluster has refused. Otherwise a rolled-back host that is started again and again would reach a
     /// number that the cluster accepts.
     pub(crate) fn revoke_start(&self, start: HostStart) -> Result<(), OdgmError> {
         write_durably(&self.path, STARTS, &(start.number - 1).to_string())
@@ -260,7 +260,7 @@ impl DataDir {
 
     /// Stores `writes` as the write count that starts report, unless a lower one is stored. Returns the stored count.
     ///
-    /// Each start writes to the log. Otherwise an old copy that is started again and again would reach an accepted count.
+    /// Each start writes to the log. Otherwise a rolled-back host that is started again and again would reach an accepted count.
     pub(crate) fn pin_writes(&self, writes: u64) -> Result<u64, OdgmError> {
         let stored: Option<u64> = read(&self.path, START_WRITES, "a number", |text| {
             text.parse().ok()

@@ -383,7 +383,7 @@ fn pause(interval: Duration, backups_with_gap: u32) -> Duration {
     doubled.min(BACKUP_PAUSE_MAX).max(interval)
 }
 
-/// Whether a log can have come from one state to another. It cannot if its hosts have started with old copies of their data.
+/// Whether a log can have come from one state to another. It cannot if its hosts have started with rolled-back data directories.
 fn is_continued(before: &LogState, now: &LogStateDocument) -> bool {
     before.index < now.index || (before.index == now.index && before.term == now.term)
 }

@@ -105,7 +105,7 @@ pub struct HostStart {
 }
 
 impl HostStart {
-    /// Whether the host must have started from an old copy of its directory, because it has reported the start
+    /// Whether the host must have started from a rolled-back data directory, because it has reported the start
     /// `known` before.
     pub fn is_outdated(&self, known: &Self) -> bool {
         self.number < known.number || (self.number == known.number && self.id != known.id)

@@ -193,9 +193,9 @@ pub struct NodeStatus {
     /// The replicas that do not catch up, in the groups that it leads.
     #[prost(message, repeated, tag = "41")]
     pub stalled: Vec<StalledReplica>,
-    /// The hosts that it refuses, because they have started from old copies of their data directories.
+    /// The hosts that it refuses, because they have started from rolled-back data directories.
     #[prost(uint64, repeated, tag = "42")]
-    pub old_copies: Vec<u64>,
+    pub rolled_back_hosts: Vec<u64>,
     /// The hosts from which it has got no heartbeat for some seconds. They may be down, or their link to it may be.
     #[prost(uint64, repeated, tag = "43")]
     pub unheard: Vec<u64>,

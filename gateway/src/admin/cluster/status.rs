@@ -22,7 +22,7 @@ use crate::context::Context;
 use crate::http::Json;
 
 /// The reason of a host that others refuse.
-const OLD_COPY: &str = "it has started from an old copy of its data directory, and is refused";
+const ROLLBACK_TEXT: &str = "it has started from an old copy of its data directory, and is refused";
 /// The reason of a live host without a report.
 const NO_REPORT: &str = "it is connected, but has not reported its status in time";
 /// The reason of a host that this gateway reaches by a detour.
@@ -235,9 +235,11 @@ fn cluster_document(
     reported: &Reports,
     known_leader: impl Fn(PartitionId) -> Option<NodeId>,
 ) -> ClusterDocument {
-    let old_copies = reported.values().flat_map(|status| &status.old_copies);
-    let old_copies: HashSet<NodeId> = old_copies.map(|node| NodeId(*node)).collect();
-    let is_alive = |node| is_alive(node) && !old_copies.contains(&node);
+    let rolled_back_hosts = reported
+        .values()
+        .flat_map(|status| &status.rolled_back_hosts);
+    let rolled_back_hosts: HashSet<NodeId> = rolled_back_hosts.map(|node| NodeId(*node)).collect();
+    let is_alive = |node| is_alive(node) && !rolled_back_hosts.contains(&node);
     let partitions = partition_documents(view, reported, &known_leader);
     let broken_links = BrokenLinks::of(reported, is_alive);
     let mut nodes = Vec::new();
@@ -248,8 +250,8 @@ fn cluster_document(
             continue;
         }
         let mut document = node_document(node, is_alive(id), reported.get(&id), &partitions);
-        if old_copies.contains(&id) {
-            document.reason = Some(OLD_COPY.to_owned());
+        if rolled_back_hosts.contains(&id) {
+            document.reason = Some(ROLLBACK_TEXT.to_owned());
         } else if is_alive(id) && !reported.contains_key(&id) {
             document.reason = Some(NO_REPORT.to_owned());
         } else if let Some(links) = broken_links.reason(id) {

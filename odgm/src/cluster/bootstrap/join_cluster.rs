@@ -14,7 +14,7 @@ use oprc_types::wire::{BootstrapVote, Greeting, Operation, PeerOperation};
 use tokio::time::Instant;
 
 use super::decision::{BootstrapDecision, Vote, decide};
-use crate::catalog::{is_rolled_back, old_copy};
+use crate::catalog::{is_rolled_back, rollback_error};
 use crate::catalog_client::Catalog;
 use crate::config::{JoinConfig, OdgmConfig};
 use crate::error::OdgmError;
@@ -50,7 +50,7 @@ pub(crate) struct Bootstrap {
 /// Returns when this host is in the catalog, and its copy of the catalog is up to date.
 ///
 /// # Errors
-/// This host was removed from its cluster, or has started from an old copy of its data directory; hosts of
+/// This host was removed from its cluster, or has started from a rolled-back data directory; hosts of
 /// several clusters are on the mesh; storage fails.
 pub(crate) async fn join_cluster(bootstrap: &Bootstrap) -> Result<(), OdgmError> {
     let joined = join(bootstrap).await;
@@ -87,8 +87,8 @@ async fn join(bootstrap: &Bootstrap) -> Result<(), OdgmError> {
     bootstrap.add_to_catalog().await
 }
 
-/// Returns when another host rejects this one, because it was removed from the cluster or has started from an
-/// old copy of its data directory. Returns the reason.
+/// Returns when another host rejects this one, because it was removed from the cluster or has started from a
+/// rolled-back data directory. Returns the reason.
 pub(crate) async fn wait_for_rejection(bootstrap: &Bootstrap) -> String {
     let reason = poll_for_rejection(bootstrap).await;
     if let Err(error) = bootstrap.identity.pin_writes() {
@@ -199,7 +199,7 @@ impl Bootstrap {
         }
     }
 
-    /// Waits until another host of the cluster has confirmed that this one does not start from an old copy of
+    /// Waits until another host of the cluster has confirmed that this one does not start after a rollback of
     /// its data directory. Fails if only hosts of other clusters reply: this host is on the wrong mesh.
     ///
     /// This comes before any vote, because the catalog cannot be asked before it has a leader. If the other
@@ -342,7 +342,7 @@ impl Bootstrap {
                     }
                     log.log("this host has not received the catalog yet".into());
                 }
-                // This host was removed from the cluster, or has started from an old copy of its data.
+                // This host was removed from the cluster, or has started from a rolled-back data directory.
                 Err(problem) if problem.kind() == Code::Conflict => {
                     return Err(OdgmError::Catalog(problem));
                 }
@@ -362,8 +362,8 @@ impl Bootstrap {
 
     /// Fails if another host knows of writes that the log of this one lacks.
     fn check_writes(&self) -> Result<(), Problem> {
-        if self.rpc.old_copies().is_rolled_back() {
-            return Err(old_copy(self.identity.node()));
+        if self.rpc.rollback_detector().is_rolled_back() {
+            return Err(rollback_error(self.identity.node()));
         }
         Ok(())
     }

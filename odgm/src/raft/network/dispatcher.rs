@@ -73,7 +73,7 @@ impl RaftRpc {
         self.client.cluster() != 0
     }
 
-    /// Keeps this host out of all groups of several hosts, because its data may be an old copy: it may have
+    /// Keeps this host out of all groups of several hosts, because its data may be rolled back: it may have
     /// forgotten votes and entries that it had acknowledged. [`Self::release`] ends this.
     pub(crate) fn hold_back(&self) {
         self.client.hold_back(true);
@@ -84,19 +84,19 @@ impl RaftRpc {
         self.client.hold_back(false);
     }
 
-    pub(crate) fn old_copies(&self) -> &RollbackDetector {
-        self.client.old_copies()
+    pub(crate) fn rollback_detector(&self) -> &RollbackDetector {
+        self.client.rollback_detector()
     }
 
-    /// Returns `false` if a message must be dropped, because its sender or this host is an old copy.
+    /// Returns `false` if a message must be dropped, because its sender or this host is rolled back.
     fn accept(&self, from: NodeId, message: &GroupMessage) -> bool {
         let is_own_cluster = message.cluster != 0 && message.cluster == self.client.cluster();
         let Some(report) = message.writes.filter(|_| is_own_cluster) else {
             return true;
         };
-        let was_rolled_back = self.old_copies().is_rolled_back();
-        let is_accepted = self.old_copies().accept(from.0, report);
-        if !was_rolled_back && self.old_copies().is_rolled_back() {
+        let was_rolled_back = self.rollback_detector().is_rolled_back();
+        let is_accepted = self.rollback_detector().accept(from.0, report);
+        if !was_rolled_back && self.rollback_detector().is_rolled_back() {
             // So the sender can name the reason, even if this process ends before its next heartbeat.
             self.send_heartbeat(from);
         }

@@ -31,7 +31,7 @@ pub(crate) struct RpcClient {
     next_number: AtomicU64,
     pending: Mutex<HashMap<u64, oneshot::Sender<Body>>>,
     heartbeats: Arc<HostHeartbeats>,
-    old_copies: RollbackDetector,
+    rollback_detector: RollbackDetector,
 }
 
 /// A request that waits for its reply. Dropping it cancels the wait.
@@ -59,7 +59,7 @@ impl RpcClient {
             next_number: AtomicU64::new(1),
             pending: Mutex::default(),
             heartbeats: Arc::new(HostHeartbeats::new()),
-            old_copies: RollbackDetector::default(),
+            rollback_detector: RollbackDetector::default(),
         }
     }
 
@@ -71,8 +71,8 @@ impl RpcClient {
         &self.heartbeats
     }
 
-    pub(crate) fn old_copies(&self) -> &RollbackDetector {
-        &self.old_copies
+    pub(crate) fn rollback_detector(&self) -> &RollbackDetector {
+        &self.rollback_detector
     }
 
     pub(crate) fn cluster(&self) -> u64 {
@@ -95,7 +95,7 @@ impl RpcClient {
     }
 
     pub(crate) fn is_held_back(&self) -> bool {
-        self.is_held_back.load(Ordering::Acquire) || self.old_copies.is_rolled_back()
+        self.is_held_back.load(Ordering::Acquire) || self.rollback_detector.is_rolled_back()
     }
 
     /// Returns a number that this process has not used before.
@@ -134,7 +134,7 @@ impl RpcClient {
             group: to.group,
             cluster: self.cluster(),
             number,
-            writes: self.old_copies.report(to.node, self.is_held_back()),
+            writes: self.rollback_detector.report(to.node, self.is_held_back()),
             body: Some(body),
         };
         self.peers.send_datagram(

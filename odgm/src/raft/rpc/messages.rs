@@ -51,7 +51,7 @@ pub(super) struct WriteReport {
     /// The highest count that the receiver has reported to the sender.
     #[prost(uint64, tag = "4")]
     pub(super) of_receiver: u64,
-    /// The sender has found out that its own data is an old copy.
+    /// The sender has found out that its own data is rolled back.
     #[prost(bool, tag = "5")]
     pub(super) is_rolled_back: bool,
 }

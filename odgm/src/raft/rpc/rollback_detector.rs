@@ -1,7 +1,7 @@
 //! Finds hosts that have lost writes of their logs, because their data is a copy that was made while they ran.
 //!
 //! Each message between hosts has the sender's [`WriteCount`], which covers all votes and entries that it has acknowledged.
-//! Each host remembers the highest count of every other one. A host is an old copy if
+//! Each host remembers the highest count of every other one. A host is rolled back if
 //!
 //! - a later start begins with a lower count. The other hosts then drop its messages, and reject its requests;
 //! - another host returns a count that it does not have. This also finds a virtual machine that was reset with its memory.
@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::messages::WriteReport;
-use crate::catalog::old_copy;
+use crate::catalog::rollback_error;
 use crate::storage::WriteCount;
 
 /// A start of a host counts as running for this long after its last message.
@@ -42,7 +42,7 @@ struct OwnStart {
 #[derive(Default)]
 struct OtherHosts {
     known: HashMap<u64, KnownWrites>,
-    /// Hosts whose latest contact came from an old copy.
+    /// Hosts whose latest contact showed a rollback.
     refused: BTreeSet<u64>,
 }
 
@@ -63,7 +63,7 @@ impl OtherHosts {
 
     fn refuse(&mut self, node: u64) {
         if self.refused.insert(node) {
-            tracing::error!("refused a host: {}", old_copy(NodeId(node)).detail);
+            tracing::error!("refused a host: {}", rollback_error(NodeId(node)).detail);
         }
     }
 }
@@ -89,7 +89,7 @@ impl RollbackDetector {
     }
 
     /// Whether a later start of `node` than `start` is running. Then a request of `start` says nothing about the host: it
-    /// may be a delayed one of the previous process. Messages of `start` do not count, because an old copy sends them too.
+    /// may be a delayed one of the previous process. Messages of `start` do not count, because a rolled-back host sends them too.
     pub(crate) fn is_later_start_running(&self, node: u64, start: u64, now: Instant) -> bool {
         let known = self.others.lock().known.get(&node).copied();
         let heard_at = known
@@ -98,7 +98,7 @@ impl RollbackDetector {
         heard_at.is_some_and(|at| now.saturating_duration_since(at) <= RUNNING_SILENCE_MAX)
     }
 
-    /// Records whether a request of `node` came from an old copy. Logs the first one that does.
+    /// Records whether a request of `node` showed a rollback. Logs the first one that does.
     pub(crate) fn set_refused(&self, node: u64, is_refused: bool) {
         let mut others = self.others.lock();
         if is_refused {
@@ -108,7 +108,7 @@ impl RollbackDetector {
         }
     }
 
-    /// The hosts whose latest contact came from an old copy.
+    /// The hosts whose latest contact showed a rollback.
     pub(crate) fn refused(&self) -> Vec<u64> {
         self.others.lock().refused.iter().copied().collect()
     }
@@ -127,7 +127,7 @@ impl RollbackDetector {
     }
 
     /// Records the report in a message. Returns `false` if the message must be dropped, because its sender or this host is
-    /// an old copy.
+    /// rolled back.
     pub(crate) fn accept(&self, from: u64, report: WriteReport) -> bool {
         let own = self.own.get();
         if own.is_some_and(|own| own.writes.durable() < report.of_receiver) {

@@ -1,4 +1,4 @@
-//! A host that starts from an old copy of its data directory is refused. It has forgotten votes and entries that
+//! A host that starts from a rolled-back data directory is refused. It has forgotten votes and entries that
 //! it had acknowledged.
 
 use std::path::Path;
@@ -28,7 +28,7 @@ async fn ready(odgm: &Odgm) -> Result<(), OdgmError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn host_with_an_old_copy_is_refused_and_one_with_its_own_directory_is_not() {
+async fn host_with_a_rolled_back_directory_is_refused_and_one_with_its_own_directory_is_not() {
     let network = LocalNetwork::new(1);
     let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
     let mut hosts = join_all(dirs.iter().map(|dir| open(&network, dir.path()))).await;

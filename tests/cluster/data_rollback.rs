@@ -1,4 +1,4 @@
-//! A host whose data directory was replaced by an old copy ends with an error that says what to do. Nothing that was
+//! A host whose data directory was rolled back ends with an error that says what to do. Nothing that was
 //! acknowledged is lost. With an empty directory it joins as a new host.
 
 use std::fs;
@@ -49,12 +49,12 @@ async fn check_start_is_refused(cluster: &Cluster) {
 }
 
 async fn check_refusal_is_named(cluster: &Cluster) {
-    eventually("the status names the old copy", || async {
+    eventually("the status names the rollback", || async {
         let status = cluster.cli(&["status"]).await;
         (status.out.contains(REASON) && !status.out.contains("can be lost")).then_some(())
     })
     .await;
-    eventually("the doctor names the old copy", || async {
+    eventually("the doctor names the rollback", || async {
         let found = cluster.cli(&["cluster", "doctor"]).await;
         (found.code == 1 && found.out.contains(REASON)).then_some(())
     })

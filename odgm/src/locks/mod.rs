@@ -17,7 +17,7 @@ mod apply;
 #[cfg(test)]
 mod apply_tests;
 #[cfg(test)]
-mod interleaving_long_suite;
+mod interleaving_tests;
 #[cfg(test)]
 mod model;
 mod object_locks;

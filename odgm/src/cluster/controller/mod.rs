@@ -12,7 +12,7 @@ mod node_liveness;
 mod placement_plan;
 mod reconciler;
 #[cfg(test)]
-mod simulation_long_suite;
+mod simulation_tests;
 
 pub(crate) use self::placement_plan::PlanConfig;
 pub(crate) use self::reconciler::Reconciler;

@@ -10,7 +10,7 @@
 mod calls;
 mod commit;
 mod events;
-mod interleaving_long_suite;
+mod interleaving_tests;
 mod partition;
 mod records;
 mod recovery;

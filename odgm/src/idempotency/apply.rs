@@ -111,6 +111,7 @@ pub(crate) fn store_outcome<'a>(
     let Some(outcome) = &commit.outcome else {
         return;
     };
+
     let class = commit.class;
     let expires_ms = now_ms.saturating_add(outcome.retention_ms);
     if let Some(change) = outcome_usage(commit) {
@@ -119,6 +120,7 @@ pub(crate) fn store_outcome<'a>(
         let at_ms = (expires_ms | (width_ms.next_power_of_two() - 1)).saturating_add(1);
         write(OutcomeWrite::AddToBucket(Bucket { at_ms, class }, change));
     }
+
     write(OutcomeWrite::Store {
         class,
         object: &commit.object,

@@ -29,6 +29,7 @@ pub(crate) fn apply_lock<'a>(
     let Some(change) = &commit.hold else {
         return Ok(None);
     };
+
     let before = state.object_lock(commit.class, &commit.object)?;
     debug_assert_eq!(
         before.as_ref().map(|lock| lock.id),
@@ -53,6 +54,7 @@ pub(crate) fn apply_lock<'a>(
         (LockChange::End(_), Some(_)) => (None, None),
         (_, None) => return Err(OdgmError::corrupt("a commit", "its lock does not exist")),
     };
+
     Ok(Some(Box::new(LockWrite {
         class: commit.class,
         object: &commit.object,
@@ -71,6 +73,7 @@ pub(crate) fn check_lock(state: &impl ObjectLocks, commit: &Commit) -> Option<Re
             .is_none_or(|held| held.id != id)
             .then_some(Rejection::LockEnded);
     }
+
     if held.is_some_and(|held| !leaves_object(commit) || held.invocation == commit.invocation) {
         return Some(Rejection::Locked);
     }
@@ -81,6 +84,7 @@ pub(crate) fn check_lock(state: &impl ObjectLocks, commit: &Commit) -> Option<Re
     {
         return Some(Rejection::Locked);
     }
+
     let begins = matches!(commit.hold, Some(LockChange::Begin(_)));
     (begins && !has_room(state, commit.class)).then_some(Rejection::TooManyLocks)
 }

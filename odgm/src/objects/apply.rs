@@ -44,11 +44,13 @@ impl<'a> EntryObject<'a> {
         if kept.is_none() {
             self.fields.clear();
         }
+
         let Some(head) = after else { return };
         self.record = ObjectRecord::small(head, kept.as_ref(), writes);
         if self.record.is_some() {
             return;
         }
+
         self.record = Some(ObjectRecord::large(head));
         // Until the entry is written, a field that is not listed here is read from the stored record. So those that earlier
         // commits have deleted from it must be listed.
@@ -62,6 +64,7 @@ impl<'a> EntryObject<'a> {
             let value = Cow::Owned(value.to_vec());
             self.fields.insert(key.to_owned().into(), Some(value));
         }
+
         for write in writes {
             let value = write.value.as_deref().map(stored_value);
             self.fields.insert(write.key.as_str().into(), value);
@@ -120,6 +123,7 @@ pub(crate) fn next_head(change: Change, before: Option<Head>, new_number: u64) -
         version: head.tag.version + 1,
         ..head.tag
     };
+
     match (change, before) {
         (Change::Keep, before) => before,
         (Change::Delete, _) => None,

@@ -21,10 +21,12 @@ pub(crate) fn put_purge(
     purge: &PurgeClass,
 ) -> Result<(), OdgmError> {
     state.cached.stage_purge();
+
     let space = state.space();
     let class = purge.class;
     let key = space.class_revision(class);
     let before: ClassRevisionRecord = state.db.newest().get(&key)?.unwrap_or_default();
+
     // The last entry deletes all objects once more, because a durable turn may have ended since the first.
     if before.purge() == PurgeState::None || purge.is_last {
         for prefix in [
@@ -42,6 +44,7 @@ pub(crate) fn put_purge(
         };
         state.usage.put(batch, space, [(class, objects.negated())]);
     }
+
     for object in &purge.held {
         let ended = LockWrite {
             class,
@@ -52,6 +55,7 @@ pub(crate) fn put_purge(
         };
         put_lock(state, batch, &ended);
     }
+
     let reached = if purge.is_last {
         PurgeState::Complete
     } else {

@@ -55,15 +55,18 @@ pub(super) fn apply_to<'a>(
     if revision > state.class_revision(class)? {
         writes.push(StateWrite::SetClassRevision { class, revision });
     }
+
     if change == Change::Delete {
         messaging::cancel_all(messages, commit.class, &commit.object)?;
     }
     apply_messages(messages, commit)?;
     writes.extend(apply_lock(state, commit, || messages.now_ms())?.map(StateWrite::Lock));
+
     // The size and the event read the same old values, so these count once.
     let mut left_for_size = *old_values_bytes;
     let bytes = object_bytes_after(state, commit, before, &mut left_for_size)?;
     let after = next_head(change, before, new_number).map(|head| Head { bytes, ..head });
+
     let event = commit_event(
         AppliedCommit {
             commit,
@@ -79,6 +82,7 @@ pub(super) fn apply_to<'a>(
     )?;
     *old_values_bytes = left_for_size.min(*old_values_bytes);
     writes.extend(event.map(StateWrite::AppendEvent));
+
     if change != Change::Keep {
         write_index_rows(state, commit, before, after, |row| {
             writes.push(StateWrite::IndexRow(row));
@@ -104,31 +108,38 @@ pub(super) fn check_commit(
     {
         return Ok(Some(CommitReply::Duplicate(Box::new(stored))));
     }
+
     let change = Change::try_from(commit.change)
         .map_err(|unknown| OdgmError::corrupt("the change of a commit in the log", unknown))?;
     let rejected = |rejection| Ok(Some(CommitReply::Rejected(rejection)));
+
     if commit.term != term {
         return rejected(Rejection::Term { current: term });
     }
+
     if let Some(rejection) = check_lock(state, commit) {
         return rejected(rejection);
     }
+
     if let Some(key) = message_of(commit)
         && !messaging::is_ready(messages, key)?
     {
         return rejected(Rejection::Settled);
     }
+
     let revision = state.class_revision(commit.class)?;
     let continues_lock = commit.hold.is_some() && !begins_lock;
     if commit.revision < revision && !continues_lock {
         return rejected(Rejection::Revision { current: revision });
     }
+
     let head = state.head(commit.class, &commit.object)?;
     let current = head.map_or_else(Tag::default, |head| head.tag);
     let depends_on_object = change != Change::Keep || !commit.ignores_version;
     if (depends_on_object && commit.base != current) || !has_cancelled_timers(messages, commit)? {
         return rejected(Rejection::Base { current });
     }
+
     Ok(None)
 }
 
@@ -161,6 +172,7 @@ fn apply_messages(messages: &mut MessageTransaction<'_>, commit: &Commit) -> Res
     for name in commit.cancels.iter().filter(|_| !begins_lock) {
         messaging::cancel_timer(messages, commit.class, &commit.object, name)?;
     }
+
     if matches!(commit.hold, Some(LockChange::End(_))) {
         // A timer that the turn replaces must not fire, although it became due during the lock.
         for name in commit
@@ -172,6 +184,7 @@ fn apply_messages(messages: &mut MessageTransaction<'_>, commit: &Commit) -> Res
         }
         messaging::send_parked_timers(messages, commit.class, &commit.object)?;
     }
+
     for outgoing in &commit.sends {
         messaging::send(messages, commit.class, outgoing)?;
     }
@@ -181,6 +194,7 @@ fn apply_messages(messages: &mut MessageTransaction<'_>, commit: &Commit) -> Res
     if commit.cancels_invocation {
         messaging::mark_cancelled(messages, commit.class, &commit.object, &commit.invocation)?;
     }
+
     match &commit.settle {
         Some(settle) => messaging::settle(messages, settle),
         None => Ok(()),

@@ -25,11 +25,13 @@ pub(crate) fn object_bytes_after(
         Change::Replace | Change::Recreate => None,
         Change::Merge => before,
     };
+
     let overhead = RECORD_OVERHEAD_BYTES + commit.object.len();
     let has_distinct_keys = commit.writes.is_sorted_by(|one, next| one.key < next.key);
     let mut seen = BTreeSet::new();
     let mut added = 0;
     let mut removed = 0_usize;
+
     // Only the last write to a field counts.
     let writes = commit.writes.iter().rev();
     let writes = writes.filter(|write| has_distinct_keys || seen.insert(write.key.as_str()));
@@ -55,6 +57,7 @@ pub(crate) fn object_bytes_after(
             }
         };
     }
+
     let rest = kept.map_or(0, |head| head.bytes.saturating_sub(removed as u64));
     Ok(rest.max(overhead as u64) + added as u64)
 }

@@ -22,6 +22,7 @@ pub(crate) fn apply_command(
     if command.term != term {
         return Ok(MessageReply::StaleTerm);
     }
+
     let unknown = || OdgmError::corrupt("a message command in the log", "unknown operation");
     let number = match command.operation.as_ref().ok_or_else(unknown)? {
         MessageOperation::Accept(batch) => outbox::accept(messages, batch)?,
@@ -52,6 +53,7 @@ fn enqueue_invocation(
     let call = enqueue.message.async_invocation.as_ref();
     let call =
         call.ok_or_else(|| OdgmError::corrupt("an asynchronous call in the log", "it has no id"))?;
+
     let object = &enqueue.message.object;
     let key = keys::invocation(call.class, object, &call.invocation);
     match messages.get::<PendingInvocation>(&key)? {
@@ -59,12 +61,14 @@ fn enqueue_invocation(
         Some(_) => return Ok(EnqueueResult::Conflict),
         None => {}
     }
+
     let totals = invocation_index::totals_key(call, object);
     let queued: Totals = messages.get(&totals)?.unwrap_or_default();
     let bytes = queued.bytes + enqueue.message.bytes() as u64;
     if queued.count >= enqueue.calls_max || (queued.count > 0 && bytes > enqueue.bytes_max) {
         return Ok(EnqueueResult::Full);
     }
+
     let mut message = enqueue.message.clone();
     messages.assign_id(&mut message)?;
     delivery_queues::push(messages, &message)?;

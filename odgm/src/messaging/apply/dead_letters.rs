@@ -61,9 +61,11 @@ pub(super) fn change(
         if letter.is_synchronous && change.action() == DeadLetterAction::Retry {
             continue;
         }
+
         messages.delete(key);
         messages.count_stored(&message, -1);
         invocation_index::remove(messages, &message)?;
+
         if change.action() == DeadLetterAction::Retry {
             message.dead_letter_retries += 1;
             delivery_queues::push(messages, &message)?;

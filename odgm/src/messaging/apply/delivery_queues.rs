@@ -38,14 +38,17 @@ pub(super) fn append(
     let number = bounds.next;
     bounds.next += 1;
     messages.put(key, &bounds);
+
     messages.put(keys::queued_message(&queue, number), message);
     count(messages, message, 1)?;
+
     let call = PendingInvocation {
         workflow: message.job().map(|job| job.name.to_owned()),
         ..PendingInvocation::default()
     };
     invocation_index::add(messages, message, call);
     job_index::add(messages, message)?;
+
     Ok((number == bounds.head).then(|| ReadyRecord {
         queue,
         number,
@@ -173,10 +176,12 @@ pub(super) fn purge(
             {
                 break;
             }
+
             next = remove_first(messages, ready, &message)?;
             bytes += message.bytes();
             purged.push(message);
         }
+
         if purged.len() > before {
             messages.delete(key);
             if let Some(next) = next {

@@ -16,6 +16,7 @@ pub(super) fn add(
     let Some(job) = message.job() else {
         return Ok(());
     };
+
     let key = keys::job(job);
     let mut record = JobRecord {
         object: job.object.to_owned(),
@@ -28,6 +29,7 @@ pub(super) fn add(
     if let (JobKind::Task, Some(reply)) = (job.kind, &message.reply_to) {
         record.step.clone_from(&reply.key);
     }
+
     messages.put(key, &record);
     Ok(())
 }

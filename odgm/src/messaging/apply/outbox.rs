@@ -98,6 +98,7 @@ pub(super) fn trim(
         }
         messages.delete(key);
     }
+
     if let Some(last) = numbers.last() {
         outbox.trim(*last);
         messages.put(keys::OUTBOX.partition(trim.to_partition), &outbox);

@@ -27,9 +27,11 @@ pub(super) fn finish(
             cancel_record(messages, &key, false)?;
         }
     }
+
     let Some(to) = &message.reply_to else {
         return Ok(());
     };
+
     // The text becomes part of the state, so all builds must have the same one.
     let deleted = || Outcome::failed(Problem::new(Code::Conflict, "the message was deleted"));
     let job = message.job();
@@ -50,6 +52,7 @@ pub(super) fn finish(
         traceparent: message.traceparent.clone(),
         ..Message::default()
     };
+
     messages.assign_id(&mut reply)?;
     outbox::route(messages, &reply, to.partition)
 }

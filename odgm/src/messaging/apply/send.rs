@@ -21,6 +21,7 @@ pub(crate) fn send(
     let message = &outgoing.message;
     let kind = MessageKind::try_from(message.kind)
         .map_err(|unknown| OdgmError::corrupt("a message in the log", unknown))?;
+
     let mut add_input = |event| workflows::add_input(messages, message, &event);
     match kind {
         MessageKind::Signal => add_input(JournalEvent::Signal(message.payload.clone())),
@@ -51,18 +52,21 @@ fn send_call(
     if let Some(name) = &outgoing.key {
         timers::cancel(messages, class, &outgoing.message.from_object, name)?;
     }
+
     let is_due = outgoing.due_ms <= now_ms;
     // A due timer of the same pair may still wait to be fired. This message must not overtake it.
     let earlier = keys::QUEUE_TIMERS.raw(keys::queue_of(&outgoing.message));
     if is_due && messages.get::<Totals>(&earlier)?.is_none() {
         return outbox::route(messages, &outgoing.message, outgoing.to_partition);
     }
+
     // A workflow that an object starts on itself gets the signals that follow, also while it waits behind timers.
     let message = &outgoing.message;
     let is_own = message.class_number == Some(class) && message.object == message.from_object;
     if is_due && is_own && outgoing.key.is_none() {
         job_index::add(messages, message)?;
     }
+
     let at = ReadyKey {
         at_ms: outgoing.due_ms.max(now_ms),
         ..key

@@ -26,10 +26,12 @@ pub(crate) fn settle(
     let Some(mut ready) = messages.get::<ReadyRecord>(&key)? else {
         return Ok(());
     };
+
     ready.lost_runs = settle.lost_runs;
     if !matches!(action, SettleAction::SetLostRuns | SettleAction::Publish) {
         messages.delete(key.clone());
     }
+
     match action {
         SettleAction::Publish => Ok(()),
         SettleAction::SetLostRuns => {
@@ -51,6 +53,7 @@ pub(crate) fn settle(
             let message = delivery_queues::first(messages, &ready)?;
             let is_cancelled = invocation_index::remove(messages, &message)?;
             delivery_queues::pop(messages, &ready, &message)?;
+
             if action == SettleAction::Consumed {
                 replies::finish(messages, &message, settle.outcome.clone())
             } else if is_cancelled {
@@ -83,6 +86,7 @@ fn give_up(
             return Ok(());
         }
     }
+
     if message.kind() == MessageKind::Task {
         message.key.clear(); // another task may have it when the letter is retried
     }
@@ -95,6 +99,7 @@ fn give_up(
         is_synchronous: false,
     };
     let letter = dead_letters::add(messages, letter);
+
     messages.update(ready.job.clone(), |job: &mut JobRecord| {
         job.ready = None;
         job.dead = Some(letter);
@@ -115,6 +120,7 @@ pub(crate) fn settle_purged(
     if message.async_invocation.is_some() {
         return Ok(());
     }
+
     // The text becomes part of the state, so all builds must have the same one.
     let detail = "the class was purged during the turn; what the turn did in other objects stands";
     let dead = SettleMessage {
@@ -138,6 +144,7 @@ fn run_again(
 ) -> Result<(), OdgmError> {
     ready.waiting_since_ms = settle.waiting_since_ms.or(ready.waiting_since_ms);
     let key = delivery_queues::put_ready(messages, settle.retry_at_ms, &ready)?;
+
     let Some(problem) = settle.problem.clone() else {
         return Ok(());
     };
@@ -145,6 +152,7 @@ fn run_again(
     messages.update(job_index::key_of(&message), |job: &mut JobRecord| {
         job.problem = Some(problem.clone());
     })?;
+
     let failure = InvocationFailure {
         ready: key,
         attempts: ready.attempts,

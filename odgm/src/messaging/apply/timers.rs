@@ -130,6 +130,7 @@ pub(super) fn fire(
     let now_ms = messages.now_ms()?;
     let end = keys::TIMER.number(now_ms.saturating_add(1));
     let mut from = keys::TIMER.number(fire.from_ms);
+
     let mut fired = 0;
     let mut bytes = 0;
     // One at a time, because they can be large.
@@ -140,6 +141,7 @@ pub(super) fn fire(
         if bytes > FIRED_BYTES_MAX && fired > 0 {
             break;
         }
+
         let timer: TimerRecord = decode(&record)?;
         from = key.clone().raw([0]); // the next key
         let object = &*timer.outgoing.message.from_object;

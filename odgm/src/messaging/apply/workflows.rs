@@ -39,13 +39,16 @@ pub(super) fn suspend(
             job(messages, &ready)?
         }
     };
+
     let has_new_inputs = job.entries > suspension.read_entries;
     for entry in &suspension.entries {
         append(messages, suspension.class, &mut job, entry);
     }
+
     job.step.clone_from(&suspension.step);
     job.problem = None;
     messages.put(ready.job.clone().unwrap_or_default(), &job);
+
     let due_ms = suspension.due_ms.unwrap_or(NEVER_MS).min(NEVER_MS);
     let at_ms = if has_new_inputs { 0 } else { due_ms };
     delivery_queues::put_ready(messages, at_ms, &ready).map(drop)
@@ -87,10 +90,12 @@ pub(super) fn add_input(
         Some(workflow) => vec![all.raw(workflow)],
         None => messages.keys(&all)?,
     };
+
     for key in keys {
         let Some(mut job) = messages.get::<JobRecord>(&key)? else {
             continue;
         };
+
         // A workflow whose last run has failed keeps its pause, so that inputs do not use up its attempts.
         let wakes = match event {
             JournalEvent::Cancel(true) => true,
@@ -99,6 +104,7 @@ pub(super) fn add_input(
             _ => job.problem.is_none(),
         };
         job.is_cancelled |= matches!(event, JournalEvent::Cancel(_));
+
         let now_ms = messages.now_ms()?;
         let entry = JournalEntry {
             at_ms: now_ms,
@@ -107,6 +113,7 @@ pub(super) fn add_input(
         };
         append(messages, class, &mut job, &entry);
         messages.put(key, &job);
+
         if let Some(waiting) = job.ready.filter(|ready| wakes && ready.at_ms > now_ms) {
             let ready = delivery_queues::take_ready(messages, waiting)?;
             delivery_queues::put_ready(messages, now_ms, &ready)?;

@@ -80,6 +80,7 @@ impl EntryApplier {
             GroupKind::SharedLog(states) => Some(SharedLog::open(state, states, garbage)?),
             GroupKind::Catalog(_) => None,
         };
+
         let mut applier = Self {
             state: state.clone(),
             kind,
@@ -95,6 +96,7 @@ impl EntryApplier {
             is_snapshot_built: Arc::new(AtomicBool::new(last_applied.is_some())),
             verifier: ReplicaVerifier::new(state),
         };
+
         applier.publish_partitions();
         applier.load_catalog()?;
         garbage.notify_one(); // The last stop may have left some.
@@ -161,6 +163,7 @@ impl EntryApplier {
                 return self.apply_verification(batch, step, entry.log_id);
             }
         };
+
         self.write(batch, entry.log_id)?;
         Ok(reply)
     }
@@ -203,6 +206,7 @@ impl EntryApplier {
             });
             return Ok(Reply::None);
         };
+
         let equal_at = match result.result() {
             VerificationResult::Equal => result.index,
             _ => last_verification(&self.state)?.map_or(0, |last| last.equal_at),
@@ -212,6 +216,7 @@ impl EntryApplier {
             ended_at: at.index,
             equal_at,
         };
+
         put_verification(&self.state, &mut batch, &record);
         self.write(batch, at)?;
         self.verifier.end(result);
@@ -308,14 +313,17 @@ impl RaftStateMachine<TypeConfig> for EntryApplier {
             }
             Ok(shared)
         };
+
         self.shared = oprc_system::spawn_blocking(install)
             .await
             .map_err(io::Error::other)??;
         self.state.db().counters.snapshots_installed.increment();
+
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.record = log_codec::applied_record(None, &self.membership);
         self.is_snapshot_built.store(true, Ordering::Release);
+
         self.garbage.notify_one(); // A snapshot contains the sender's garbage.
         self.publish_partitions();
         self.load_catalog()?;

@@ -62,15 +62,18 @@ impl PartitionApplier {
         self.is_changed = true;
         let state = &self.state;
         let sequences_after = numbers(at).sequences_after;
+
         state.db().counters.count_commits(&replies);
         let committed = replies
             .iter()
             .filter(|reply| matches!(reply, CommitReply::Committed(_)));
         state.commit_rate().add(committed.count() as u64);
+
         put_writes(state, batch, writes)?;
         let events = writes.iter().filter_map(StateWrite::event);
         self.events.append(state, batch, sequences_after, events);
         self.wakeups = Messages(state).put(batch, messages);
+
         if writes
             .iter()
             .any(|write| matches!(write, StateWrite::Object(object) if object.orphan().is_some()))
@@ -102,9 +105,11 @@ impl PartitionApplier {
     ) -> Result<(), OdgmError> {
         self.is_changed = true;
         let state = &self.state;
+
         let mut messages = begin_messages(state, at, 0);
         purge_timers(&mut messages, purge.class, &purge.timers)?;
         purge_schedules(&mut messages, purge.class)?;
+
         for object in &purge.held {
             send_parked_timers(&mut messages, purge.class, object)?;
             if let Some(message) = state
@@ -114,6 +119,7 @@ impl PartitionApplier {
                 settle_purged(&mut messages, message)?;
             }
         }
+
         crate::purge::put_purge(state, batch, purge)?;
         self.wakeups = Messages(state).put(batch, messages);
         Ok(())

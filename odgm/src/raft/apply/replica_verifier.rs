@@ -79,6 +79,7 @@ impl ReplicaVerifier {
             is_ended: false,
             _computation: computation.clone().drop_guard(),
         });
+
         let verifier = self.clone();
         self.tasks.spawn(async move {
             // If the database cannot be read, there will be no checksum either.
@@ -111,6 +112,7 @@ impl ReplicaVerifier {
             return;
         };
         change(own);
+
         let both = own.checksum.checksum.zip(own.right);
         let differs = both.is_some_and(|(own, right)| own != right);
         // A failed write has poisoned the host.

@@ -132,12 +132,14 @@ impl SharedLog {
                 .map(|state| begin_commits(state, &commits.batch, at));
             batches.push(begun.transpose()?);
         }
+
         for commit in &commits.cross_partition {
             let is_applied = apply_cross_partition(&mut batches, commit, &moved_reply(at))?;
             if is_applied && commit.parts.len() > 1 {
                 self.log.db().counters.cross_partition.increment();
             }
         }
+
         let mut replies = Vec::with_capacity(2 * batches.len());
         for (begun, commits) in batches.into_iter().zip(&commits.partitions) {
             match (self.partitions.get_mut(&commits.partition), begun) {
@@ -159,6 +161,7 @@ impl SharedLog {
         if !self.partitions.is_empty() || !is_ascending(&added.numbers) {
             return Ok(());
         }
+
         let log = self.log.space();
         if !self.states.claim(log.group(), &added.numbers) {
             return Err(OdgmError::corrupt(
@@ -166,6 +169,7 @@ impl SharedLog {
                 "another log has one of them",
             ));
         }
+
         batch.put(log.group_partitions(), added.encode_to_vec());
         let mut spaces = Vec::with_capacity(added.numbers.len());
         for number in &added.numbers {
@@ -196,6 +200,7 @@ impl SharedLog {
         if !is_possible {
             return;
         }
+
         let kept = self
             .partitions
             .keys()
@@ -206,6 +211,7 @@ impl SharedLog {
             last_split: Some(log_codec::log_id_record(at)),
         };
         batch.put(self.log.space().group_partitions(), kept.encode_to_vec());
+
         let new = KeySpace {
             owner: split.new_group.into(),
             generation: FIRST_GENERATION,
@@ -228,6 +234,7 @@ impl SharedLog {
             // The difference may be in these partitions.
             batch.put(new.quarantine(), NumberRecord { value }.encode_to_vec());
         }
+
         for number in moved {
             put_generation(
                 batch,
@@ -243,6 +250,7 @@ impl SharedLog {
         self.partitions
             .values_mut()
             .for_each(PartitionApplier::publish);
+
         match self.pending.take() {
             None => Ok(false),
             Some(PartitionsChange::Add(spaces)) => {
@@ -287,6 +295,7 @@ impl SharedLog {
                 "another log has one of its partitions",
             ));
         }
+
         let mut batch = WriteBatch::default();
         let mut spaces = Vec::with_capacity(numbers.len());
         for number in &numbers {
@@ -297,15 +306,18 @@ impl SharedLog {
             put_generation(&mut batch, space, group);
             spaces.push(space);
         }
+
         // These have moved to other groups since this replica's last entry.
         for (number, partition) in &self.partitions {
             if !numbers.contains(number) {
                 put_generation(&mut batch, partition.state().space(), NO_REPLICA);
             }
         }
+
         self.log.activate_with(to.log, applied, batch)?;
         self.use_generations(&spaces)?;
         self.states.release_others(group, &numbers);
+
         self.reload(&numbers)?;
         self.partitions
             .values_mut()

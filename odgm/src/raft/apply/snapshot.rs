@@ -111,6 +111,7 @@ impl StateView {
         let source = self.view.source();
         let (last_partition, mut after) = split_key(after);
         let mut records = Vec::new();
+
         for (partition, space) in self.spaces()?.range(last_partition..) {
             let mark = partition.map(|id| [PARTITION_MARK, id.0.to_be_bytes()].concat());
             let mark = mark.unwrap_or_default();
@@ -119,6 +120,7 @@ impl StateView {
             // Only the first key space was read in part.
             let last = [&prefix[..], std::mem::take(&mut after)].concat();
             let horizon = source.horizon(*space)?;
+
             // A scan reads one column family. The expiring records have the highest keys.
             let expiring = space.expiring_prefix();
             let lasting = source.range(prefix.clone()..expiring.clone());
@@ -128,6 +130,7 @@ impl StateView {
                     if key == applied || horizon.has_passed(key, value) {
                         continue;
                     }
+
                     let key = Bytes::from([&mark, &key[prefix.len()..]].concat());
                     if !fits(&key, key.len() + value.len()) {
                         return Ok(records);
@@ -155,6 +158,7 @@ impl StateView {
             let generation = current.map_or(FIRST_GENERATION, |current| current.generation);
             Ok(KeySpace { owner, generation })
         };
+
         let mut spaces = BTreeMap::from([(None, self.space)]);
         if let Some(partitions) = source.get::<GroupPartitions>(&self.space.group_partitions())? {
             if current_space(self.space.owner)? != self.space {

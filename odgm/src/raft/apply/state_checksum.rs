@@ -40,11 +40,13 @@ pub(crate) async fn compute(
     let Some(_permit) = stop.run_until_cancelled(PERMITS.acquire()).await else {
         return Ok(None);
     };
+
     blocking(move || {
         let start = Instant::now();
         let mut checksum = StateChecksum::default();
         let mut after: Option<Bytes> = None;
         let mut read_bytes = 0;
+
         while !stop.is_cancelled() {
             let records = view.read(after.as_deref(), PIECE_BYTES)?;
             if records.is_empty() {
@@ -55,6 +57,7 @@ pub(crate) async fn compute(
                 checksum.add(&record);
                 after = Some(record.key);
             }
+
             let earliest = Duration::from_millis((read_bytes * 1000 / BYTES_PER_SECOND_MAX) as u64);
             std::thread::sleep(earliest.saturating_sub(start.elapsed()));
         }
@@ -81,6 +84,7 @@ impl StateChecksum {
             self.partition = partition;
             self.field_generation = None;
         }
+
         let is_replicated = match StateKey::parse_record(key) {
             Some(StateKey::Head { .. }) => {
                 // A damaged head is part of the checksum too.
@@ -98,6 +102,7 @@ impl StateChecksum {
             // A key that cannot be parsed is damaged.
             _ => true,
         };
+
         if is_replicated {
             for part in [&record.key, &record.value] {
                 self.hash.update(&(part.len() as u64).to_le_bytes());

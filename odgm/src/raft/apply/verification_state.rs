@@ -51,6 +51,7 @@ pub(crate) fn begin_quarantine(
         }
         begins
     });
+
     if has_begun {
         let mut batch = WriteBatch::default();
         batch.put(

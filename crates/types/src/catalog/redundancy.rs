@@ -1,4 +1,4 @@
-//! What the partitions of a cluster can lose, by the hosts that are alive and the replicas that catch up.
+//! Counts the partitions that have lost their quorum, or would lose it with one more host.
 
 use super::{CatalogView, NodeState, PartitionInfo};
 use crate::id::NodeId;

@@ -431,6 +431,7 @@ impl EntryBudget {
             change: write_set.change.change,
             writes: &write_set.change.writes,
         })?;
+
         let bytes = write_set.bytes();
         self.written += bytes;
         self.indexed += index_bytes;

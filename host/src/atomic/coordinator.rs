@@ -93,6 +93,7 @@ impl TransactionScope {
         // From here on nothing waits for a locked object.
         ticket.pipeline().calling_turn.clear();
         let reads_only = has_failed || (write_set.is_empty() && !self.has_written());
+
         let mut participants = Participants::default();
         let mut objects = Vec::new();
         let mut awaiting = Vec::new();
@@ -118,12 +119,14 @@ impl TransactionScope {
             };
             objects.extend(local.take_objects()?);
         }
+
         // A split can have moved the method's own partition to another group before one of its calls.
         let own = &snapshot.location.partition;
         let mut snapshots = objects.iter().map(|locked| &locked.snapshot);
         if !snapshots.all(|other| own.can_commit_with(&other.location.partition)) {
             return Ok(run_again(snapshot));
         }
+
         match participant_turns(snapshot, &write_set, objects, has_failed) {
             // Each partition may still be within the limits. They must not depend on which partitions share a group.
             Err(problem) if is_cross_partition && problem.kind() == Code::WriteLimit => {
@@ -132,6 +135,7 @@ impl TransactionScope {
             }
             turns => participants.turns = turns?,
         }
+
         let awaiting = match self
             .prepare_all(awaiting, reads_only, request.deadline)
             .await
@@ -141,6 +145,7 @@ impl TransactionScope {
             Err(problem) => return Err(problem),
         };
         failpoint("after-prepare");
+
         let mut record = None;
         if !awaiting.is_empty() {
             participants.record = Some(decision(transaction, snapshot, &awaiting)?);
@@ -156,10 +161,12 @@ impl TransactionScope {
             record,
             durable: host.durable.clone(),
         }));
+
         // If this future is dropped after the commit was proposed, the branches must not be rolled back.
         self.take_branches();
         let tasks = &host.durable.tasks;
         let result = commit_together(tasks, ticket, snapshot, write_set, key, participants).await;
+
         match &result {
             Ok(CommitResult::Committed(_)) => {}
             Err(problem) if problem.execution() == Execution::Unknown => {} // the branches will ask
@@ -202,10 +209,12 @@ fn participant_turns(
 ) -> Result<Vec<ParticipantTurn>, Problem> {
     let mut budget = EntryBudget::default();
     budget.take(snapshot, write_set)?;
+
     let mut turns = Vec::with_capacity(objects.len());
     for object in objects {
         turns.push(object.into_turn(has_failed, &mut budget)?);
     }
+
     let participants = turns.iter().map(|turn| (&turn.snapshot, &turn.write_set));
     let all = participants.chain([(snapshot, write_set)]);
     // Counting reads the database. These objects have no stored lock, so the entry sends none of their other timers.

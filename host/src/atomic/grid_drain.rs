@@ -56,6 +56,7 @@ pub(crate) async fn drain_partition(
 ) -> Result<(), Problem> {
     let partition = host.locator.partition(request.partition)?;
     fence(&partition, request).await?;
+
     // This replica has applied all decisions, so the result holds even if it no longer leads.
     while has_decision(&partition) || partition.has_messages_for_other_grids()? {
         if Instant::now() >= deadline {
@@ -78,6 +79,7 @@ async fn fence(partition: &Partition, request: DrainPartition) -> Result<(), Pro
         revision: request.revision,
         ..empty_commit(request.class, &object, String::new())
     };
+
     // Not `submit`: a purge is the remedy for a full disk.
     let pending = partition.submit_prepared(commit, Vec::new()).await?;
     match pending.reply().await? {

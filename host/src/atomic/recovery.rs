@@ -63,6 +63,7 @@ pub(crate) async fn finish_transaction(
             (end, false)
         }
     };
+
     let locks = vec![(ticket, held.id, change)];
     end_locks(host, partition, locks, is_committed).await
 }
@@ -81,6 +82,7 @@ pub(crate) async fn read_decision(
     if host.running.contains(&transaction.id) {
         return Ok(TransactionDecision::Open);
     }
+
     partition
         .confirm_leadership(Consistency::Linearizable)
         .await?;

@@ -42,12 +42,14 @@ pub(crate) async fn prepare(
     let PrepareBranch { branch, reads_only } = request;
     let local = host.branches.remove(&transaction.id, branch.partition);
     let local = local.filter(|local| local.id == branch.id);
+
     let mut objects = Vec::new();
     let mut budget = EntryBudget::default();
     for object in local.ok_or_else(lost_branch)?.take_objects()? {
         let call = object.call.clone();
         objects.push((object.into_turn(reads_only, &mut budget)?, call));
     }
+
     if reads_only {
         for (mut turn, _) in objects {
             if !is_current(&turn.snapshot, &mut turn.ticket, Consistency::Lease).await? {
@@ -74,6 +76,7 @@ async fn store(
 ) -> Result<Vec<PreparedObject>, Problem> {
     let (first, _) = objects.first().ok_or_else(lost_branch)?;
     let partition = &first.snapshot.location.partition.clone();
+
     let mut commits = Vec::with_capacity(objects.len());
     let mut prepared = Vec::with_capacity(objects.len());
     for (turn, call) in objects {
@@ -81,6 +84,7 @@ async fn store(
         if snapshot.is_aborted() {
             return Err(lost_branch());
         }
+
         let change = commit_of(&snapshot, turn.write_set, &transaction.id);
         let lock = new_lock_id();
         let record = PreparedChange {
@@ -103,6 +107,7 @@ async fn store(
             change,
         });
     }
+
     let tickets = prepared.iter().map(|object| &object.ticket).collect();
     match submit(&host.durable.tasks, partition, tickets, commits).await? {
         CommitReply::Committed(_) => Ok(prepared),
@@ -144,6 +149,7 @@ pub(crate) async fn finish_branch(
             Err(_) => leave_to_recovery(host, prepared),
         }
     }
+
     timeout_at(deadline, wait_until_free(host, transaction, partition_id))
         .await
         .map_err(|_| unanswered())?
@@ -192,6 +198,7 @@ pub(crate) async fn end_locks(
 ) -> Result<(), Problem> {
     let term = partition.leader_term()?;
     let is_single = locks.len() == 1;
+
     let (mut tickets, mut commits) = (Vec::new(), Vec::new());
     for (ticket, lock, mut commit) in locks {
         commit.term = term;
@@ -205,6 +212,7 @@ pub(crate) async fn end_locks(
         tickets.push(ticket);
         commits.push(commit);
     }
+
     match submit(&host.durable.tasks, partition, tickets, commits).await? {
         CommitReply::Committed(_) => Ok(()),
         // Another host has ended it. Among several objects, the others may still be locked.
@@ -243,11 +251,13 @@ async fn submit(
             commit,
         })
         .collect();
+
     let pending = if matches!(commit.hold, Some(LockChange::End(_))) {
         partition.submit_prepared(commit, others).await?
     } else {
         partition.submit_together(commit, others).await?
     };
+
     let mut proposal = Proposal::new(pending);
     for ticket in tickets {
         proposal.add_barrier(ticket.guard(), term);

@@ -196,6 +196,7 @@ impl SentMessages {
         } else {
             self.named.remove(key);
         }
+
         if exists {
             self.cancelled_timers += 1;
             self.bytes += key.as_str().len() + OVERHEAD_BYTES;

@@ -120,10 +120,12 @@ impl WriteBuffer {
         let old = self.writes.get(&key);
         let keys = self.writes.len() + usize::from(old.is_none());
         let bytes = self.bytes - old.map_or(0, size) + size(&value);
+
         let excess = |max| format!("the turn writes more than write_keys = {max} fields");
         check_limit(keys, limits.write_keys, excess, "write less")?;
         let excess = |max| format!("the turn writes more than write_kib = {max} KiB");
         check_limit(bytes.div_ceil(1024), limits.write_kib, excess, "write less")?;
+
         self.bytes = bytes;
         self.writes.insert(key, value);
         Ok(())
@@ -160,6 +162,7 @@ impl WriteBuffer {
                     .map(|field| (field.key.as_str(), field.value.clone())),
             );
         }
+
         let mut beyond = false;
         for (key, value) in self.range(prefix, after) {
             if horizon.is_some_and(|horizon| key > horizon) {
@@ -171,6 +174,7 @@ impl WriteBuffer {
                 None => merged.remove(key),
             };
         }
+
         let found = merged.len();
         let mut bytes = 0;
         let mut items = Vec::new();
@@ -182,6 +186,7 @@ impl WriteBuffer {
             let key = key.to_owned();
             items.push(Field { key, value });
         }
+
         let whole = items.len() == found;
         let resume = horizon
             .filter(|_| whole && items.len() < limit)

@@ -27,6 +27,7 @@ pub(super) fn expiry_timer(
     if hours == 0 {
         return None;
     }
+
     // Without the old timer, a new one replaces it.
     let waiting_ms = snapshot.timer_due_ms(EXPIRY_TIMER).ok().flatten();
     let due_ms = next_due_ms(u64::from(hours), snapshot.now_ms(), waiting_ms)?;
@@ -62,6 +63,7 @@ impl FieldTimes {
             .into_times()
             .map(|(key, at_ms)| (key.as_str().to_owned(), at_ms));
         let mut times: BTreeMap<_, _> = times.collect();
+
         match change.change {
             Change::Delete => times.clear(),
             Change::Recreate => {}
@@ -104,6 +106,7 @@ impl FieldTimes {
         let partition = snapshot.location.partition.id();
         let (class, object) = (snapshot.class.as_str(), snapshot.object.as_str());
         let first_timer = messages.sends.len();
+
         for (key, at_ms) in self.0 {
             if let Some(at_ms) = at_ms {
                 let timer = OutgoingMessage::field_expiry(class, object, partition, &key, at_ms);
@@ -120,6 +123,7 @@ impl FieldTimes {
                 change.writes.push(time_record(&key, at_ms));
             }
         }
+
         let write_kib = snapshot.location.limits.write_kib;
         check_size(&messages.sends[first_timer..], change, write_kib)
     }

@@ -65,12 +65,14 @@ fn check_state_version(
     {
         return Ok(());
     }
+
     // The version of the fields that remain.
     let mut kept = None;
     if change.change == Change::Merge && snapshot.head.is_some() {
         let stored = snapshot.field(&FieldKey::parse(STATE_VERSION_FIELD)?)?;
         kept = stored_state_version(stored.as_deref()).ok();
     }
+
     let (detail, hint) = match (named, kept) {
         (Some(named), _) if named > current => (
             format!("the write has the state version {named}, and the class only {current}"),
@@ -169,6 +171,7 @@ fn check_precondition(
     } else {
         return Ok(());
     };
+
     let etag = tag.map_or_else(
         || "absent".to_owned(),
         |tag| format!("\"{}.{}\"", tag.incarnation, tag.version),
@@ -226,6 +229,7 @@ pub(crate) fn write_set_of_write(
     check_precondition(write.precondition.as_ref(), snapshot.tag())?;
     // before the reads, whose number it limits
     check_size(&write.fields, &snapshot.location.limits)?;
+
     let Some(mut change) = change(write, snapshot)? else {
         return Ok(None);
     };
@@ -248,12 +252,14 @@ pub(crate) fn write_set_of_expiry(
     let key = field.as_str().to_owned();
     let mut change = ObjectChange::none();
     let mut expirations = FieldExpirations::default();
+
     // The message shows that a time is over, whatever the clock of this host says. A newer time would have a timer.
     if snapshot.field_time(&key)?.is_some() && !snapshot.has_timer(&field_timer(&key))? {
         expirations.set(field.clone(), None, &snapshot.location.limits)?;
         change.change = Change::Merge;
         change.writes.push(FieldWrite { key, value: None });
     }
+
     let mut write_set = builder.of_write(change, expirations)?;
     write_set.messages.settle = consume(source);
     Ok(write_set)

@@ -32,6 +32,7 @@ pub(super) fn outgoing(
         }
         _ => MessageKind::Plain,
     };
+
     let (kind, key, workflow, reply) = match message.purpose.clone() {
         Purpose::Send => (call, None, None, None),
         Purpose::Request(reply) => (call, None, None, Some(reply)),
@@ -40,6 +41,7 @@ pub(super) fn outgoing(
         Purpose::Signal(name, to) => (MessageKind::Signal, Some(name.to_string()), to, None),
         Purpose::CancelWorkflow(id) => (MessageKind::CancelWorkflow, None, id, None),
     };
+
     let mut outgoing = address(catalog, message, partition);
     let message = &mut outgoing.message;
     message.from_class = snapshot.class.to_string();
@@ -50,6 +52,7 @@ pub(super) fn outgoing(
     if let Some(reply) = reply {
         message.reply_to = Some(Box::new(reply_address(catalog, snapshot, reply)?));
     }
+
     match kind {
         MessageKind::Task if sender.settings.kind_of(&message.method) != MethodKind::Task => {
             let detail = format!("class {} has no task `{}`", sender.name, message.method);
@@ -119,6 +122,7 @@ fn check_signal(snapshot: &TurnSnapshot, signal: &Message) -> Result<(), Problem
             .jobs(class, kind, Some(object), range)?;
         page.items.into_iter().map(|(_, job)| job).collect()
     };
+
     if let Some(full) = receivers.iter().find(|job| job.bytes > WORKFLOW_BYTES_MAX) {
         let detail = format!(
             "the workflow {} has more than {WORKFLOW_BYTES_MAX} bytes of steps and signals",
@@ -127,6 +131,7 @@ fn check_signal(snapshot: &TurnSnapshot, signal: &Message) -> Result<(), Problem
         let hint = "send a signal only to the workflow that waits for it, by its id";
         return Err(Problem::new(Code::WriteLimit, detail).hint(hint));
     }
+
     let remedy = "signal fewer workflows";
     let excess = |max| format!("the signal is for more than write_keys = {max} workflows");
     check_limit(receivers.len(), location.limits.write_keys, excess, remedy)?;

@@ -110,11 +110,13 @@ pub(crate) async fn commit_together(
         span.set(|| [partition(replica.id())]);
         span.set(|| [KeyValue::new("oprc.fields", fields)]);
     }
+
     let proposal = propose(tasks, ticket, snapshot, write_set, key, participants);
     let proposal = Box::pin(proposal);
     if span.is_none() {
         return proposal.await;
     }
+
     let result = span.within(proposal).await;
     match &result {
         Ok(CommitResult::Committed(tag)) => {
@@ -147,6 +149,7 @@ async fn propose(
     let key = key.filter(|_| write_set.outcome.is_some());
     let invocation = key.map_or("", IdempotencyKey::invocation);
     let commit = commit_of(snapshot, write_set, invocation);
+
     // A turn that has locked its object is certain of the state that it started from.
     let mut is_aborted = commit.hold.is_none() && snapshot.is_aborted();
     let mut others = Vec::new();
@@ -165,9 +168,11 @@ async fn propose(
         });
         others.push((turn.ticket, turn.snapshot, visible));
     }
+
     if is_aborted {
         return Ok(CommitResult::Rejected(snapshot.outdated()));
     }
+
     let mut proposal = Proposal::new(partition.submit_together(commit, other_commits).await?);
     proposal.until_decided = participants.until_decided;
     proposal.foreseen = visible.next_head.map(|head| head.tag);
@@ -178,6 +183,7 @@ async fn propose(
     if proposal.foreseen.is_some() {
         ticket.release_turn();
     }
+
     match proposal.reply(tasks).await? {
         CommitReply::Committed(tag) => Ok(CommitResult::Committed(tag)),
         CommitReply::Duplicate(stored) => {

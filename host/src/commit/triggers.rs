@@ -122,6 +122,7 @@ fn message(
             format!("a trigger's message cannot be encoded: {error}"),
         )
     })?;
+
     let receiver = match trigger.object.as_deref() {
         None => None,
         Some(SAME_ID) => Some(object.clone()),
@@ -205,6 +206,7 @@ pub(super) fn field_events(
     if triggers.is_empty() {
         return Ok(Vec::new());
     }
+
     let mut events = FieldEvents::new(class);
     for write in &changed.writes {
         // The write replaces the deletion by the timer, which may be late.
@@ -219,6 +221,7 @@ pub(super) fn field_events(
         }
         events.add(&write.key, old, write.value.clone())?;
     }
+
     if let Change::Replace | Change::Delete | Change::Recreate = changed.change {
         let written: BTreeSet<_> = changed.writes.iter().map(|write| &write.key).collect();
         for subject in deletion_subjects(triggers) {
@@ -231,6 +234,7 @@ pub(super) fn field_events(
             })?;
         }
     }
+
     Ok(events.by_key.into_values().collect())
 }
 
@@ -336,6 +340,7 @@ impl<'a> FieldEvents<'a> {
             (Some(_), None) => TriggerEvent::Delete,
             (None, None) => return Ok(()), // an absent field was deleted: no event
         };
+
         let Class { settings, .. } = self.class;
         let mut fired = settings
             .triggers
@@ -346,6 +351,7 @@ impl<'a> FieldEvents<'a> {
         if messages == 0 || self.by_key.contains_key(&position) {
             return Ok(());
         }
+
         self.messages += messages;
         let bytes = [&old, &new].into_iter().flatten().map(Bytes::len).sum();
         let is_sent = bytes <= VALUES_BYTES_MAX && fired.any(|trigger| trigger.values);
@@ -359,6 +365,7 @@ impl<'a> FieldEvents<'a> {
             problem: None,
         };
         self.by_key.insert(position, event);
+
         let limits = &settings.limits;
         if self.messages as u64 > limits.messages_max || self.bytes as u64 > limits.write_kib * 1024
         {

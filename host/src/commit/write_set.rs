@@ -134,10 +134,12 @@ impl<'a> WriteSetBuilder<'a> {
             set.change = change;
         }
         set.events = changes.events.items;
+
         let (messages, cancelled) = changes.messages.into_changes();
         set.messages.cancels = cancelled;
         set.messages.settle = consume(self.source);
         self.send(&mut set, messages, false)?;
+
         let mut fired = self.apply_times(&mut set, changes.expirations, budget)?;
         fired.extend(events);
         self.with_triggered(set, &fired)
@@ -206,11 +208,13 @@ impl<'a> WriteSetBuilder<'a> {
         if messages.is_empty() {
             return Ok(());
         }
+
         let (from, location) = (&self.snapshot.class, &self.snapshot.location);
         let (catalog, partition) = (location.catalog(), &location.partition);
         let unlimited = ClassAccess::default();
         let access = self.class.settings.access.as_ref().unwrap_or(&unlimited);
         let depth = self.source.trigger_depth() + u32::from(triggered);
+
         for mut message in messages {
             // Access rules go by names, so a purged class must not get the rights of the next class with its name.
             let named = catalog.class(from.as_str());
@@ -221,6 +225,7 @@ impl<'a> WriteSetBuilder<'a> {
             message.method = catalog.exported_name(&message.class, object, &message.method);
             catalog.check_use(from, access, &message.class, ClassUse::Call)?;
             catalog.check_public_for(from, access, &message.class, object, &message.method)?;
+
             let mut outgoing = outgoing(&catalog, self.class, self.snapshot, message)?;
             outgoing.message.depth = depth;
             outgoing.message.triggered = triggered;
@@ -291,6 +296,7 @@ impl WriteSet {
             settle.effects = Some(effects);
             return;
         }
+
         let invoke = call.invoke;
         let caller = invoke.chain.last().cloned().unwrap_or_default();
         let call = Message {

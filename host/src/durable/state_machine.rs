@@ -215,6 +215,7 @@ impl DurableTurn {
     ) -> Result<(), Problem> {
         let mut changes = self.changes.lock().await;
         self.journal.before_effect(until).await?;
+
         let id = if let Some(id) = self.state().lock() {
             let inputs = self.journal.take_new();
             let change = inputs.map(|inputs| LockChange::AddInputs(NewInputs { id, inputs }));
@@ -226,11 +227,13 @@ impl DurableTurn {
             changes.unsent.push_back(self.lock_entry(id));
             id
         };
+
         // Before the entry is written: calls that must not wait for this turn free their own objects meanwhile.
         self.mailbox()
             .pipeline()
             .calling_turn
             .set(id, self.age(), can_yield);
+
         let stored = if changes.unsent.is_empty() && changes.submitted.is_none() {
             // Only the leadership can have changed since the last entry.
             self.gate.clone().pass(until).await
@@ -239,6 +242,7 @@ impl DurableTurn {
             let committed = timeout_at(until, self.commit_all(&mut changes, until)).await;
             committed.map_err(late).flatten()
         };
+
         // A guest may handle the error of an HTTP request and go on. But the inputs may not be stored, so a replay would not
         // repeat what it does.
         stored.inspect_err(|problem| self.journal.responses().fail_run(problem.clone()))?;
@@ -314,6 +318,7 @@ impl DurableTurn {
             // That may have been long ago.
             self.gate.clone().pass(until).await?;
         }
+
         while let Some(change) = changes.unsent.front().cloned() {
             let on_submit = |commit| {
                 changes.unsent.pop_front();
@@ -340,6 +345,7 @@ impl DurableTurn {
         } else {
             self.propose(change, on_submit).await
         };
+
         let (failure, rejection) = match reply {
             Ok(CommitReply::Committed(_)) => {
                 if locks {
@@ -355,6 +361,7 @@ impl DurableTurn {
             Ok(CommitReply::Duplicate(_)) => (not_committed(), Some(outdated)),
             Err(problem) => (problem, None),
         };
+
         if locks && failure.execution() != Execution::Unknown {
             self.apply(Event::NotLocked);
         }
@@ -379,6 +386,7 @@ impl DurableTurn {
             // If a timer has fired since the guest cancelled it, the turn must run again now, and not after its effects.
             commit.cancels = self.journal.found_timers();
         }
+
         commit.hold = Some(change);
         let mut proposal = Proposal::new(self.location.partition.submit(commit).await?);
         on_submit(proposal.add_barrier(self.mailbox(), self.fences.term));

@@ -102,6 +102,7 @@ pub(crate) async fn call(
         .classes
         .wait_for_class(&class, invoke.revision, deadline)
         .await?;
+
     let call = MethodCall {
         method: &method,
         invoke,
@@ -114,6 +115,7 @@ pub(crate) async fn call(
         Some(object) => call_object(turns, &scope, &class, object, call).await,
         None => call_function(turns, &scope, &class, call).await,
     };
+
     let error = match &called {
         Ok(called) => called.problem.as_ref().map(Problem::kind),
         Err(problem) => Some(problem.kind()),
@@ -136,6 +138,7 @@ async fn call_function(
     if let Err(problem) = call.check_allowed(&turns.locator.catalog(), name, None) {
         return Ok(called(scope, Err(problem), false));
     }
+
     let access = FunctionAccess::in_transaction(turns.guests.objects.clone(), scope.clone());
     let context = call_context(&class, &call);
     let (result, _) = turns.guests.call(&class, context, access).await;
@@ -151,6 +154,7 @@ async fn call_object(
     call: MethodCall<'_>,
 ) -> Result<CalledInTransaction, Problem> {
     check_allowed(turns, class, object, &call).await?;
+
     let location = turns.locator.locate(class, object)?;
     let branches = &turns.transactions.branches;
     let branch = branches.open(&scope.transaction, location.partition.id());
@@ -161,6 +165,7 @@ async fn call_object(
         key: &key,
         is_lost: true,
     };
+
     let locked = match known {
         Some(locked) => *locked,
         None => match lock(turns, class, object, &call).await {
@@ -172,11 +177,13 @@ async fn call_object(
             }
         },
     };
+
     let reads_only = locked.class.is_readonly(call.method);
     let (locked, result) = run(turns, scope, locked, call).await;
     let has_written = result.is_ok() && !reads_only;
     let too_large = check_bytes(branch.bytes() + locked.bytes()).err();
     running.end(Some(Box::new(locked)));
+
     let is_too_large = too_large.is_some();
     let mut called = called(scope, too_large.map_or(result, Err), has_written);
     called.must_roll_back |= is_too_large;
@@ -252,6 +259,7 @@ async fn lock(
             .wait_for_object(request, &mut ticket, &location)
             .await?;
         check_deadline(call.deadline)?;
+
         let class = turns
             .classes
             .resolve(name, CallTarget::Object(object))
@@ -260,12 +268,14 @@ async fn lock(
         // again, because the call may have waited for the object
         call.check_allowed(&location.catalog(), name, Some(object))?;
         call.check_readonly(class.is_readonly(call.method))?;
+
         let location = turns.locator.locate_for(&class.class, name, object)?;
         let snapshot = TurnSnapshot::for_turn(name, object, location, speculative)?;
         if snapshot.is_of_earlier_term() {
             ticket.pipeline().abort();
             continue;
         }
+
         let call = Invoke {
             payload: Bytes::new(),
             headers: Vec::new(),
@@ -280,6 +290,7 @@ async fn lock(
             events: Vec::new(),
             call,
         };
+
         if let Some(age) = locked.call.age {
             // The transaction may wait for others while the object is locked.
             locked.ticket.pipeline().calling_turn.set(0, age, true);
@@ -301,9 +312,11 @@ async fn run(
     let mode = RunMode::Atomic(scope.clone());
     let mut access = MethodAccess::new(client, locked.snapshot, mode, reads_only);
     access.changes = locked.changes.clone();
+
     let context = call_context(class, &call);
     let (result, ended) = turns.guests.call(class, context, access).await;
     locked.snapshot = ended.snapshot;
+
     if !reads_only {
         locked.events.extend(event_of(&class.class, &call, &result));
         if result.is_ok() {

@@ -35,6 +35,7 @@ pub(crate) async fn await_object(
     let object = ObjectId::parse(&request.object)?;
     let location = turns.locator.locate(&class, &object)?;
     location.partition.leader_term()?; // otherwise the turn would wait for nothing
+
     if request.can_postpone && location.partition.has_lock_on(location.class, &object) {
         let key = LockKey::at(&location, &class, &object);
         let unfinished = turns.durable.unfinished.get(&key);
@@ -43,6 +44,7 @@ pub(crate) async fn await_object(
             return Err(Problem::new(Code::Conflict, detail).retry_after_ms(turn.postponement_ms()));
         }
     }
+
     let call = QueuedCall::by_age(request.age);
     let entering = turns.mailboxes.enter(location.class, &object, call);
     let ticket = location.while_serving(entering).await??;

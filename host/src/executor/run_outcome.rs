@@ -89,6 +89,7 @@ impl RunOutcome {
         {
             problem.counts_as_attempt = false; // only a replay can pause, so a slow request does not end this turn
         }
+
         let cause = result
             .as_ref()
             .err()
@@ -97,6 +98,7 @@ impl RunOutcome {
         if !is_stuck {
             result = checked(call.invoke, effects, result);
         }
+
         if let (Err(problem), Some(cause), Some(turn)) = (&result, cause, turn) {
             if problem.kind() == Code::Yield {
                 if !has_effects {
@@ -128,6 +130,7 @@ impl RunOutcome {
             None => problem,
         };
         result = result.map_err(explain);
+
         let snapshot = run.snapshot;
         let builder = WriteSetBuilder::new(&class.class, &snapshot, call.source);
         let mut write_set = match builder.of_method(call, run.changes, &result) {
@@ -140,6 +143,7 @@ impl RunOutcome {
                 failed
             }
         };
+
         let reply = result.map(|output| StoredResult::Invoked(reply(class, output)));
         let failure = reply.as_ref().err();
         if let Some(lock) = state.lock() {
@@ -165,6 +169,7 @@ impl RunOutcome {
         {
             write_set.get_or_insert_with(WriteSet::unchanged);
         }
+
         // The commit that consumes an asynchronous call stores its outcome, whatever that is.
         if let Some(write_set) = &mut write_set
             && (request.is_message() || !failure.is_some_and(is_undecided))
@@ -175,6 +180,7 @@ impl RunOutcome {
             reply.is_ok() || write_set.as_ref().is_none_or(WriteSet::keeps_object),
             "a method that has failed commits fields or events"
         );
+
         Self::of_transaction(CompletedRun {
             snapshot,
             reply,
@@ -197,6 +203,7 @@ impl RunOutcome {
         };
         let (snapshot, mut changes) = (run.snapshot, run.changes);
         let builder = WriteSetBuilder::new(&class.class, &snapshot, call.source);
+
         let planned = workflow
             .finish(class.class.id, result)
             .and_then(|(end, messages)| {
@@ -216,6 +223,7 @@ impl RunOutcome {
             });
         let (mut write_set, result) =
             planned.unwrap_or_else(|problem| (builder.of_failure(call, &problem), Err(problem)));
+
         let reply = result.map(|output| StoredResult::Invoked(reply(class, output)));
         write_set.store_outcome(request, &snapshot, reply.as_ref());
         Self::Completed(CompletedRun {
@@ -232,6 +240,7 @@ impl RunOutcome {
         let Some(scope) = run.mode.scope() else {
             return Self::Completed(run);
         };
+
         let code = run.reply.as_ref().err().map(Problem::kind);
         if scope.must_roll_back() && matches!(code, None | Some(Code::Unavailable)) {
             scope.roll_back();
@@ -240,6 +249,7 @@ impl RunOutcome {
                 has_effects: false,
             };
         }
+
         if let Err(problem) = &mut run.reply {
             match problem.kind() {
                 // These may come from what the run has read, so the commit must still check that this is current.

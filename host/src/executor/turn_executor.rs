@@ -115,6 +115,7 @@ impl TurnExecutor {
         let locator = ObjectLocator::new(odgm, mesh);
         let transactions =
             Transactions::new(node, locator.clone(), objects.clone(), durable.clone());
+
         Self {
             classes,
             locator,
@@ -310,6 +311,7 @@ impl TurnExecutor {
         let key = LockKey::at(location, request.class, request.object);
         let unfinished = self.durable.unfinished.finish(key);
         ticket.release_turn();
+
         // An earlier attempt of this very call may have the lock. Then the call has begun, and cannot abort.
         let is_own =
             matches!(request.body, TurnBody::Method(call) if call.invoke.invocation == owner);
@@ -324,6 +326,7 @@ impl TurnExecutor {
             }
             Ok(())
         };
+
         let delivery = request.source.delivery();
         let mut until = request.deadline;
         if delivery.is_some() && !is_own {
@@ -334,6 +337,7 @@ impl TurnExecutor {
             Err(problem) if is_own => return Err(problem.with_execution(Execution::Unknown)),
             finished => finished?,
         }
+
         match delivery {
             // The finished turn may have been run for the same message.
             Some(message) if !partition.messages().is_ready(message.ready)? => {
@@ -355,6 +359,7 @@ impl TurnExecutor {
             }
             _ => self.resolve_newest(request).await,
         };
+
         if (turn.has_effects || request.is_message()) && self.locator.is_purged(turn.location.class)
         {
             return Err(purged()); // a new class of this name would repeat the effects, or get the message
@@ -458,6 +463,7 @@ impl TurnExecutor {
             Ok(replay) => replay,
             Err(problem) => return RunOutcome::of_write(request, snapshot, Err(problem)),
         };
+
         let mut run =
             MethodAccess::new(self.guests.objects.clone(), snapshot, RunMode::Plain, false);
         let mut result = Ok(CallOutput::NONE);
@@ -467,6 +473,7 @@ impl TurnExecutor {
                 .call(class, call_context(class, call), run)
                 .await;
         }
+
         failpoint("before-commit");
         RunOutcome::of_workflow(class, request, call, run, result)
     }
@@ -486,6 +493,7 @@ impl TurnExecutor {
         if run.mode.scope().is_some_and(|scope| scope.has_branches()) {
             committed = Box::pin(self.commit_atomic(request, ticket, &mut run)).await?;
         }
+
         // The wait for the commit needs neither the class nor its component.
         let durable = run.mode.turn().cloned();
         drop(run.mode);
@@ -519,6 +527,7 @@ impl TurnExecutor {
             None if is_current(snapshot, ticket, request.consistency).await? => snapshot.tag(),
             None => return Ok(Err(snapshot.outdated())),
         };
+
         let reply = run.reply?;
         if let Some(lease) = run.lease {
             lease.release();
@@ -541,6 +550,7 @@ impl TurnExecutor {
         let (Some(scope), TurnBody::Method(call)) = (run.mode.scope(), &request.body) else {
             return Ok(None);
         };
+
         let (snapshot, has_failed) = (&run.snapshot, run.reply.is_err());
         let write_set = run.write_set.take().unwrap_or_else(WriteSet::unchanged);
         let commit = scope.commit(request, ticket, snapshot, write_set, has_failed);
@@ -548,6 +558,7 @@ impl TurnExecutor {
             Err(problem) if problem.kind() == Code::WriteLimit => problem,
             committed => return committed.map(Some),
         };
+
         scope.roll_back();
         let catalog = snapshot.location.catalog();
         let class = find_class(&catalog, request.class)?;
@@ -580,9 +591,11 @@ impl TurnExecutor {
         if ticket.yields().is_some() {
             return Err(problem);
         }
+
         Span::current().event("abort", || []);
         ticket.release_turn();
         self.metrics.yields.increment();
+
         if let Some(busy) = problem.busy {
             let class = ClassName::parse(&busy.class)?;
             let object = ObjectId::parse(&busy.object)?;
@@ -603,6 +616,7 @@ impl TurnExecutor {
                 Err(_) => {}
             }
         }
+
         sleep(pause(yields, request.age.number)).await;
         Ok(())
     }
@@ -700,18 +714,21 @@ pub(crate) async fn run_read_only(
         .locator
         .locate_for(&class.class, &class.name, object)?;
     call.check_allowed(&location.catalog(), &class.name, Some(object))?;
+
     let (replica, consistency) = (&location.partition, call.invoke.consistency());
     let permission =
         confirm_object_read(replica, location.class, object, consistency, call.deadline).await?;
     let reader = location.partition.object_snapshot(location.class, object)?;
     let snapshot = TurnSnapshot::new(&class.name, object, location, permission.term, reader, None)?;
     let version = Some(snapshot.base().version);
+
     let guests = &turns.guests;
     let run = MethodAccess::new(guests.objects.clone(), snapshot, RunMode::Plain, true);
     // also for a message: nested calls only read, so they need no ids that differ between attempts
     let source = TurnSource::Caller;
     let context = call_context(class, &MethodCall { source, ..*call });
     let (result, _) = guests.attempt(class, call, context, run, |_| false).await;
+
     Ok(Invoked {
         version,
         stale_ms: permission.stale_ms,

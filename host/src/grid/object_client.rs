@@ -193,6 +193,7 @@ impl ObjectClient {
         let partition_id = catalog.locate(known, class, object).map(|info| info.id);
         let partition_id = partition_id.ok_or_else(|| no_partition(class))?;
         drop(catalog);
+
         if let Some(partition) = self.odgm.partition(partition_id) {
             let confirmed =
                 confirm_object_read(&partition, class_id, object, Consistency::Lease, until);
@@ -205,6 +206,7 @@ impl ObjectClient {
                 return Ok(reader.live_field(class_id, object, &head, key.as_str(), now_ms)?);
             }
         }
+
         let read = ReadField {
             class: class.as_str().to_owned(),
             object: object.as_str().to_owned(),
@@ -239,6 +241,7 @@ impl ObjectClient {
         let grid = catalog
             .grid(&known.grid)
             .ok_or_else(|| no_partition(class))?;
+
         let fetch = |partitions: Vec<PartitionId>, after: String, limit: u32| async move {
             let list = ListObjects {
                 class: class.as_str().to_owned(),
@@ -258,8 +261,10 @@ impl ObjectClient {
             };
             Ok::<_, Problem>(vec![PartialAnswer { partitions, answer }])
         };
+
         let sets = grid.partitions.iter().map(|info| vec![info.id]).collect();
         drop(catalog);
+
         let page = merge_pages(sets, &range.after, limit, fetch).await?;
         Ok(ObjectPage {
             items: page.items,
@@ -310,6 +315,7 @@ impl ObjectClient {
             class_id: known.id,
             ..plan
         };
+
         let send = |partition, query: QueryObjects| async move {
             let target = ReadTarget::Partition(partition);
             let page = self.remote_read(target, query, until).await?;
@@ -318,6 +324,7 @@ impl ObjectClient {
             }
             Ok(page)
         };
+
         let sets = partition_sets(grid, plan);
         drop(catalog);
         let mut page = find_page(plan, sets, &plan.after, limit, send).await?;
@@ -352,6 +359,7 @@ impl ObjectClient {
             };
             O::parse_answer(client.request(target, op, Idempotency::Safe, until).await?)
         };
+
         if is_local {
             // without a task, so that it counts for the processor time of the run
             return read.await.map_err(read_failure);

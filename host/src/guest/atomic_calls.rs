@@ -31,12 +31,14 @@ pub(super) async fn call(
         may_yield: true,
         ..invoke
     };
+
     loop {
         scope.await_answer();
         let answer = attempt(&client, scope, &callee, &invoke, until).await;
         if matches!(&answer, Err(problem) if has_not_run(problem)) {
             scope.add_refused_call();
         }
+
         let problem = match answer {
             Ok(called) => {
                 scope.add_call(&called)?;
@@ -53,6 +55,7 @@ pub(super) async fn call(
             Err(problem) if problem.kind() == Code::WriteLimit => return Err(problem),
             Err(problem) => problem,
         };
+
         if !is_overloaded(&problem) || Instant::now() + OVERLOADED_PAUSE >= until {
             return failure(&callee.to_string(), problem);
         }
@@ -79,6 +82,7 @@ async fn attempt(
             answer => return answer.map_err(|problem| problem.on("invoke", callee.to_string())),
         }
     }
+
     let op = step_op(&scope.transaction, CallInTransaction(invoke.clone()));
     let (client, to) = (client.clone(), callee.clone());
     let call = async move { client.send(&to.class, to.object.as_ref(), op, until).await };

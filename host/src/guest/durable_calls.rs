@@ -70,6 +70,7 @@ impl DurableCall {
             Asked::Recorded(_) => return Err(Answer::unexpected()),
             Asked::New(question) => question,
         };
+
         if let Some(replaced) = &self.replaced {
             self.turn.gate.clone().pass(self.until).await?; // only the leader may decide for the turn
             let detail =
@@ -82,6 +83,7 @@ impl DurableCall {
                 return Ok(outcome);
             }
         }
+
         let mut outgoing = match plan {
             CallPlan::Send(outgoing) => outgoing,
             CallPlan::Reject(problem) => {
@@ -91,11 +93,13 @@ impl DurableCall {
         // A client may use its key again when the outcome of its call has expired. The turn then has another seed, so that the
         // outcomes of the earlier turn's calls do not answer its own.
         outgoing.salt_id(&journal.seed());
+
         if outgoing.reads_only() {
             self.turn.gate.clone().pass(self.until).await?;
             let outcome = send(self.client.clone(), outgoing, self.until).await?;
             return self.record(question, outcome);
         }
+
         outgoing.invoke.age = Some(self.turn.age());
         let effect = journal
             .effects()
@@ -132,9 +136,11 @@ impl DurableCall {
         {
             return Err(name_busy_object(must_yield(), &self.callee.class, object));
         }
+
         let can_yield = !state.has_effects();
         outgoing.invoke.may_yield = can_yield;
         turn.begin_effect(can_yield, self.until).await?;
+
         let request = cancellation(&outgoing.invoke);
         // A call that only the caller's deadline cuts short is not cancelled: the replay repeats it with all of its time.
         let is_shortened = outgoing.caller_limit < self.until;
@@ -209,6 +215,7 @@ fn replaced_call(
     if !can_tell || call_in(&client.catalog()).is_some() {
         return None;
     }
+
     let versions = client.stored_versions(&callee.class);
     let versions = callable_since(&versions, turn.age().begun_ms);
     let mut outgoing = versions.iter().rev().find_map(|version| {

@@ -144,6 +144,7 @@ impl ExternalAccess {
             number: self.calls,
         };
         self.calls += 1;
+
         let durable = self
             .turn(call, own)
             .map(|turn| DurableCall::new(&client, turn, &from, &callee, until));
@@ -160,6 +161,7 @@ impl ExternalAccess {
                 outgoing.bind_id_to_callee();
             }
         }
+
         let listed = match (&plan, &self.mode) {
             (Ok(CallPlan::Send(outgoing)), RunMode::Plain) if !outgoing.reads_only() => Some(
                 self.effect_list()
@@ -167,6 +169,7 @@ impl ExternalAccess {
             ),
             _ => None,
         };
+
         // The futures with requests are large, and boxed so that a local call of a transaction does not copy them.
         Box::pin(async move {
             let outcome = match (plan?, durable, scope) {
@@ -198,6 +201,7 @@ impl ExternalAccess {
             RunMode::Atomic(_) => EffectPermission::AtomicMethod,
             RunMode::Plain | RunMode::Durable(_) => EffectPermission::All,
         };
+
         let turn = self.turn(call, own);
         let is_turn = !matches!(self.mode, RunMode::Plain);
         let gate = own.filter(|_| is_turn).map(OutputGate::of);
@@ -209,6 +213,7 @@ impl ExternalAccess {
             None => call.keyed || call.chain.iter().any(|caller| caller.object.is_some()),
         };
         let key_salt = turn.as_ref().map(|turn| turn.record.key_salt());
+
         let gate: OutputGateCheck =
             Box::new(move |effect, until| match (effect, turn.clone(), &gate) {
                 (RequestEffect::Changes, Some(turn), _) => {
@@ -217,6 +222,7 @@ impl ExternalAccess {
                 (_, _, Some(gate)) => gate.clone().pass(until).boxed(),
                 (_, _, None) => std::future::ready(Ok(())).boxed(),
             });
+
         OutgoingContext {
             permission,
             requests_sent: self.requests.get_or_init(Arc::default).clone(),

@@ -135,11 +135,13 @@ impl ObjectAccess for FunctionAccess {
         if let Err(problem) = self.check_write(call, &write) {
             return std::future::ready(Err(problem)).boxed();
         }
+
         self.writes += 1; // before the write leaves: the run may be dropped while it waits
         let client = self.external.client.clone();
         let (class, class_id) = (call.class.clone(), call.class_id);
         let subject = format!("the write to {class}/{}", write.object);
         let listed = self.external.effect_list().begin(&subject, "");
+
         Box::pin(async move {
             let only_deletes = write.fields.iter().all(|field| field.value.is_none());
             let op = WriteObject {
@@ -155,6 +157,7 @@ impl ObjectAccess for FunctionAccess {
                 consistency: Consistency::Lease as i32,
                 ..WriteObject::default()
             };
+
             let object = write.object;
             // The write is repeated while the leader of its object is overloaded.
             let send = async move {
@@ -170,6 +173,7 @@ impl ObjectAccess for FunctionAccess {
                     pause = (2 * pause).min(PAUSE_MAX);
                 }
             };
+
             match receive_until(send, until).await {
                 Ok(_) => {
                     listed.set_state(EffectState::Done);

@@ -137,6 +137,7 @@ impl ObjectAccess for MethodAccess {
                 } else {
                     (Vec::new(), false)
                 };
+
                 let written = &self.changes.fields;
                 let merged = written.merge(&page, more, prefix, &after, missing);
                 for field in merged.items {

@@ -113,6 +113,7 @@ impl CallingRun<'_> {
         if let Err(denied) = allowed.and(public) {
             return Ok(CallPlan::Reject(denied.with_execution(Execution::NotRun)));
         }
+
         let class = match self.check_chain(&callee, catalog) {
             Ok(class) => class,
             Err(problem) => return Ok(CallPlan::Reject(problem.with_execution(Execution::NotRun))),
@@ -126,6 +127,7 @@ impl CallingRun<'_> {
         if let Err(problem) = check_size(&callee, class) {
             return Ok(CallPlan::Reject(problem));
         }
+
         Ok(CallPlan::Send(self.outgoing(callee, class, readonly)))
     }
 
@@ -173,6 +175,7 @@ impl CallingRun<'_> {
             team: self.call.team.map_or(0, Team::number),
             is_replay: self.call.is_replay,
         });
+
         let has_same_owner = self
             .call
             .access
@@ -183,6 +186,7 @@ impl CallingRun<'_> {
         headers.retain(|header| {
             is_trusted || [TRACEPARENT, TRACESTATE].contains(&header.name.as_str())
         });
+
         let invoke = Invoke {
             class: callee.class.shared(),
             object: callee.object.as_ref().map(ObjectId::shared),

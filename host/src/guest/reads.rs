@@ -47,16 +47,19 @@ impl ExternalAccess {
             .filter(|own| own.speculative.is_some() && own.class == *class)
             .filter(|own| !matches!(&read, ObjectRead::Field(id, _) if *id != own.object))
             .map(OutputGate::of);
+
         Box::pin(async move {
             if let Some(gate) = gate {
                 gate.pass(until).await?;
             }
+
             let asked = journal.as_ref().map(|journal| ask(journal, class, &read));
             let question = match asked.transpose()? {
                 Some(Asked::Recorded(answer)) => return Ok(answer),
                 Some(Asked::New(question)) => Some(question),
                 None => None,
             };
+
             client.check_not_purged(call.class_id)?;
             client
                 .catalog()
@@ -65,6 +68,7 @@ impl ExternalAccess {
             // The read has looked up the name itself, in a catalog that may be newer.
             client.check_not_purged(call.class_id)?;
             let answer = answer?;
+
             if let (Some(journal), Some(question)) = (journal, question) {
                 journal.record(question, answer.clone())?;
             }

@@ -96,12 +96,14 @@ impl GuestRunner {
         if span.is_none() {
             return scheduler.run(call, Box::pin(run(context))).await;
         }
+
         replace_trace_headers(&mut context.headers, &span);
         context.log.span = span.clone();
         // The span is part of the run, because that can move to another task.
         let (inner, run) = (span.clone(), Box::pin(run(context)));
         let run = Box::pin(async move { inner.within(run).await });
         let (result, access) = scheduler.run(call, run).await;
+
         if let Err(problem) = &result {
             span.fail(problem);
         }
@@ -214,6 +216,7 @@ pub(crate) async fn run_function(
         return Err(Problem::not_run(Code::Invalid, detail));
     }
     call.check_allowed(&guests.objects.catalog(), &class.name, None)?;
+
     let access = FunctionAccess::new(guests.objects.clone(), class.is_readonly(call.method));
     let mut context = call_context(class, call);
     let is_trusted_message = matches!(call.source, TurnSource::Message { .. })
@@ -224,10 +227,12 @@ pub(crate) async fn run_function(
         context.run_id = Some(Uuid::new_v4().to_string());
         context.keyed = false; // no retry can ask for the outcomes of the calls
     }
+
     let has_effects = |access: &FunctionAccess| access.effects().any();
     let (result, access) = guests
         .attempt(class, call, context, access, has_effects)
         .await;
+
     let effects = access.effects();
     let output = checked(call.invoke, effects, result).map_err(|problem| {
         let mut problem = with_effects(
@@ -271,6 +276,7 @@ pub(crate) async fn run_task(
     context.limits.wall_ms = context.limits.task_wall_ms;
     context.limits.cpu_ms = context.limits.task_cpu_ms;
     context.attempts = 0; // all attempts give the same call the same id
+
     let (result, access) = guests.call(class, context, access).await;
     result.map_err(|problem| {
         let problem = with_effects(problem, &access.listed_effects(), false);
@@ -320,6 +326,7 @@ fn repeats_effects(
     if has_trusted_id || class.class.settings.is_deterministic(call.method.as_str()) {
         return Ok(false);
     }
+
     let is_for_method = call.chain.iter().any(|caller| caller.object.is_some());
     if !is_for_method || class.is_readonly(&call.method) {
         return Ok(true);
@@ -343,6 +350,7 @@ pub(crate) async fn run_http_handler(
         .objects
         .catalog()
         .check_method(&class.name, &context.method)?;
+
     let access = FunctionAccess::new(guests.objects.clone(), false);
     let component = Arc::clone(&class.component);
     let is_from_outside = !context.caller.is_empty(); // with authentication, any caller may be a visitor

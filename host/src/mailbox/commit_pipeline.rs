@@ -145,6 +145,7 @@ impl CommitPipeline {
             }
             None => inner.aborted = true,
         }
+
         let size = |(key, value): &(FieldKey, Option<Bytes>)| {
             key.as_str().len() + value.as_ref().map_or(0, Bytes::len) + ITEM_MEMORY_BYTES
         };
@@ -154,6 +155,7 @@ impl CommitPipeline {
             inner.fields.insert(key.clone(), (value, number));
             key
         });
+
         let commit = Arc::new(InFlightCommit {
             number,
             invocation: invocation.into(),
@@ -179,6 +181,7 @@ impl CommitPipeline {
         if inner.commits.is_empty() {
             inner.aborted = false;
         }
+
         drop(inner);
         let is_first = commit.result.set(succeeded).is_ok();
         debug_assert!(is_first, "a commit was decided twice");

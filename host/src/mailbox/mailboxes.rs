@@ -121,6 +121,7 @@ impl Mailboxes {
             let detail = format!("{MAILBOX_CALLS_MAX} calls wait for this object already");
             return Err(Problem::not_run(Code::Overloaded, detail).retry_after_ms(RETRY_AFTER_MS));
         }
+
         calls.active += 1;
         calls.last_number += 1;
         let number = calls.last_number;
@@ -128,6 +129,7 @@ impl Mailboxes {
             calls.described.insert(number, description.clone());
         }
         drop(calls);
+
         Ok(MailboxTicket {
             mailbox,
             number,

@@ -64,6 +64,7 @@ impl TurnQueue {
         let Some((number, permit)) = queued else {
             return Some(TurnPermit(Some(self)));
         };
+
         self.arrived.notify_waiters();
         let mut guard = WaitGuard {
             queue: &self,
@@ -120,6 +121,7 @@ impl Inner {
         if !std::mem::replace(&mut self.is_taken, true) {
             return None;
         }
+
         let number = self.next_number;
         self.next_number += 1;
         let ahead = match position {
@@ -129,6 +131,7 @@ impl Inner {
                 older.map_or(0, |index| index + 1)
             }
         };
+
         let (granted, permit) = oneshot::channel();
         self.waiting.insert(
             ahead,

@@ -136,6 +136,7 @@ impl CallingTurn {
             if caller.is_some_and(|caller| caller.precedes(waiting, Instant::now())) {
                 return Err(must_yield());
             }
+
             let overdue = caller.map(|caller| caller.overdue_at());
             tokio::select! {
                 biased;

@@ -40,6 +40,7 @@ pub(crate) fn status(
         RecoveryState::Waiting if !is_calling => ObjectLockState::Waiting,
         RecoveryState::Waiting | RecoveryState::Running => ObjectLockState::Running,
     };
+
     Ok(ObjectLockStatus {
         object: key.object.as_str().to_owned(),
         delivers_message: call.source().delivery().is_some(),
@@ -99,6 +100,7 @@ impl StoredTurn<'_> {
         self.check_age(repeats_calls)?;
         let target = CallTarget::Object(&key.object);
         let class = turns.classes.resolve(&key.name, target).await?;
+
         let (mut ticket, mut turn) = self.take_over(deadline).await?;
         if turn.record.transaction.is_some() {
             let detail = "the object waits for the decision of an atomic method, not for code";
@@ -112,12 +114,14 @@ impl StoredTurn<'_> {
                 format!("version {version} of the class has no method {method} that writes");
             return Err(Problem::not_run(Code::Conflict, detail));
         }
+
         turn.record.class = class.class.without_methods();
         turn.record.secret_ids = class.config.secret_ids();
         let committed = turn.store_record(&mut ticket).await?;
         if !matches!(committed, CommitResult::Committed(_)) {
             return Err(changed_meanwhile());
         }
+
         drop(ticket);
         turns.durable.unfinished.retry(key.clone(), repeats_calls);
         Ok(())
@@ -130,6 +134,7 @@ impl StoredTurn<'_> {
     pub(crate) async fn release(&self, deadline: Instant) -> Result<(), Problem> {
         let (turns, partition, key) = (self.turns, self.partition, self.key);
         let (mut ticket, turn) = self.take_over(deadline).await?;
+
         let end = Box::pin(async {
             if let Some(TransactionRecord::Prepared(change)) = &turn.record.transaction {
                 // The change is dropped without a decision. The rest of its transaction may have committed.
@@ -142,6 +147,7 @@ impl StoredTurn<'_> {
                 turn.give_up(&mut ticket, &problem).await
             }
         });
+
         // The end of a lock can wait for an outbox. The request must not keep the mailbox after its caller has gone.
         timeout_at(deadline, end)
             .await
@@ -168,6 +174,7 @@ impl StoredTurn<'_> {
             }
             guard.pipeline().calling_turn.interrupt();
         };
+
         let has_commits = ticket.pipeline().ready().await.is_some();
         let turn = Self::read(turns, partition, key)?;
         let turn = turn.filter(|turn| turn.held.id == self.held.id && !has_commits);

@@ -77,6 +77,7 @@ pub(crate) async fn run(odgm: Arc<Odgm>, turns: Arc<TurnExecutor>, stop: Cancell
             }));
         }
     };
+
     tokio::join!(search, stop.run_until_cancelled(finish_all));
     tasks.close();
     tasks.wait().await;
@@ -150,6 +151,7 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
             let _ = timeout(SEARCH_INTERVAL, wanted.notified()).await; // either way it looks again
             continue;
         }
+
         let (problem, cause) = match queue_replay(turns, &partition, unfinished, &mut entry).await {
             Ok(ReplayEnd::Unlocked) => return,
             Ok(ReplayEnd::NotBefore(time)) => {
@@ -159,6 +161,7 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
             Ok(ReplayEnd::Failed(problem, cause)) => (problem, cause),
             Err(problem) => (problem, ReplayCause::Interrupted),
         };
+
         let is_stuck = cause == ReplayCause::Stuck;
         if may_log(turns, key, &problem) {
             if is_stuck {
@@ -168,6 +171,7 @@ async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
             }
         }
         unfinished.end_run(problem, cause);
+
         if !is_stuck {
             // A call that waits for the object shortens the pause, down to the first one.
             tokio::time::sleep(backoff(0)).await;
@@ -194,17 +198,20 @@ async fn queue_replay(
             return Ok(ReplayEnd::Unlocked);
         }
     }
+
     // The record is read again later, so that a turn does not keep it in memory while it waits for its slots.
     let (depth, bytes) = match StoredTurn::read(turns, partition, key)? {
         Some(turn) => (depth_of(&turn.record), turn.held.bytes as usize),
         None => return Ok(ReplayEnd::Unlocked),
     };
+
     // Only now is it certain that the first run is lost: the search also reports turns that still run.
     let entry = entry.get_or_insert_with(|| turns.durable.queue.enter(key.class));
     // An operator's release needs the ticket, and interrupts this wait.
     let calling_turn = &ticket.pipeline().calling_turn;
     let slots = calling_turn.run(pin!(entry.acquire(depth, bytes))).await;
     let _slots = slots.ok_or_else(interrupted)?;
+
     let Some(turn) = StoredTurn::read(turns, partition, key)? else {
         return Ok(ReplayEnd::Unlocked);
     };
@@ -264,6 +271,7 @@ impl<'a> StoredTurn<'a> {
             finish_transaction(host, partition, key, ticket, &self.held, record).await?;
             return Ok(ReplayEnd::Unlocked);
         }
+
         let runs = unfinished.runs_of(self.held.id);
         if runs.is_retried {
             self.record.lost_replays = 0;
@@ -288,10 +296,12 @@ impl<'a> StoredTurn<'a> {
             .classes
             .load_revision(&key.name, class, secrets)
             .await?;
+
         if self.record.process != turns.durable.process {
             self.set_lost_replays(ticket, self.record.lost_replays + 1)
                 .await?;
         }
+
         let ended = self.replay(ticket, &class, unfinished, &runs).await;
         // The failure of the method is an outcome too.
         if matches!(ended, Ok(ReplayEnd::Unlocked))
@@ -299,6 +309,7 @@ impl<'a> StoredTurn<'a> {
         {
             return Ok(ReplayEnd::Unlocked);
         }
+
         if self.record.lost_replays > 0 {
             // A commit of the replay may have passed the mailbox on, and an operator may have changed the record since.
             ticket.take_turn().await?;
@@ -363,16 +374,19 @@ impl<'a> StoredTurn<'a> {
         let inputs = partition.turn_inputs(key.class, &key.object, &self.held)?;
         let journal = Arc::new(self.record.journal(&inputs)?.with_effects(effects));
         drop(inputs);
+
         // The loads can outlast the deadline. The next attempt gives the turn up, or leaves it to an operator.
         if self.is_too_old() && !runs.repeats_calls {
             let detail = "the durable turn became too old while its code and inputs were loaded";
             return Err(Problem::new(Code::Unavailable, detail));
         }
+
         let settings = &class.class.settings;
         let method = MethodName::parse(&self.record.invoke.method)?;
         let time = Duration::from_millis(settings.limits.wall_ms) + CALLER_WAITS;
         let call = self.record.method_call(&method, Instant::now() + time);
         let request = TurnRequest::method(&key.name, &key.object, call);
+
         let mut snapshot = self.snapshot(&class.class)?;
         // A replay must see the fields that the first run saw, also if they have expired since.
         snapshot.start_ms = journal.start_ms(snapshot.start_ms);
@@ -383,6 +397,7 @@ impl<'a> StoredTurn<'a> {
         let record = self.record.clone();
         let turn = DurableTurn::new(&turns.durable, &snapshot, record, journal, state);
         let mode = RunMode::Durable(LazyTurn::new(&turns.durable, class, &request).replaying(turn));
+
         let run = turns.run_method(class, &request, &call, snapshot, mode);
         let outcome = ticket.pipeline().calling_turn.run(pin!(run)).await;
         match outcome.ok_or_else(interrupted)? {
@@ -410,12 +425,14 @@ impl<'a> StoredTurn<'a> {
         let call = record.method_call(&method, Instant::now() + CALL_TIME_MAX);
         let request = TurnRequest::method(&key.name, &key.object, call);
         let snapshot = self.snapshot(&record.class)?;
+
         let effects = turns.durable.effects.find(self.partition, key, &self.held);
         let builder = WriteSetBuilder::new(&record.class, &snapshot, call.source);
         let mut write_set = builder.of_failure(&call, problem);
         write_set.unlock(self.held.id, Some(problem));
         write_set.store_outcome(&request, &snapshot, Err(problem));
         write_set.add_dead_letter(&snapshot, &call, problem, effects.read());
+
         let (tasks, alone) = (&turns.durable.tasks, Participants::default());
         let call_key = request.key.as_ref();
         match commit_together(tasks, ticket, &snapshot, write_set, call_key, alone).await? {

@@ -228,6 +228,7 @@ pub(crate) async fn check_duplicate(
         ticket.pipeline().abort();
         return Ok(DuplicateCheck::Again);
     }
+
     let Some(key) = key else {
         return Ok(DuplicateCheck::New);
     };
@@ -252,6 +253,7 @@ fn stored_outcome(
         return TurnOutcome::replay(stored)
             .map(|outcome| DuplicateCheck::Duplicate(outcome.into()));
     }
+
     // An asynchronous invocation with the same key is the same call. If it is a dead letter, its last failure is the outcome.
     // If it still waits, either of the two may run it.
     if key.origin == KeyOrigin::Client

@@ -93,6 +93,7 @@ pub(crate) async fn is_current(
             succeeded && location.partition.confirm_leadership(consistency).await? == snapshot.term
         );
     }
+
     let term = location.partition.confirm_leadership(consistency).await?;
     let head = location
         .partition

@@ -137,6 +137,7 @@ pub(crate) fn decide_retry(
             ..settle(ready, SettleAction::Consumed)
         });
     }
+
     let dead = || SettleMessage {
         problem: Some(shortened_problem(problem)),
         ..settle(ready, SettleAction::Dead)
@@ -149,6 +150,7 @@ pub(crate) fn decide_retry(
         problem: shown.clone(),
         ..settle(ready, action)
     };
+
     match problem.kind() {
         Code::NotLeader | Code::NoQuorum | Code::Unavailable | Code::StaleClass => None,
         Code::Deadline if problem.execution() == Execution::NotRun => None,

@@ -231,6 +231,7 @@ impl TurnSnapshot {
             let class = self.location.class;
             Ok(self.reader.fields(class, &self.object, head, range)?)
         };
+
         let Some(state) = &self.speculative else {
             return committed(after);
         };

@@ -162,7 +162,7 @@ export function objectLocks({ name, signal, reload }) {
   });
 }
 
-/** A turn that holds an object. `changed` runs after it was retried or released. */
+/** A turn that has locked an object. `changed` runs after it was retried or released. */
 export function objectLock(name, turn, changed) {
   const {
     object,

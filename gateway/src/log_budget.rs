@@ -32,11 +32,11 @@ impl<S: Eq + Hash> LineBudget<S> {
             self.period_end = Some(now + PERIOD);
             self.lines.clear();
         }
-        let has_room = match self.lines.get(&sender) {
+        let has_capacity = match self.lines.get(&sender) {
             Some(lines) => *lines < LINES_MAX,
             None => self.lines.len() < SENDERS_MAX,
         };
-        if !has_room {
+        if !has_capacity {
             self.omitted += 1;
             return None;
         }

@@ -130,7 +130,7 @@ async fn full_disk_rejects_a_large_end_of_a_lock_unless_it_was_prepared() {
     let begin = Commit {
         change: Change::Keep as i32,
         writes: Vec::new(),
-        hold: Some(LockChange::Begin(BeginLock {
+        lock_change: Some(LockChange::Begin(BeginLock {
             id: 7,
             ..BeginLock::default()
         })),
@@ -149,7 +149,7 @@ async fn full_disk_rejects_a_large_end_of_a_lock_unless_it_was_prepared() {
     let mut partitions = odgm.partitions().into_iter();
     let partition = partitions.find(|found| found.id() == partition_id).unwrap();
     let mut end = set(&partition, "a", Tag::default(), 0);
-    end.hold = Some(LockChange::End(7));
+    end.lock_change = Some(LockChange::End(7));
     end.writes[0].value = Some(vec![0; 8 * 1024].into());
     let problem = partition.commit(end.clone()).await.unwrap_err();
     assert_eq!(problem.kind(), Code::DiskFull);

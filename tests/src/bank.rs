@@ -2,7 +2,7 @@
 //!
 //! Clients send each transfer under a key of its own until it is answered. Some disconnect first. Meanwhile the class is
 //! deployed again and again. At the end the answers add up to the balances, a repeated key gets the same answer, and no
-//! turn holds an account.
+//! turn has locked an account.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -284,7 +284,7 @@ impl Bank {
     /// Checks the whole history, after the load was stopped.
     ///
     /// # Panics
-    /// If a repeated key gets another answer, a turn still holds an account, or the balances are not what the answers
+    /// If a repeated key gets another answer, a turn still locks an account, or the balances are not what the answers
     /// say.
     pub async fn check(&self) {
         let answers = self.answers.lock().unwrap().clone();
@@ -316,7 +316,7 @@ impl Bank {
         );
     }
 
-    /// Waits until no turn holds an account, and checks the balances. Returns balance and number of transfers of each account.
+    /// Waits until no turn has locked an account, and checks the balances. Returns balance and number of transfers of each account.
     ///
     /// # Panics
     /// If money was lost or made.

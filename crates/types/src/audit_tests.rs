@@ -108,7 +108,7 @@ fn repairs_and_host_changes() -> Vec<Case> {
         purge: true,
         ..ChangeDeadLetters::default()
     };
-    let held = ChangeObjectLock {
+    let change_lock = ChangeObjectLock {
         class: "A".into(),
         object: "b".into(),
         action: ObjectLockAction::RetryLatest as i32,
@@ -136,7 +136,7 @@ fn repairs_and_host_changes() -> Vec<Case> {
             "",
         ),
         (
-            Op::ChangeObjectLock(held),
+            Op::ChangeObjectLock(change_lock),
             "retry-lock",
             "A/b",
             r#"{"latest":true}"#,

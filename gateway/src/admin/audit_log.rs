@@ -31,7 +31,7 @@ pub struct AuditRecordDocument {
     pub operation: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub class: Option<String>,
-    /// The object, whose turn was held.
+    /// The object whose lock was changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub object: Option<String>,
     /// The name of the API key.

@@ -251,7 +251,7 @@ fn decision(
     let object = ObjectId::parse(&transaction.id)?;
     Ok(Commit {
         term: snapshot.term,
-        hold: Some(begin_lock(new_lock_id(), &snapshot.class, invoke, record)),
+        lock_change: Some(begin_lock(new_lock_id(), &snapshot.class, invoke, record)),
         ..empty_commit(NO_CLASS, &object, transaction.id.clone())
     })
 }

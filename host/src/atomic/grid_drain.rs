@@ -72,7 +72,7 @@ pub(crate) async fn drain_partition(
 /// Commits nothing with the revision of the removal. The revision fence then rejects the methods that still run, also on later
 /// leaders whose catalog lags.
 async fn fence(partition: &Partition, request: DrainPartition) -> Result<(), Problem> {
-    // No turn holds an object with a random id.
+    // No turn has locked an object with a random id.
     let object = ObjectId::parse(&Uuid::new_v4().simple().to_string())?;
     let commit = Commit {
         term: partition.leader_term()?,

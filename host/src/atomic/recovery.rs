@@ -35,7 +35,7 @@ pub(crate) async fn finish_transaction(
     partition: &Arc<Partition>,
     key: &LockKey,
     ticket: &MailboxTicket,
-    held: &ObjectLock,
+    lock: &ObjectLock,
     record: &TransactionRecord,
 ) -> Result<(), Problem> {
     let (change, is_committed) = match record {
@@ -59,12 +59,12 @@ pub(crate) async fn finish_transaction(
             }
             finished?;
             // The term is set when it is proposed.
-            let end = empty_commit(key.class, &key.object, held.invocation.clone());
+            let end = empty_commit(key.class, &key.object, lock.invocation.clone());
             (end, false)
         }
     };
 
-    let locks = vec![(ticket, held.id, change)];
+    let locks = vec![(ticket, lock.id, change)];
     end_locks(host, partition, locks, is_committed).await
 }
 

@@ -95,7 +95,7 @@ async fn store(
 
         let unchanged = commit_of(&snapshot, WriteSet::unchanged(), &transaction.id);
         commits.push(Commit {
-            hold: Some(begin_lock(lock, &snapshot.class, call, record)),
+            lock_change: Some(begin_lock(lock, &snapshot.class, call, record)),
             // The timers must exist now, because the change can no longer be rejected later.
             cancels: change.cancels.clone(),
             ..unchanged.with_messages(MessageEffects::default())
@@ -174,11 +174,11 @@ async fn wait_until_free(
         partition
             .confirm_leadership(Consistency::Linearizable)
             .await?;
-        let held = prepared_objects(&partition, &transaction.id).await?;
-        if held.is_empty() {
+        let locked = prepared_objects(&partition, &transaction.id).await?;
+        if locked.is_empty() {
             return Ok(());
         }
-        for key in held {
+        for key in locked {
             host.durable.unfinished.finish(key).done().await?;
         }
         tokio::time::sleep(CHECK_INTERVAL).await; // `done` also returns if this host can no longer finish them
@@ -202,7 +202,7 @@ pub(crate) async fn end_locks(
     let (mut tickets, mut commits) = (Vec::new(), Vec::new());
     for (ticket, lock, mut commit) in locks {
         commit.term = term;
-        commit.hold = Some(LockChange::End(lock));
+        commit.lock_change = Some(LockChange::End(lock));
         if !is_committed {
             commit.set_change(Change::Keep);
             commit.writes.clear();
@@ -252,7 +252,7 @@ async fn submit(
         })
         .collect();
 
-    let pending = if matches!(commit.hold, Some(LockChange::End(_))) {
+    let pending = if matches!(commit.lock_change, Some(LockChange::End(_))) {
         partition.submit_prepared(commit, others).await?
     } else {
         partition.submit_together(commit, others).await?
@@ -278,10 +278,10 @@ pub(crate) async fn prepared_objects(
         // Each record can have 16 MiB.
         tokio::task::yield_now().await;
         let object = ObjectId::parse(&object)?;
-        let Some(held) = partition.object_lock(class, &object)? else {
+        let Some(lock) = partition.object_lock(class, &object)? else {
             continue;
         };
-        let call = LockRecord::read(&held.turn)?;
+        let call = LockRecord::read(&lock.turn)?;
         // The decision has this id too, and a client can choose it for a call.
         if let Some(TransactionRecord::Prepared(change)) = &call.transaction
             && change.transaction.id == transaction

@@ -99,7 +99,7 @@ fn reply_address(
     })
 }
 
-/// Checks that the workflows that get a signal have room for it. Commits in flight are not counted.
+/// Checks that the workflows that get a signal have capacity for it. Commits in flight are not counted.
 fn check_signal(snapshot: &TurnSnapshot, signal: &Message) -> Result<(), Problem> {
     let location = &snapshot.location;
     let (class, kind, object) = (location.class, JobKind::Workflow, signal.object.as_str());

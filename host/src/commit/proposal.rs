@@ -83,7 +83,7 @@ pub(crate) fn commit_of(
         invocation: invocation.to_owned(),
         outcome: write_set.outcome,
         emitted: write_set.events,
-        hold: write_set.hold,
+        lock_change: write_set.lock_change,
         ..Commit::default()
     }
     .with_messages(write_set.messages)
@@ -151,7 +151,7 @@ async fn propose(
     let commit = commit_of(snapshot, write_set, invocation);
 
     // A turn that has locked its object is certain of the state that it started from.
-    let mut is_aborted = commit.hold.is_none() && snapshot.is_aborted();
+    let mut is_aborted = commit.lock_change.is_none() && snapshot.is_aborted();
     let mut others = Vec::new();
     let mut other_commits = Vec::new();
     if let Some(commit) = participants.record {

@@ -35,7 +35,7 @@ pub(crate) struct WriteSet {
     /// The outcome to store for repetitions of the call.
     pub(crate) outcome: Option<CommitOutcome>,
     /// Ends the lock of the object.
-    pub(crate) hold: Option<LockChange>,
+    pub(crate) lock_change: Option<LockChange>,
 }
 
 /// Makes the write sets of one turn. Each includes the messages that the triggers of the class send for it.
@@ -244,7 +244,7 @@ impl WriteSet {
             events: Vec::new(),
             messages: MessageEffects::default(),
             outcome: None,
-            hold: None,
+            lock_change: None,
         }
     }
 
@@ -271,7 +271,7 @@ impl WriteSet {
     /// Ends the lock with this id. After a `failure` with effects that stand, the message that the turn was run for is not
     /// retried: a new attempt would repeat the effects.
     pub(crate) fn unlock(&mut self, id: u64, failure: Option<&Problem>) {
-        self.hold = Some(LockChange::End(id));
+        self.lock_change = Some(LockChange::End(id));
         if let (Some(settle), Some(problem)) = (&mut self.messages.settle, failure)
             && let SettleAction::Retry | SettleAction::Postpone = settle.action()
         {
@@ -350,7 +350,7 @@ impl WriteSet {
     pub(super) fn next_head(&self, head: Option<Head>) -> Option<Head> {
         let mut head = head?;
         // The log has the end of a lock before the next turn's commits.
-        let stays_locked = !matches!(self.hold, None | Some(LockChange::End(_)));
+        let stays_locked = !matches!(self.lock_change, None | Some(LockChange::End(_)));
         match self.change.change {
             _ if self.changes_timers() || stays_locked => None,
             Change::Merge => {

@@ -27,7 +27,7 @@ fn changing(change: Change) -> WriteSet {
 }
 
 #[test]
-fn next_head_is_foreseen_unless_the_object_begins_anew() {
+fn next_head_is_foreseen_unless_the_object_is_recreated() {
     let next = Head {
         tag: Tag {
             incarnation: 7,
@@ -99,8 +99,8 @@ fn messages_of_an_object_that_are_not_due_yet_are_limited() {
 
 #[test]
 fn next_turn_builds_on_the_end_of_a_lock_but_not_on_its_continuation() {
-    let with = |hold| WriteSet {
-        hold: Some(hold),
+    let with = |lock_change| WriteSet {
+        lock_change: Some(lock_change),
         ..changing(Change::Keep)
     };
     assert_eq!(with(LockChange::End(1)).next_head(Some(HEAD)), Some(HEAD));

@@ -322,13 +322,13 @@ impl ClassRegistry {
     }
 
     /// Fetches the components of a class and its canary before the first call, and compiles them if `compile` is set. It then
-    /// also loads them if there is room. Returns whether that succeeded.
+    /// also loads them if there is capacity. Returns whether that succeeded.
     pub(crate) async fn preload(&self, class: &Class, compile: bool) -> bool {
         let mut is_complete = true;
         for variant in class.variants() {
             let preload = async {
                 let name = ClassName::parse(&class.name)?;
-                if compile && self.runtime.has_room_to_preload() {
+                if compile && self.runtime.has_capacity_to_preload() {
                     return self.get_or_load(&name, variant).await.map(drop);
                 }
                 let digest = Digest::from_bytes(&variant.digest)?;

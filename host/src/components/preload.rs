@@ -14,7 +14,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::class_registry::ClassRegistry;
 
-/// Classes of one change or start whose components are compiled, and loaded if there is room. Further ones are only fetched.
+/// Classes of one change or start whose components are compiled, and loaded if there is capacity. Further ones are only fetched.
 const COMPILED_MAX: usize = 64;
 /// Classes that are preloaded concurrently.
 const RUNNING_MAX: usize = 4;

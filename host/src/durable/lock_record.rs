@@ -305,8 +305,8 @@ mod tests {
             let object = ObjectId::parse("o").unwrap();
             let context = call("C", "m").unwrap();
             let age = TurnAge::default();
-            let held = LockRecord::new(&Class::default(), &object, &context, source, age, &[seed]);
-            let stored = held.encode_to_vec();
+            let lock = LockRecord::new(&Class::default(), &object, &context, source, age, &[seed]);
+            let stored = lock.encode_to_vec();
             LockRecord::read(&stored.into()).unwrap().key_salt()
         };
         let accepted = |accepted_ms, revived| TurnSource::AsyncInvocation {

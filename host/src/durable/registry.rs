@@ -349,14 +349,14 @@ impl EffectLists {
         &self,
         partition: &Partition,
         key: &LockKey,
-        held: &ObjectLock,
+        lock: &ObjectLock,
     ) -> Arc<EffectList> {
-        let list_key = (held.id, partition.leader_term().unwrap_or_default());
+        let list_key = (lock.id, partition.leader_term().unwrap_or_default());
         let known = self.0.lock().get(&list_key).and_then(Weak::upgrade);
         known.unwrap_or_else(|| {
             // A stored list says that it is incomplete, so it may also be empty.
             let inputs = partition
-                .turn_inputs(key.class, &key.object, held)
+                .turn_inputs(key.class, &key.object, lock)
                 .unwrap_or_default();
             self.add(list_key, Arc::new(stored_effects(&inputs)))
         })

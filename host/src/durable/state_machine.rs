@@ -387,7 +387,7 @@ impl DurableTurn {
             commit.cancels = self.journal.found_timers();
         }
 
-        commit.hold = Some(change);
+        commit.lock_change = Some(change);
         let mut proposal = Proposal::new(self.location.partition.submit(commit).await?);
         on_submit(proposal.add_barrier(self.mailbox(), self.fences.term));
         proposal.reply(&self.turns.tasks).await

@@ -35,7 +35,7 @@ fn new_turn(host: &TestHost, object: &str) -> DurableTurn {
 /// The journal that a replay would get.
 fn stored_journal(turn: &DurableTurn) -> Journal {
     let LockKey { class, object, .. } = &turn.key;
-    let held = turn
+    let lock = turn
         .location
         .partition
         .object_lock(*class, object)
@@ -44,7 +44,7 @@ fn stored_journal(turn: &DurableTurn) -> Journal {
     let inputs = turn
         .location
         .partition
-        .turn_inputs(*class, object, &held)
+        .turn_inputs(*class, object, &lock)
         .unwrap();
     Journal::replay([0; 32], &inputs).unwrap()
 }

@@ -292,7 +292,7 @@ impl TurnExecutor {
             if speculative.is_some() {
                 return Ok(speculative);
             }
-            let Some(owner) = partition.held_invocation(location.class, request.object) else {
+            let Some(owner) = partition.locking_invocation(location.class, request.object) else {
                 return Ok(None);
             };
             Box::pin(self.wait_for_lock(request, ticket, location, &owner)).await?;

@@ -40,10 +40,10 @@ pub(crate) async fn wait_for_decision(
 }
 
 fn is_undecided(partition: &Partition, class: ClassId, object: &ObjectId) -> Result<bool, Problem> {
-    let Some(held) = partition.object_lock(class, object)? else {
+    let Some(lock) = partition.object_lock(class, object)? else {
         return Ok(false);
     };
-    let call = LockRecord::read(&held.turn)?;
+    let call = LockRecord::read(&lock.turn)?;
     Ok(matches!(
         call.transaction,
         Some(TransactionRecord::Prepared(_))

@@ -287,7 +287,7 @@ pub(super) fn retry_decision(
     )
 }
 
-/// The unfinished turn that holds the receiver of a message.
+/// The unfinished turn that has locked the receiver of a message.
 pub(super) enum BlockingTurn {
     /// An earlier delivery of the message has begun it.
     Own(Arc<UnfinishedTurn>),
@@ -301,7 +301,7 @@ pub(super) fn blocking_turn(turns: &TurnExecutor, message: &Message) -> Option<B
     let location = turns.locator.locate_stored(&name, &object).ok()?;
     let holder = location
         .partition
-        .held_invocation(location.class, &object)?;
+        .locking_invocation(location.class, &object)?;
     let key = LockKey::at(&location, &name, &object);
     if holder == invocation(message) {
         // A new leader may not have found the turn yet.

@@ -53,7 +53,7 @@ const HOST_RUNNING_MAX: usize = 512;
 const PARTITION_BLOCKED_MAX: usize = 1_024;
 /// Ready messages that one step of a search reads.
 const PAGE_MESSAGES: usize = 128;
-/// How long a task is postponed that has no room to wait in memory.
+/// How long a task is postponed that has no slot to wait in memory.
 const TASK_POSTPONEMENT_MS: u64 = 30_000;
 /// The longest pause of a message that stays ready. It keeps its delivery slot meanwhile.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
@@ -120,7 +120,7 @@ enum Progress {
 /// A delivery that can take long, and so gives up its slot.
 enum LongDelivery {
     Blocked(BlockedMessage),
-    /// A task, with the limit of its class and its room to wait.
+    /// A task, with the limit of its class and its slot for waiting.
     Task(Arc<Semaphore>, Reservation),
 }
 
@@ -198,13 +198,13 @@ impl DeliveryLoop {
     }
 
     async fn deliver_long(self: Arc<Self>, entry: ReadyEntry, delivery: LongDelivery) -> Progress {
-        let (limit, room) = match delivery {
+        let (limit, waiting_slot) = match delivery {
             LongDelivery::Blocked(blocked) => return self.wait_for_turn(entry, blocked).await,
-            LongDelivery::Task(limit, room) => (limit, room),
+            LongDelivery::Task(limit, waiting_slot) => (limit, waiting_slot),
         };
         let _permit = limit.acquire().await;
         let running = self.partition.admit_task().await;
-        drop(room);
+        drop(waiting_slot);
         let result = self.run_task(entry.key).await;
         drop(running);
         self.after_delivery(entry, result).await
@@ -214,7 +214,7 @@ impl DeliveryLoop {
         if let Err(problem) = result {
             tracing::debug!(group = self.partition.id().0, %problem, "a message is delivered again later");
         }
-        // also without an error: the log rejects the settlement of a message whose own turn holds its object
+        // also without an error: the log rejects the settlement of a message whose own turn has locked its object
         if !self.is_unsettled(entry.key) {
             return self.settled(entry.key);
         }
@@ -339,12 +339,12 @@ impl DeliveryLoop {
         ready: &ReadyMessage,
         class: &ClassName,
     ) -> Result<Option<LongDelivery>, Problem> {
-        if let Ok(room) = self.blocked.take(class) {
+        if let Ok(waiting_slot) = self.blocked.take(class) {
             let catalog = self.turns.locator.catalog();
             let settings = receiver_settings(&catalog, &ready.message);
             let max = settings.map_or(1, |settings| settings.limits.tasks_max as usize);
             let limit = self.tasks.with_permits(&(class.clone(), max), max);
-            return Ok(Some(LongDelivery::Task(limit, room)));
+            return Ok(Some(LongDelivery::Task(limit, waiting_slot)));
         }
         let postponement = SettleMessage {
             retry_at_ms: self.partition.now_ms() + TASK_POSTPONEMENT_MS,
@@ -378,7 +378,7 @@ impl DeliveryLoop {
         }
     }
 
-    /// Lets a message wait for the turn that holds its object. Returns `None` if it was postponed.
+    /// Lets a message wait for the turn that has locked its object. Returns `None` if it was postponed.
     async fn block_or_postpone(
         &self,
         ready: &ReadyMessage,

@@ -82,8 +82,8 @@ impl DeliveryWindow {
         self.held_back = classes;
     }
 
-    fn has_room(&self, class: &ClassName) -> bool {
-        !self.held_back.contains(class) && self.slots.has_room(class)
+    fn has_capacity(&self, class: &ClassName) -> bool {
+        !self.held_back.contains(class) && self.slots.has_capacity(class)
     }
 
     /// Returns the unsettled messages to deliver again now. Call it before each search.
@@ -125,7 +125,7 @@ impl DeliveryWindow {
         let waiting = self
             .waiting
             .iter()
-            .filter(|(class, _)| self.has_room(class));
+            .filter(|(class, _)| self.has_capacity(class));
         let from = waiting.map(|(_, key)| *key).fold(read_up_to, ReadyKey::min);
         Search {
             from,

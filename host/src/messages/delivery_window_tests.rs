@@ -204,7 +204,7 @@ proptest! {
                     let waits = |(key, class): (&ReadyKey, &&str)| {
                         key.at_ms <= now
                             && !delivering.contains(key)
-                            && window.has_room(&ClassName::parse(class).unwrap())
+                            && window.has_capacity(&ClassName::parse(class).unwrap())
                     };
                     prop_assert!(!stored.iter().any(waits));
                 }

@@ -28,7 +28,7 @@ const BATCH_INTERVAL: Duration = Duration::from_millis(40);
 const WAITING_PIECES_MAX: usize = 64;
 /// How often a running task looks whether it is cancelled.
 const CANCEL_INTERVAL: Duration = Duration::from_millis(250);
-/// The pause before output is committed again that the partition has had no room for.
+/// The pause before output is committed again that the partition has had no capacity for.
 const REFUSED_PAUSE: Duration = Duration::from_millis(500);
 
 /// Runs the attempt of a task that the partition has just counted. Returns the reply, after all output is committed.

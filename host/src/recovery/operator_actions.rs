@@ -28,9 +28,9 @@ const INTERRUPT_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) fn status(
     turns: &TurnExecutor,
     key: &LockKey,
-    held: &ObjectLock,
+    lock: &ObjectLock,
 ) -> Result<ObjectLockStatus, Problem> {
-    let call = LockRecord::read(&held.turn)?;
+    let call = LockRecord::read(&lock.turn)?;
     let unfinished = turns.durable.unfinished.get(key);
     let runs = unfinished.map(|turn| turn.runs()).unwrap_or_default();
     let mailbox = turns.mailboxes.guard(key.class, &key.object);
@@ -45,11 +45,11 @@ pub(crate) fn status(
         object: key.object.as_str().to_owned(),
         delivers_message: call.source().delivery().is_some(),
         method: call.invoke.method.to_string(),
-        invocation: held.invocation.clone(),
+        invocation: lock.invocation.clone(),
         caller: call.invoke.caller,
         calling: call.invoke.chain.into_iter().next_back(),
         class_version: call.class.version,
-        begun_ms: held.begun_ms,
+        begun_ms: lock.begun_ms,
         failed_runs: runs.failed,
         problem: runs.problem,
         state: state as i32,
@@ -63,12 +63,12 @@ impl StoredTurn<'_> {
     /// # Errors
     /// Those of [`status`].
     pub(crate) fn status_with_effects(&self) -> Result<ObjectLockStatus, Problem> {
-        let (turns, partition, key, held) = (self.turns, self.partition, self.key, &self.held);
+        let (turns, partition, key, lock) = (self.turns, self.partition, self.key, &self.lock);
         let is_turn = self.record.transaction.is_none();
-        let effects = is_turn.then(|| turns.durable.effects.find(partition, key, held).read());
+        let effects = is_turn.then(|| turns.durable.effects.find(partition, key, lock).read());
         Ok(ObjectLockStatus {
             effects,
-            ..status(turns, key, held)?
+            ..status(turns, key, lock)?
         })
     }
 
@@ -140,7 +140,7 @@ impl StoredTurn<'_> {
                 // The change is dropped without a decision. The rest of its transaction may have committed.
                 let (partition_id, transaction) = (key.partition, &change.transaction.id);
                 tracing::warn!(group = partition_id.0, class = %key.name, object = %key.object, transaction, "dropped a change of an undecided transaction");
-                let locks = vec![(&ticket, turn.held.id, Commit::from_bytes(&change.commit)?)];
+                let locks = vec![(&ticket, turn.lock.id, Commit::from_bytes(&change.commit)?)];
                 end_locks(&turns.transactions, partition, locks, false).await
             } else {
                 let problem = given_up("the call was released by an operator");
@@ -177,7 +177,7 @@ impl StoredTurn<'_> {
 
         let has_commits = ticket.pipeline().ready().await.is_some();
         let turn = Self::read(turns, partition, key)?;
-        let turn = turn.filter(|turn| turn.held.id == self.held.id && !has_commits);
+        let turn = turn.filter(|turn| turn.lock.id == self.lock.id && !has_commits);
         Ok((ticket, turn.ok_or_else(changed_meanwhile)?))
     }
 

@@ -115,11 +115,11 @@ async fn report(
         return Ok(());
     }
     tokio::task::yield_now().await;
-    if let Some(held) = partition.object_lock(class, &object)? {
+    if let Some(lock) = partition.object_lock(class, &object)? {
         unfinished.finish(LockKey {
             partition: partition_id,
             class,
-            name: ClassName::parse(&LockRecord::read(&held.turn)?.class.name)?,
+            name: ClassName::parse(&LockRecord::read(&lock.turn)?.class.name)?,
             object,
         });
     }
@@ -201,7 +201,7 @@ async fn queue_replay(
 
     // The record is read again later, so that a turn does not keep it in memory while it waits for its slots.
     let (depth, bytes) = match StoredTurn::read(turns, partition, key)? {
-        Some(turn) => (depth_of(&turn.record), turn.held.bytes as usize),
+        Some(turn) => (depth_of(&turn.record), turn.lock.bytes as usize),
         None => return Ok(ReplayEnd::Unlocked),
     };
 
@@ -232,7 +232,7 @@ pub(crate) struct StoredTurn<'a> {
     pub(super) turns: &'a TurnExecutor,
     pub(super) partition: &'a Arc<Partition>,
     pub(super) key: &'a LockKey,
-    pub(super) held: ObjectLock,
+    pub(super) lock: ObjectLock,
     pub(super) record: LockRecord,
 }
 
@@ -246,15 +246,15 @@ impl<'a> StoredTurn<'a> {
         partition: &'a Arc<Partition>,
         key: &'a LockKey,
     ) -> Result<Option<Self>, Problem> {
-        let Some(held) = partition.object_lock(key.class, &key.object)? else {
+        let Some(lock) = partition.object_lock(key.class, &key.object)? else {
             return Ok(None);
         };
         Ok(Some(Self {
             turns,
             partition,
             key,
-            record: LockRecord::read(&held.turn)?,
-            held,
+            record: LockRecord::read(&lock.turn)?,
+            lock,
         }))
     }
 
@@ -268,11 +268,11 @@ impl<'a> StoredTurn<'a> {
         if let Some(record) = &self.record.transaction {
             unfinished.begin_run();
             let host = &turns.transactions;
-            finish_transaction(host, partition, key, ticket, &self.held, record).await?;
+            finish_transaction(host, partition, key, ticket, &self.lock, record).await?;
             return Ok(ReplayEnd::Unlocked);
         }
 
-        let runs = unfinished.runs_of(self.held.id);
+        let runs = unfinished.runs_of(self.lock.id);
         if runs.is_retried {
             self.record.lost_replays = 0;
         }
@@ -284,7 +284,7 @@ impl<'a> StoredTurn<'a> {
             self.give_up(ticket, &given_up(&reason)).await?;
             return Ok(ReplayEnd::Unlocked);
         }
-        let earliest = unfinished.reported + crash_backoff(self.record.lost_replays, self.held.id);
+        let earliest = unfinished.reported + crash_backoff(self.record.lost_replays, self.lock.id);
         if Instant::now() < earliest {
             return Ok(ReplayEnd::NotBefore(earliest));
         }
@@ -314,7 +314,7 @@ impl<'a> StoredTurn<'a> {
             // A commit of the replay may have passed the mailbox on, and an operator may have changed the record since.
             ticket.take_turn().await?;
             if let Some(mut turn) = Self::read(turns, partition, key)?
-                && turn.held.id == self.held.id
+                && turn.lock.id == self.lock.id
             {
                 turn.set_lost_replays(ticket, 0).await?;
             }
@@ -325,7 +325,7 @@ impl<'a> StoredTurn<'a> {
     /// Whether the callees may have dropped the outcomes of the turn's calls.
     pub(super) fn is_too_old(&self) -> bool {
         // Not `clock_ms`: that is the time of the last entry, and stands still while the partition has no other work.
-        is_past_deadline(self.held.begun_ms, self.partition.now_ms())
+        is_past_deadline(self.lock.begun_ms, self.partition.now_ms())
     }
 
     /// Why the turn must not run again, if so.
@@ -369,9 +369,9 @@ impl<'a> StoredTurn<'a> {
         runs: &Replays,
     ) -> Result<ReplayEnd, Problem> {
         let (turns, partition, key) = (self.turns, self.partition, self.key);
-        let effects = turns.durable.effects.find(partition, key, &self.held);
+        let effects = turns.durable.effects.find(partition, key, &self.lock);
         unfinished.keep_effects(effects.clone());
-        let inputs = partition.turn_inputs(key.class, &key.object, &self.held)?;
+        let inputs = partition.turn_inputs(key.class, &key.object, &self.lock)?;
         let journal = Arc::new(self.record.journal(&inputs)?.with_effects(effects));
         drop(inputs);
 
@@ -391,7 +391,7 @@ impl<'a> StoredTurn<'a> {
         // A replay must see the fields that the first run saw, also if they have expired since.
         snapshot.start_ms = journal.start_ms(snapshot.start_ms);
         let state = TurnState::Replaying {
-            lock: self.held.id,
+            lock: self.lock.id,
             is_last_attempt: RetryPolicy::of_replays(settings).is_last_attempt(runs.slow),
         };
         let record = self.record.clone();
@@ -426,10 +426,10 @@ impl<'a> StoredTurn<'a> {
         let request = TurnRequest::method(&key.name, &key.object, call);
         let snapshot = self.snapshot(&record.class)?;
 
-        let effects = turns.durable.effects.find(self.partition, key, &self.held);
+        let effects = turns.durable.effects.find(self.partition, key, &self.lock);
         let builder = WriteSetBuilder::new(&record.class, &snapshot, call.source);
         let mut write_set = builder.of_failure(&call, problem);
-        write_set.unlock(self.held.id, Some(problem));
+        write_set.unlock(self.lock.id, Some(problem));
         write_set.store_outcome(&request, &snapshot, Err(problem));
         write_set.add_dead_letter(&snapshot, &call, problem, effects.read());
 
@@ -438,7 +438,7 @@ impl<'a> StoredTurn<'a> {
         match commit_together(tasks, ticket, &snapshot, write_set, call_key, alone).await? {
             CommitResult::Committed(_) => {
                 if may_log(turns, key, problem) {
-                    let (partition, invocation) = (key.partition, &self.held.invocation);
+                    let (partition, invocation) = (key.partition, &self.lock.invocation);
                     tracing::warn!(group = partition.0, class = %key.name, object = %key.object, %method, invocation, %problem, "gave up a durable turn");
                 }
                 Ok(())
@@ -458,8 +458,8 @@ impl<'a> StoredTurn<'a> {
     ) -> Result<CommitResult, Problem> {
         let snapshot = self.snapshot(&self.record.class)?;
         let mut write_set = WriteSet::unchanged();
-        write_set.hold = Some(LockChange::Replace(ReplaceTurn {
-            id: self.held.id,
+        write_set.lock_change = Some(LockChange::Replace(ReplaceTurn {
+            id: self.lock.id,
             turn: self.record.encode_to_vec().into(),
         }));
         let (tasks, alone) = (&self.turns.durable.tasks, Participants::default());

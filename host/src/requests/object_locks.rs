@@ -18,7 +18,7 @@ use crate::executor::TurnExecutor;
 use crate::recovery::StoredTurn;
 use crate::recovery::operator_actions;
 
-/// Lists the turns that hold objects of a class in one partition, or the one that holds the given object.
+/// Lists the turns that have locked objects of a class in one partition, or the one that has locked the given object.
 ///
 /// # Errors
 /// `invalid` for a name or page size; `not-found` for the class; `not-leader`, `no-quorum`.
@@ -36,24 +36,24 @@ pub(crate) async fn list(
     let class = find_class(&turns.locator.catalog(), &name)?.id;
     let limit = page_limit(list.limit)?;
     let partition = led_partition(turns, list.partition).await?;
-    let status = |LockedObject { object, held, .. }| {
+    let status = |LockedObject { object, lock, .. }| {
         let key = LockKey {
             partition: list.partition,
             class,
             name: name.clone(),
             object: ObjectId::parse(&object)?,
         };
-        operator_actions::status(turns, &key, &held)
+        operator_actions::status(turns, &key, &lock)
     };
     let (found, more) = partition.class_object_locks(class, &list.after, limit)?;
     let items = found.into_iter().map(status).collect::<Result<_, _>>()?;
     Ok(ObjectLockPage { items, more })
 }
 
-/// Retries or releases the turn that holds an object. Returns the turn as it was before.
+/// Retries or releases the turn that has locked an object. Returns the turn as it was before.
 ///
 /// # Errors
-/// `not-found` if the object is not held; `conflict` if the turn cannot be changed in this way; `not-leader`, `no-quorum`,
+/// `not-found` if the object is not locked; `conflict` if the turn cannot be changed in this way; `not-leader`, `no-quorum`,
 /// `unavailable`, `overloaded`.
 pub(crate) async fn change(
     turns: &TurnExecutor,
@@ -62,7 +62,7 @@ pub(crate) async fn change(
 ) -> Result<ObjectLockStatus, Problem> {
     let name = ClassName::parse(&request.class)?;
     let (partition, key) = locate(turns, name, &request.object).await?;
-    let turn = StoredTurn::read(turns, &partition, &key)?.ok_or_else(|| not_held(&key))?;
+    let turn = StoredTurn::read(turns, &partition, &key)?.ok_or_else(|| not_locked(&key))?;
     let status = turn.status_with_effects()?;
     match request.action() {
         ObjectLockAction::Retry => turn.retry(request.repeats_calls)?,
@@ -86,7 +86,7 @@ async fn locate(
     Ok((partition, key))
 }
 
-fn not_held(key: &LockKey) -> Problem {
+fn not_locked(key: &LockKey) -> Problem {
     Problem::not_run(
         Code::NotFound,
         format!("no turn holds {}/{}", key.name, key.object),

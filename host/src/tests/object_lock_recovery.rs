@@ -1,4 +1,4 @@
-//! How a host finishes holds, and which secrets replaced code gets.
+//! How a host finishes durable turns, and which secrets replaced code gets.
 
 #![allow(clippy::unwrap_used)]
 
@@ -15,7 +15,7 @@ use prost::Message as _;
 use tokio::time::{Instant, sleep};
 
 use super::nested_calls::CallHandler;
-use super::object_locks::{StoredChange, StoredTurn, call, deployed, hold, partition_of};
+use super::object_locks::{StoredChange, StoredTurn, call, deployed, lock_object, partition_of};
 use super::test_host::{COMPONENT, TestHost, deploy, soon};
 use crate::atomic::two_phase::prepared_objects;
 use crate::durable::registry::{LockKey, RecoveryState};
@@ -60,12 +60,12 @@ fn turn(class: Class, invoke: Invoke) -> StoredTurn {
     }
 }
 
-/// Holds the object that the turn calls, and returns its partition.
-async fn hold_for(host: &TestHost, turn: &StoredTurn) -> Arc<Partition> {
+/// Locks the object that the turn calls, and returns its partition.
+async fn lock_for(host: &TestHost, turn: &StoredTurn) -> Arc<Partition> {
     let object = turn.invoke.object.as_deref().unwrap();
     let partition = partition_of(host, &id(object));
     let invocation = &turn.invoke.invocation;
-    hold(
+    lock_object(
         host,
         &partition,
         object,
@@ -147,10 +147,10 @@ async fn lost_chain_finishes() {
         ..call()
     };
     let number = deployed(&host).id;
-    let is_held = |object| partition_of(&host, &id(object)).has_lock_on(number, &id(object));
+    let is_locked = |object| partition_of(&host, &id(object)).has_lock_on(number, &id(object));
     tokio::select! {
         ended = invoke(&host.turns, walk.clone(), soon()) => panic!("{ended:?}"),
-        () = eventually(|| is_held("oxx").then_some(())) => {}
+        () = eventually(|| is_locked("oxx").then_some(())) => {}
     }
     eventually(|| (host.turns.durable.unfinished.len() == 3).then_some(())).await;
     drop(mailbox);
@@ -160,7 +160,7 @@ async fn lost_chain_finishes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn prepared_change_is_found_without_reading_other_holds() {
+async fn prepared_change_is_found_without_reading_other_locks() {
     let host = TestHost::new().await;
     let transaction = Transaction {
         id: call().invocation.to_string(),
@@ -170,9 +170,9 @@ async fn prepared_change_is_found_without_reading_other_holds() {
         prepared: Some(StoredChange { transaction }),
         ..turn(deployed(&host), call())
     };
-    let partition = hold_for(&host, &prepared).await;
+    let partition = lock_for(&host, &prepared).await;
     let unreadable = vec![0xff];
-    hold(&host, &partition, "x", "other", unreadable, Vec::new()).await;
+    lock_object(&host, &partition, "x", "other", unreadable, Vec::new()).await;
     let key = LockKey {
         partition: partition.id(),
         class: prepared.class.id,
@@ -197,7 +197,7 @@ async fn call_stops_waiting_for_an_object_lock_if_the_host_no_longer_leads() {
         digest: Digest::of(b"lost").as_bytes().to_vec().into(),
         ..deployed(&host)
     };
-    hold_for(&host, &turn(lost, call())).await;
+    lock_for(&host, &turn(lost, call())).await;
     let class = name();
     let object = id("o");
     let write = WriteObject::default();
@@ -209,11 +209,11 @@ async fn call_stops_waiting_for_an_object_lock_if_the_host_no_longer_leads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hold_stores_only_the_ids_of_secrets() {
+async fn lock_stores_only_the_ids_of_secrets() {
     let host = TestHost::with(&guest("guest_walker"), 16).await;
     set_config(&host, text(&"x".repeat(4096))).await;
     set_config(&host, secret("A", 1)).await;
-    // Nothing serves the nested call, so the object stays held.
+    // Nothing serves the nested call, so the object stays locked.
     let walk = Invoke {
         method: "walk".into(),
         payload: "[1]".into(),
@@ -223,9 +223,9 @@ async fn hold_stores_only_the_ids_of_secrets() {
     let class = deployed(&host).id;
     let turns = host.turns.clone();
     let walking = tokio::spawn(async move { invoke(&turns, walk, soon()).await });
-    let held = eventually(|| partition.object_lock(class, &id("o")).unwrap()).await;
-    assert!(held.turn.len() < 4096);
-    let stored = StoredTurn::decode(held.turn).unwrap().secret_ids;
+    let lock = eventually(|| partition.object_lock(class, &id("o")).unwrap()).await;
+    assert!(lock.turn.len() < 4096);
+    let stored = StoredTurn::decode(lock.turn).unwrap().secret_ids;
     assert_eq!(stored, [u64::from_be_bytes([1; 8])]);
     walking.abort();
     host.odgm.shutdown().await;
@@ -242,7 +242,7 @@ async fn replay_of_replaced_code_reads_current_values_and_no_later_secret() {
             ..call()
         };
         let stored = turn(class.clone(), call.clone());
-        hold_for(&host, &stored).await;
+        lock_for(&host, &stored).await;
         invoke(&host.turns, call, soon())
             .await
             .unwrap()

@@ -56,7 +56,7 @@ struct StoredAnswer {
     returned: Bytes,
 }
 
-/// The call of `C/o.other` that holds its object.
+/// The call of `C/o.other` that has locked its object.
 pub(super) fn call() -> Invoke {
     Invoke {
         class: "C".into(),
@@ -79,8 +79,8 @@ pub(super) fn partition_of(host: &TestHost, object: &ObjectId) -> Arc<Partition>
     host.turns.locator.locate(&class, object).unwrap().partition
 }
 
-/// Holds an object of `C` in `partition`, for the call with the id `invocation`.
-pub(super) async fn hold(
+/// Locks an object of `C` in `partition`, for the call with the id `invocation`.
+pub(super) async fn lock_object(
     host: &TestHost,
     partition: &Partition,
     object: &str,
@@ -104,7 +104,7 @@ pub(super) async fn hold(
         base: Tag::default(),
         change: Change::Keep as i32,
         invocation: invocation.into(),
-        hold: Some(LockChange::Begin(begin)),
+        lock_change: Some(LockChange::Begin(begin)),
         ..Commit::default()
     };
     assert_eq!(
@@ -119,7 +119,7 @@ struct LockedObject {
 }
 
 impl LockedObject {
-    /// Holds the object for [`call`], to be run by what `change` makes of the deployed class.
+    /// Locks the object for [`call`], to be run by what `change` makes of the deployed class.
     async fn new(inputs: &StoredInputs, change: impl FnOnce(Class) -> Class) -> Self {
         let host = TestHost::new().await;
         let partition = partition_of(&host, &ObjectId::parse("o").unwrap());
@@ -134,7 +134,7 @@ impl LockedObject {
             seed: vec![7; 32].into(),
             ..StoredTurn::default()
         };
-        hold(
+        lock_object(
             &host,
             &partition,
             "o",
@@ -205,12 +205,12 @@ impl LockedObject {
 #[tokio::test(flavor = "multi_thread")]
 async fn turn_whose_code_is_lost_can_be_released() {
     let lost = Bytes::copy_from_slice(Digest::of(b"lost").as_bytes());
-    let held = LockedObject::new(&StoredInputs::default(), |class| Class {
+    let locked = LockedObject::new(&StoredInputs::default(), |class| Class {
         digest: lost,
         ..class
     })
     .await;
-    let listed = held.list().await;
+    let listed = locked.list().await;
     assert_eq!(listed.len(), 1);
     assert_eq!(
         (listed[0].object.as_str(), listed[0].method.as_str()),
@@ -220,14 +220,14 @@ async fn turn_whose_code_is_lost_can_be_released() {
         (listed[0].invocation.as_str(), listed[0].class_version),
         ("k", 99)
     );
-    let released = held.change(ObjectLockAction::Release).await.unwrap();
+    let released = locked.change(ObjectLockAction::Release).await.unwrap();
     assert_eq!(released.invocation, "k");
-    held.check_ended(Code::Conflict).await;
-    held.host.odgm.shutdown().await;
+    locked.check_ended(Code::Conflict).await;
+    locked.host.odgm.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stuck_turn_is_held_until_an_operator_releases_it() {
+async fn stuck_turn_keeps_its_lock_until_an_operator_releases_it() {
     // The method asks nothing, so that it cannot be the turn that got this answer.
     let answer = StoredAnswer {
         question: "asked".into(),
@@ -241,7 +241,7 @@ async fn stuck_turn_is_held_until_an_operator_releases_it() {
         settings: settings(class.settings),
         ..class
     };
-    let held = LockedObject::new(
+    let locked = LockedObject::new(
         &StoredInputs {
             answers: vec![answer],
         },
@@ -249,33 +249,34 @@ async fn stuck_turn_is_held_until_an_operator_releases_it() {
     )
     .await;
     for _ in 0..2 {
-        let rejected = held.write().await.unwrap_err();
+        let rejected = locked.write().await.unwrap_err();
         assert_eq!(rejected.kind(), Code::Unavailable);
         assert!(
             rejected.detail.contains("oprc call locks ls C"),
             "{rejected}"
         );
-        let turn = held.list().await.remove(0);
+        let turn = locked.list().await.remove(0);
         assert_eq!(turn.state(), ObjectLockState::Stuck);
         assert_eq!(turn.problem.unwrap().kind(), Code::NondeterministicReplay);
-        held.change(ObjectLockAction::Retry).await.unwrap(); // it fails alike
+        locked.change(ObjectLockAction::Retry).await.unwrap(); // it fails alike
     }
     // The latest version cannot finish the turn if its method no longer writes.
-    let mut latest = deployed(&held.host).settings;
+    let mut latest = deployed(&locked.host).settings;
     latest.readonly = vec!["other".into()];
     let digest = Digest::of(&wat::parse_str(COMPONENT).unwrap());
-    deploy_revision(&held.host.odgm, new_revision("C", digest, latest)).await;
+    deploy_revision(&locked.host.odgm, new_revision("C", digest, latest)).await;
     assert_eq!(
-        held.change(ObjectLockAction::RetryLatest)
+        locked
+            .change(ObjectLockAction::RetryLatest)
             .await
             .unwrap_err()
             .kind(),
         Code::Conflict
     );
-    deploy(&held.host.odgm, digest).await; // so that a repeated call gets the stored outcome
-    held.change(ObjectLockAction::Release).await.unwrap();
-    held.check_ended(Code::Conflict).await;
-    held.host.odgm.shutdown().await;
+    deploy(&locked.host.odgm, digest).await; // so that a repeated call gets the stored outcome
+    locked.change(ObjectLockAction::Release).await.unwrap();
+    locked.check_ended(Code::Conflict).await;
+    locked.host.odgm.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -284,14 +285,14 @@ async fn stuck_turn_is_released_by_default() {
         question: "asked".into(),
         returned: "1".into(),
     };
-    let held = LockedObject::new(
+    let locked = LockedObject::new(
         &StoredInputs {
             answers: vec![answer],
         },
         |class| class,
     )
     .await;
-    held.write().await.unwrap();
-    held.check_ended(Code::NondeterministicReplay).await;
-    held.host.odgm.shutdown().await;
+    locked.write().await.unwrap();
+    locked.check_ended(Code::NondeterministicReplay).await;
+    locked.host.odgm.shutdown().await;
 }

@@ -149,7 +149,7 @@ async fn turn_builds_on_commits_in_flight_and_its_reply_waits_for_them() {
 async fn turn_waits_for_the_replacement_of_its_object() {
     let host = TestHost::new().await;
     for round in 0..20 {
-        let (a, b, gone, anew, next, replaced, last) = tokio::join!(
+        let (a, b, gone, recreated, next, replaced, last) = tokio::join!(
             host.put(WriteMode::Merge, "a"),
             host.put(WriteMode::Merge, "b"),
             host.put(WriteMode::Delete, ""),
@@ -158,15 +158,16 @@ async fn turn_waits_for_the_replacement_of_its_object() {
             host.put(WriteMode::Replace, "e"),
             host.put(WriteMode::Merge, "f"),
         );
-        let tags = [a, b, anew, next, replaced, last].map(|written| written.unwrap().tag.unwrap());
+        let tags =
+            [a, b, recreated, next, replaced, last].map(|written| written.unwrap().tag.unwrap());
         assert_eq!(gone.unwrap(), Written::default(), "round {round}");
-        let [a, b, anew, next, replaced, last] = tags;
+        let [a, b, recreated, next, replaced, last] = tags;
         assert_eq!((a.incarnation, a.version + 1), (b.incarnation, b.version));
-        assert!(anew.incarnation > b.incarnation);
-        let versions = [anew, next, replaced, last].map(|tag| (tag.incarnation, tag.version));
+        assert!(recreated.incarnation > b.incarnation);
+        let versions = [recreated, next, replaced, last].map(|tag| (tag.incarnation, tag.version));
         assert_eq!(
             versions,
-            [1, 2, 3, 4].map(|version| (anew.incarnation, version)),
+            [1, 2, 3, 4].map(|version| (recreated.incarnation, version)),
             "round {round}"
         );
     }

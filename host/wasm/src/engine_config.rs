@@ -88,7 +88,7 @@ pub(crate) fn new_compiler_engine(
 }
 
 /// Like [`new_engine`], for components with async functions or WASI 0.3. The turns of both engines share the slots, so each pool
-/// has room for all of them. A pool only reserves addresses.
+/// has capacity for all of them. A pool only reserves addresses.
 ///
 /// # Errors
 /// If the address space is too small for the pool.

@@ -28,9 +28,9 @@ pub(super) struct Row {
     pub(super) position: Vec<u8>,
     /// The row's value, which names the object.
     pub(crate) object: Vec<u8>,
-    /// The place of the row's partition among the readers of the merge.
+    /// The position of the row's partition among the readers of the merge.
     pub(crate) partition: usize,
-    /// The place of the row's range in the merge.
+    /// The position of the row's range in the merge.
     range: usize,
 }
 

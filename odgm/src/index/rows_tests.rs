@@ -239,7 +239,7 @@ proptest! {
         let mut model = indexed();
         for (index, commit) in (1..).zip(commits) {
             let base = model.tag(&commit.object);
-            let commit = Commit { term: 1, revision: 1, base, hold: None, ..commit };
+            let commit = Commit { term: 1, revision: 1, base, lock_change: None, ..commit };
             let replies = model.apply(&[commit], index);
             prop_assert!(matches!(replies[0], CommitReply::Committed(_)));
             check(&model);

@@ -27,7 +27,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// Timers that are examined for one entry.
 const TIMERS_PER_ENTRY: usize = 1_024;
 /// Durable turns that one entry gives up. It also sends the messages that have waited for them.
-const HELD_PER_ENTRY: usize = 4;
+const LOCKS_PER_ENTRY: usize = 4;
 /// Size of these timers or durable turns. A single one may be larger.
 const BYTES_PER_ENTRY: usize = MIB;
 /// Jobs that one entry cancels. It stays small enough for a full disk.
@@ -100,8 +100,8 @@ async fn delete_classes(
         let mut next = step(class);
         loop {
             partition.purge(next.clone()).await?;
-            next.held = locked_objects(state, class, HELD_PER_ENTRY, BYTES_PER_ENTRY)?;
-            if next.held.is_empty() {
+            next.locked_objects = locked_objects(state, class, LOCKS_PER_ENTRY, BYTES_PER_ENTRY)?;
+            if next.locked_objects.is_empty() {
                 break;
             }
         }

@@ -6,7 +6,7 @@ use super::object_locks::{LOCK_BYTES_MAX, LOCKS_MAX, ObjectLocks};
 use crate::error::OdgmError;
 use crate::records::{Change, Commit, LockChange, LockHeader, ObjectLock, Rejection};
 
-/// The room divided by this is reserved for each class: 1,024 turns and 1 MiB.
+/// The capacity divided by this is reserved for each class: 1,024 turns and 1 MiB.
 const RESERVE_DIVISOR: u64 = 64;
 
 /// Replaces the lock of an object. `None` stands for no lock.
@@ -26,7 +26,7 @@ pub(crate) fn apply_lock<'a>(
     commit: &'a Commit,
     now_ms: impl FnOnce() -> Result<u64, OdgmError>,
 ) -> Result<Option<Box<LockWrite<'a>>>, OdgmError> {
-    let Some(change) = &commit.hold else {
+    let Some(change) = &commit.lock_change else {
         return Ok(None);
     };
 
@@ -44,13 +44,13 @@ pub(crate) fn apply_lock<'a>(
 
     let (after, inputs) = match (change, before.clone()) {
         (LockChange::Begin(begin), _) => {
-            let held = ObjectLock::new(begin, &commit.invocation, now_ms()?);
-            (Some(held), Some(&*begin.inputs))
+            let lock = ObjectLock::new(begin, &commit.invocation, now_ms()?);
+            (Some(lock), Some(&*begin.inputs))
         }
-        (LockChange::AddInputs(new), Some(held)) => {
-            (Some(held.with_inputs(&new.inputs)), Some(&*new.inputs))
+        (LockChange::AddInputs(new), Some(lock)) => {
+            (Some(lock.with_inputs(&new.inputs)), Some(&*new.inputs))
         }
-        (LockChange::Replace(new), Some(held)) => (Some(held.with_turn(&new.turn)), None),
+        (LockChange::Replace(new), Some(lock)) => (Some(lock.with_turn(&new.turn)), None),
         (LockChange::End(_), Some(_)) => (None, None),
         (_, None) => return Err(OdgmError::corrupt("a commit", "its lock does not exist")),
     };
@@ -66,15 +66,15 @@ pub(crate) fn apply_lock<'a>(
 
 /// Returns why a commit may not take effect because of a lock. `None` if it may.
 pub(crate) fn check_lock(state: &impl ObjectLocks, commit: &Commit) -> Option<Rejection> {
-    let held = state.lock_header(commit.class, &commit.object);
-    let continued = commit.hold.as_ref().and_then(LockChange::continued);
+    let lock = state.lock_header(commit.class, &commit.object);
+    let continued = commit.lock_change.as_ref().and_then(LockChange::continued);
     if let Some(id) = continued {
-        return held
-            .is_none_or(|held| held.id != id)
+        return lock
+            .is_none_or(|lock| lock.id != id)
             .then_some(Rejection::LockEnded);
     }
 
-    if held.is_some_and(|held| !leaves_object(commit) || held.invocation == commit.invocation) {
+    if lock.is_some_and(|lock| !leaves_object(commit) || lock.invocation == commit.invocation) {
         return Some(Rejection::Locked);
     }
     if commit
@@ -85,8 +85,8 @@ pub(crate) fn check_lock(state: &impl ObjectLocks, commit: &Commit) -> Option<Re
         return Some(Rejection::Locked);
     }
 
-    let begins = matches!(commit.hold, Some(LockChange::Begin(_)));
-    (begins && !has_room(state, commit.class)).then_some(Rejection::TooManyLocks)
+    let begins = matches!(commit.lock_change, Some(LockChange::Begin(_)));
+    (begins && !has_capacity(state, commit.class)).then_some(Rejection::TooManyLocks)
 }
 
 /// Whether the commit only stores the outcome of a call that did nothing to the object, such as one that was
@@ -96,15 +96,15 @@ fn leaves_object(commit: &Commit) -> bool {
 }
 
 /// Whether a class may begin another lock. A lock that began may still grow: its turn must be finished.
-fn has_room(state: &impl ObjectLocks, class: ClassId) -> bool {
+fn has_capacity(state: &impl ObjectLocks, class: ClassId) -> bool {
     let all = state.lock_totals(None);
     let own = state.lock_totals(Some(class));
     is_in_quota(own.turns, all.turns, LOCKS_MAX)
         && is_in_quota(own.bytes, all.bytes, LOCK_BYTES_MAX)
 }
 
-/// A class may use as much room as is still free, so that one class alone can use half and
-/// leaves room for the next. Holds that grow can use up the free room. Therefore each class also has a reserve.
+/// A class may use as much capacity as is still free, so that one class alone can use half and
+/// leaves capacity for the next. Locks that grow can use up the free capacity. Therefore each class also has a reserve.
 ///
 /// Source: Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches", 1998.
 fn is_in_quota(own: u64, all: u64, max: u64) -> bool {
@@ -120,13 +120,13 @@ mod tests {
         for max in [LOCKS_MAX, LOCK_BYTES_MAX] {
             // a class alone, one beside another at its limit, and one beside two
             for others in [0, max / 2, max / 3 * 2] {
-                let share = (max - others) / 2;
+                let quota = (max - others) / 2;
                 assert!(
-                    is_in_quota(share - 1, others + share - 1, max),
+                    is_in_quota(quota - 1, others + quota - 1, max),
                     "{others} of {max}"
                 );
                 assert!(
-                    !is_in_quota(share, others + share, max),
+                    !is_in_quota(quota, others + quota, max),
                     "{others} of {max}"
                 );
             }
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn class_has_a_reserve_if_holds_of_others_have_grown() {
+    fn class_has_a_reserve_if_locks_of_others_have_grown() {
         for (max, reserve) in [(LOCKS_MAX, 1_024), (LOCK_BYTES_MAX, 1 << 20)] {
             assert!(is_in_quota(reserve - 1, 2 * max, max));
             assert!(!is_in_quota(reserve, 2 * max, max));

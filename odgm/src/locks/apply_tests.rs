@@ -24,10 +24,10 @@ const MESSAGE: ReadyKey = ReadyKey {
     nth: 1,
 };
 
-fn lock_change(base: Tag, hold: LockChange) -> Commit {
+fn lock_change(base: Tag, change: LockChange) -> Commit {
     Commit {
         invocation: "holder".into(),
-        hold: Some(hold),
+        lock_change: Some(change),
         ..commit("a", base, Change::Keep, &[])
     }
 }
@@ -64,7 +64,7 @@ fn rejected(reply: &[CommitReply]) -> Option<Rejection> {
 }
 
 #[test]
-fn held_object_is_changed_only_by_its_holder() {
+fn locked_object_is_changed_only_by_its_holder() {
     let mut model = Model::default();
     model.apply(
         &[commit("a", ABSENT, Change::Merge, &[("x", Some("1"))])],
@@ -82,7 +82,7 @@ fn held_object_is_changed_only_by_its_holder() {
     model.apply(&[lock_change(base, LockChange::AddInputs(inputs))], 3);
     let stored: Vec<Bytes> = model.inputs.values().cloned().map(Bytes::from).collect();
     assert_eq!(stored, ["first", "second"]);
-    let held = model.clone();
+    let locked = model.clone();
     for change in [
         Change::Merge,
         Change::Replace,
@@ -103,17 +103,17 @@ fn held_object_is_changed_only_by_its_holder() {
         rejected(&model.apply(&[lock_change(base, LockChange::End(8))], 4)),
         Some(Rejection::LockEnded)
     );
-    assert_eq!(model, held);
+    assert_eq!(model, locked);
     model.apply(&[commit("b", ABSENT, Change::Merge, &[])], 5); // another object
     let end = Commit {
-        hold: Some(LockChange::End(7)),
+        lock_change: Some(LockChange::End(7)),
         ..commit("a", base, Change::Merge, &[("x", Some("2"))])
     };
     assert!(matches!(
         model.apply(std::slice::from_ref(&end), 6)[..],
         [CommitReply::Committed(_)]
     ));
-    assert!(model.held.is_empty() && model.inputs.is_empty());
+    assert!(model.locks.is_empty() && model.inputs.is_empty());
     assert_eq!(model.tag("a").version, base.version + 1);
     assert_eq!(
         rejected(&model.apply(&[end], 7)),
@@ -122,11 +122,11 @@ fn held_object_is_changed_only_by_its_holder() {
 }
 
 #[test]
-fn hold_is_seen_by_later_commits_of_its_entry() {
+fn lock_is_seen_by_later_commits_of_its_entry() {
     let mut model = Model::default();
     let write = commit("a", ABSENT, Change::Merge, &[]);
     let end = Commit {
-        hold: Some(LockChange::End(7)),
+        lock_change: Some(LockChange::End(7)),
         ..write.clone()
     };
     let replies = model.apply(
@@ -142,17 +142,17 @@ fn hold_is_seen_by_later_commits_of_its_entry() {
         replies[3],
         CommitReply::Rejected(Rejection::Base { .. })
     ));
-    assert!(model.held.is_empty());
+    assert!(model.locks.is_empty());
 }
 
 #[test]
-fn next_turn_holds_the_object_in_the_entry_that_ends_the_lock() {
+fn next_turn_locks_the_object_in_the_entry_that_ends_the_lock() {
     let mut model = Model::default();
     model.apply(&[commit("a", ABSENT, Change::Merge, &[])], 1);
     let base = model.tag("a");
     model.apply(&[lock_change(base, begin(7))], 2);
     let end = Commit {
-        hold: Some(LockChange::End(7)),
+        lock_change: Some(LockChange::End(7)),
         ..commit("a", base, Change::Merge, &[])
     };
     let next = Tag {
@@ -172,7 +172,7 @@ fn next_turn_holds_the_object_in_the_entry_that_ends_the_lock() {
         ]
     );
     assert_eq!(
-        model.held.values().map(|held| held.id).collect::<Vec<_>>(),
+        model.locks.values().map(|lock| lock.id).collect::<Vec<_>>(),
         [8]
     );
     assert_eq!(model.inputs.len(), 1);
@@ -199,7 +199,7 @@ fn turn_is_finished_by_the_code_that_began_it() {
         2,
     );
     let end = Commit {
-        hold: Some(LockChange::End(7)),
+        lock_change: Some(LockChange::End(7)),
         ..commit("a", ABSENT, Change::Merge, &[])
     };
     assert!(matches!(
@@ -226,12 +226,12 @@ fn object_lock_is_replaced_and_keeps_its_inputs() {
         rejected(&model.apply(&[lock_change(ABSENT, replace(8))], 2)),
         Some(Rejection::LockEnded)
     );
-    let before = model.held.values().next().unwrap().clone();
+    let before = model.locks.values().next().unwrap().clone();
     assert!(matches!(
         model.apply(&[lock_change(ABSENT, replace(7))], 3)[..],
         [CommitReply::Committed(_)]
     ));
-    let after = model.held.values().next().unwrap();
+    let after = model.locks.values().next().unwrap();
     assert_eq!(
         (after.turn.as_ref(), after.bytes - before.bytes),
         (&b"newer code"[..], 6)
@@ -243,7 +243,7 @@ fn object_lock_is_replaced_and_keeps_its_inputs() {
 }
 
 #[test]
-fn call_is_cancelled_unless_it_took_effect_or_holds_the_object() {
+fn call_is_cancelled_unless_it_took_effect_or_has_locked_the_object() {
     let mut model = Model::default();
     model.apply(&[lock_change(ABSENT, begin(7))], 1);
     // The outcome of another call, which waits for the object, can be decided meanwhile.
@@ -256,7 +256,7 @@ fn call_is_cancelled_unless_it_took_effect_or_holds_the_object() {
         Some(Rejection::Locked)
     );
     model.apply(&[lock_change(ABSENT, LockChange::End(7))], 4);
-    // A call that was cancelled cannot begin to hold the object.
+    // A call that was cancelled cannot lock the object.
     let late = Commit {
         invocation: "waiting".into(),
         ..lock_change(ABSENT, begin(8))
@@ -265,18 +265,18 @@ fn call_is_cancelled_unless_it_took_effect_or_holds_the_object() {
         model.apply(&[late], 5)[..],
         [CommitReply::Duplicate(_)]
     ));
-    assert!(model.held.is_empty());
+    assert!(model.locks.is_empty());
 }
 
 #[test]
 fn message_of_an_object_lock_is_settled_by_that_turn_only() {
     let mut model = Model::default();
-    let held = ObjectLock {
+    let lock = ObjectLock {
         id: 7,
         message: Some(MESSAGE),
         ..ObjectLock::default()
     };
-    model.held.insert((1, "a".into()), held);
+    model.locks.insert((1, "a".into()), lock);
     let settle = Commit {
         settle: Some(SettleMessage {
             key: MESSAGE,
@@ -290,7 +290,7 @@ fn message_of_an_object_lock_is_settled_by_that_turn_only() {
     );
     let end = Commit {
         object: "a".into(),
-        hold: Some(LockChange::End(7)),
+        lock_change: Some(LockChange::End(7)),
         ..settle
     };
     assert_eq!(
@@ -302,7 +302,7 @@ fn message_of_an_object_lock_is_settled_by_that_turn_only() {
 
 /// The holder was told that the timer exists. Without it, the commit that ends the lock would be rejected forever.
 #[test]
-fn timer_of_a_held_object_is_not_cancelled_from_outside() {
+fn timer_of_a_locked_object_is_not_cancelled_from_outside() {
     let cancel = Commit {
         cancels: vec!["timer".into()],
         ignores_version: true,
@@ -320,9 +320,9 @@ fn timer_of_a_held_object_is_not_cancelled_from_outside() {
     assert_eq!(rejected(&model.apply(cancel, 1)), Some(Rejection::Locked));
 }
 
-/// Class 1 holds an object, and uses `bytes` of the room for that.
+/// Class 1 has locked an object, and uses `bytes` of the capacity for that.
 fn insert_lock(model: &mut Model, bytes: u64) {
-    model.held.insert(
+    model.locks.insert(
         (1, "large".into()),
         ObjectLock {
             id: 1,
@@ -341,7 +341,7 @@ fn begin_in(class: ClassId, object: &str) -> Commit {
 }
 
 #[test]
-fn class_at_its_share_begins_no_hold_and_others_do() {
+fn class_at_its_quota_begins_no_lock_and_others_do() {
     let mut model = Model::default();
     insert_lock(&mut model, LOCK_BYTES_MAX / 2 - 1);
     // The second commit sees the lock of the first one.
@@ -362,7 +362,7 @@ fn class_at_its_share_begins_no_hold_and_others_do() {
         matches!(replies[2], CommitReply::Committed(_)),
         "{replies:?}"
     );
-    // A turn that holds its object already goes on, and its end makes room.
+    // A turn that has locked its object already goes on, and its end frees capacity.
     let more = LockChange::AddInputs(NewInputs {
         id: 1,
         inputs: "more".into(),
@@ -387,7 +387,9 @@ fn class_at_its_share_begins_no_hold_and_others_do() {
 fn number_of_object_locks_of_a_class_is_limited() {
     let mut model = Model::default();
     for n in 1..LOCKS_MAX / 2 {
-        model.held.insert((1, n.to_string()), ObjectLock::default());
+        model
+            .locks
+            .insert((1, n.to_string()), ObjectLock::default());
     }
     let replies = model.apply(
         &[
@@ -408,9 +410,9 @@ fn number_of_object_locks_of_a_class_is_limited() {
     );
 }
 
-/// The objects of a transaction in one partition are held by commits that take effect together.
+/// The objects of a transaction in one partition are locked by commits that take effect together.
 #[test]
-fn commits_of_a_part_begin_all_their_holds_or_none() {
+fn commits_of_a_part_begin_all_their_locks_or_none() {
     let commits = [
         begin_in(ClassId(2), "a"),
         begin_in(ClassId(1), "b"),
@@ -420,11 +422,11 @@ fn commits_of_a_part_begin_all_their_holds_or_none() {
     insert_lock(&mut model, LOCK_BYTES_MAX / 2);
     let replies = [model.apply_together(&commits, 1)];
     assert_eq!(rejected(&replies), Some(Rejection::TooManyLocks));
-    assert_eq!(model.held.len(), 1);
+    assert_eq!(model.locks.len(), 1);
     insert_lock(&mut model, LOCK_BYTES_MAX / 2 - 1);
     assert!(matches!(
         model.apply_together(&commits, 1),
         CommitReply::Committed(_)
     ));
-    assert_eq!(model.held.len(), 4);
+    assert_eq!(model.locks.len(), 4);
 }

@@ -12,7 +12,7 @@ use crate::records::{LockHeader, LockTotals, ObjectLock, ReadyKey};
 use crate::storage::scan::decode;
 use crate::storage::{ReplicaState, lock_id};
 
-/// An object that a turn holds.
+/// An object that a turn has locked.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LockedObject {
     /// The number of its class.
@@ -20,13 +20,13 @@ pub struct LockedObject {
     /// Its id.
     pub object: String,
     /// The turn.
-    pub held: ObjectLock,
+    pub lock: ObjectLock,
 }
 
 impl ObjectLocks for ReplicaState {
     fn object_lock(&self, class: ClassId, object: &str) -> Result<Option<ObjectLock>, OdgmError> {
         // The lookup of an absent key can read the block of another turn.
-        if !self.holds.has_object(class, object) {
+        if !self.locks.has_object(class, object) {
             return Ok(None);
         }
         let key = self.space().object_lock(class, object);
@@ -34,15 +34,15 @@ impl ObjectLocks for ReplicaState {
     }
 
     fn lock_header(&self, class: ClassId, object: &str) -> Option<LockHeader> {
-        self.holds.header(class, object)
+        self.locks.header(class, object)
     }
 
     fn is_message_locked(&self, key: ReadyKey) -> bool {
-        self.holds.has_message(key)
+        self.locks.has_message(key)
     }
 
     fn lock_totals(&self, class: Option<ClassId>) -> LockTotals {
-        self.holds.totals(class)
+        self.locks.totals(class)
     }
 }
 
@@ -60,7 +60,7 @@ pub(crate) fn lock_page(
         Ok(LockedObject {
             class,
             object: lock_id(key)?.1,
-            held: decode(value)?,
+            lock: decode(value)?,
         })
     })
 }
@@ -70,17 +70,17 @@ pub(crate) fn put_lock(state: &ReplicaState, batch: &mut WriteBatch, write: &Loc
     let LockWrite { class, object, .. } = *write;
     let space = state.space();
     let inputs_key = |number: u32| space.turn_inputs(class, object, number.into());
-    if let Some(held) = &write.after {
-        batch.put(space.object_lock(class, object), held.encode_to_vec());
+    if let Some(lock) = &write.after {
+        batch.put(space.object_lock(class, object), lock.encode_to_vec());
         if let Some(inputs) = write.inputs {
-            batch.put(inputs_key(held.inputs - 1), inputs);
+            batch.put(inputs_key(lock.inputs - 1), inputs);
         }
     } else if let Some(ended) = &write.before {
         batch.delete(space.object_lock(class, object));
         (0..ended.inputs).for_each(|number| batch.delete(inputs_key(number)));
     }
     let header = write.after.as_ref().map(LockHeader::of);
-    state.holds.stage(class, object, header);
+    state.locks.stage(class, object, header);
 }
 
 #[cfg(test)]
@@ -99,7 +99,7 @@ mod tests {
         let dir = TestDataDir::new();
         let state = dir.state(PartitionId(1));
         for (index, class) in (1..).zip([1, 2, 3].map(ClassId)) {
-            let hold = LockChange::Begin(BeginLock {
+            let lock_change = LockChange::Begin(BeginLock {
                 id: index,
                 turn: "turn".into(),
                 ..BeginLock::default()
@@ -110,7 +110,7 @@ mod tests {
                 index,
                 Commit {
                     class,
-                    hold: Some(hold),
+                    lock_change: Some(lock_change),
                     ..unchanged
                 },
             );
@@ -121,16 +121,16 @@ mod tests {
         let restarted = dir.state(PartitionId(1));
         assert_eq!(totals(&restarted), totals(&state));
         let ids = [1, 2, 3].map(|class| (ClassId(class), "a".to_owned()));
-        assert_eq!(state.holds.objects(None, 9), ids);
-        assert_eq!(restarted.holds.objects(None, 9), ids);
+        assert_eq!(state.locks.objects(None, 9), ids);
+        assert_eq!(restarted.locks.objects(None, 9), ids);
     }
 
     #[test]
     fn fence_and_timers_do_not_read_the_object_lock() {
         let dir = TestDataDir::new();
         let replica = dir.state(PartitionId(1));
-        let with_lock = |hold| Commit {
-            hold,
+        let with_lock = |lock_change| Commit {
+            lock_change,
             ..commit("a", Tag::default(), Change::Keep, &[])
         };
         let begin = LockChange::Begin(BeginLock {
@@ -172,7 +172,7 @@ mod tests {
         let dir = TestDataDir::new();
         let state = dir.state(PartitionId(1));
         for (id, (class, object)) in (1..).zip([(1, "a"), (1, "b"), (1, "c"), (2, "a")]) {
-            let hold = Some(LockChange::Begin(BeginLock {
+            let lock_change = Some(LockChange::Begin(BeginLock {
                 id,
                 turn: vec![0; PAGE_BYTES_MAX / 3].into(),
                 ..BeginLock::default()
@@ -183,12 +183,13 @@ mod tests {
                 id,
                 Commit {
                     class,
-                    hold,
+                    lock_change,
                     ..unchanged
                 },
             );
         }
-        let ids = |page: &[LockedObject]| page.iter().map(|held| held.held.id).collect::<Vec<_>>();
+        let ids =
+            |page: &[LockedObject]| page.iter().map(|locked| locked.lock.id).collect::<Vec<_>>();
         let of_class = |class, after| {
             let (page, more) = lock_page(&state, class, after, 9).unwrap();
             (ids(&page), more)

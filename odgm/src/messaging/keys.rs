@@ -8,7 +8,7 @@
 //! | `08 00, due time, index, nth` | a timer |
 //! | `08 01, class, object, name` | the key of the timer with this name |
 //! | `08 02, queue` | number of timers whose messages will enter this queue |
-//! | `08 03, class, object, due time, index, nth` | a timer that became due while a turn held its object |
+//! | `08 03, class, object, due time, index, nth` | a timer that became due while a turn had locked its object |
 //! | `08 04, class, object` | number and size of the object's timers |
 //! | `08 05, class number, name` | the last time of a schedule that was decided |
 //! | `09 00, queue, number` | a message in a delivery queue |

@@ -42,7 +42,7 @@ pub struct ReadyEntry {
     pub class: ClassName,
 }
 
-/// A message with a name that is not due yet, or that waits because a turn holds its object.
+/// A message with a name that is not due yet, or that waits because a turn has locked its object.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NamedTimer {
     /// The name, unique for the object.
@@ -373,7 +373,7 @@ impl MessageStore for ReplicaState {
     }
 
     fn is_object_locked(&self, class: ClassId, object: &str) -> Result<bool, OdgmError> {
-        Ok(self.holds.has_object(class, object))
+        Ok(self.locks.has_object(class, object))
     }
 }
 

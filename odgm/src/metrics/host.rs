@@ -254,7 +254,7 @@ impl Odgm {
     }
 
     /// The durable turns of the partitions that this host leads.
-    #[allow(clippy::cast_precision_loss, reason = "nothing is held for 2^52 ms")]
+    #[allow(clippy::cast_precision_loss, reason = "nothing is locked for 2^52 ms")]
     fn encode_object_locks(&self, encoder: &mut Encoder<'_>) -> fmt::Result {
         let mut turns = 0;
         let mut oldest_ms = 0;

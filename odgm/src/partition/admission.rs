@@ -10,7 +10,7 @@
 //! | stored outcomes | calls under a new key of a client | `overloaded` |
 //!
 //! No limit of a class refuses a commit that makes its object smaller, or the outcome of a call that was accepted before. Nor does
-//! one refuse a turn that holds its object, because that turn may have had effects. The limits apply when its lock begins.
+//! one refuse a turn that has locked its object, because that turn may have had effects. The limits apply when its lock begins.
 //!
 //! Messages must be able to drain. So a turn is credited with the message that it consumes. What a durable turn will add is not known
 //! at its start: that of a message begins up to twice the quota of bytes, and at a low rate with any backlog.
@@ -127,7 +127,7 @@ impl Partition {
     fn check_disk(&self, commit: &Commit) -> Result<(), Problem> {
         match growth(commit) {
             None => Ok(()),
-            Some(Growth::Deletion) if self.state().db().disk.has_room_for_replication() => Ok(()),
+            Some(Growth::Deletion) if self.state().db().disk.has_space_for_replication() => Ok(()),
             Some(Growth::Deletion | Growth::Data) => self.check_space(),
         }
     }
@@ -144,7 +144,7 @@ impl Partition {
             limit: backlog_max,
         } = storage.backlog;
         let messages_may_send = backlog < MESSAGE_BACKLOG_FACTOR * backlog_max;
-        if let Some(LockChange::Begin(begin)) = &commit.hold {
+        if let Some(LockChange::Begin(begin)) = &commit.lock_change {
             let is_of_client =
                 begin.message.is_none() && begin.outcome.is_some_and(|planned| !planned.is_nested);
             let has_key = begin.outcome.is_some_and(|planned| {
@@ -168,7 +168,7 @@ impl Partition {
             });
         }
         // A commit that ignores the version of its object cancels a call or a timer, or ends an asynchronous call.
-        if commit.hold.is_some() || commit.ignores_version {
+        if commit.lock_change.is_some() || commit.ignores_version {
             return Ok(false);
         }
         let state = self.state().as_ref();

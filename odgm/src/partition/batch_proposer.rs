@@ -205,7 +205,7 @@ fn wanted_in_queue(last_callers: usize, queued: usize) -> usize {
 }
 
 /// Takes the submissions of the next entry, without those whose callers have disconnected. Also returns the first one that has no
-/// room in it.
+/// capacity in it.
 fn take_entry(
     first: Submission,
     queue: &mut mpsc::Receiver<Submission>,

@@ -52,11 +52,11 @@ pub(crate) enum Growth {
 
 /// Why a commit needs space. `None` if it is exempt.
 pub(crate) fn growth(commit: &Commit) -> Option<Growth> {
-    match commit.hold {
+    match commit.lock_change {
         // The usual commit needs no closer look.
         None if commit.writes.iter().any(|write| write.value.is_some()) => Some(Growth::Data),
         None => growth_without_lock(commit),
-        // A small end is exempt. Otherwise objects would remain held on a full disk.
+        // A small end is exempt. Otherwise objects would remain locked on a full disk.
         Some(LockChange::End(_)) => {
             let added = data_bytes(commit) + message_bytes(commit) + large_result_bytes(commit);
             let is_large =
@@ -126,7 +126,7 @@ pub(crate) fn omit_details(commit: &mut Commit) -> bool {
             _ => {}
         }
     }
-    // Only triggers have sent them. They must not keep the object held.
+    // Only triggers have sent them. They must not keep the object locked.
     if is_release(commit) && growth(commit).is_some() {
         commit.sends.clear();
     }
@@ -162,7 +162,7 @@ fn deletes_object(commit: &Commit) -> bool {
 fn ends_record(commit: &Commit) -> bool {
     deletes_object(commit)
         || matches!(&commit.settle, Some(settle) if settle.action() == SettleAction::Consumed)
-        || matches!(commit.hold, Some(LockChange::End(_)))
+        || matches!(commit.lock_change, Some(LockChange::End(_)))
 }
 
 /// Whether the commit cancels an asynchronous call, which lets the partition delete it. The cancellation of a nested call

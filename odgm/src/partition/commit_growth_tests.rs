@@ -51,7 +51,7 @@ fn deletion() -> Commit {
 
 fn end() -> Commit {
     Commit {
-        hold: Some(LockChange::End(1)),
+        lock_change: Some(LockChange::End(1)),
         ..unchanged()
     }
 }
@@ -199,7 +199,7 @@ fn each_step_of_an_object_lock_needs_space() {
     ];
     let growths = steps.map(|step| {
         growth(&Commit {
-            hold: Some(step),
+            lock_change: Some(step),
             ..unchanged()
         })
     });
@@ -268,7 +268,7 @@ fn dead_letter_of_a_released_call_is_limited() {
 fn release_without_space_keeps_only_small_triggers() {
     let large = problem(2 * LOCK_END_BYTES_MAX);
     let mut of_message = Commit {
-        hold: end().hold,
+        lock_change: end().lock_change,
         ..settling(SettleAction::Dead, Some(large.clone()))
     };
     of_message.settle.as_mut().unwrap().effects = Some(TurnEffects::default());

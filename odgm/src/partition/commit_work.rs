@@ -22,10 +22,10 @@ pub(super) fn work_bytes(state: &ReplicaState, commit: &Commit) -> Result<usize,
     let mut bytes = (1 + commit.writes.len() + commit.emitted.len()) * ITEM_OVERHEAD_BYTES
         + commit.writes.len() * commit.object.len()
         + (commit.sends.len() + commit.cancels.len()) * MESSAGE_OVERHEAD_BYTES;
-    if let Some(LockChange::AddInputs(_)) = commit.hold {
+    if let Some(LockChange::AddInputs(_)) = commit.lock_change {
         // Replicas store the durable turn again, with the arguments of its call.
-        let held = state.lock_header(commit.class, &commit.object);
-        bytes += held.map_or(0, |held| held.turn_bytes);
+        let lock = state.lock_header(commit.class, &commit.object);
+        bytes += lock.map_or(0, |lock| lock.turn_bytes);
     }
     let write = ObjectWrite {
         class: commit.class,

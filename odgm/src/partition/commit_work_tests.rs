@@ -14,8 +14,8 @@ fn commit_counts_with_the_object_lock_of_its_object() {
     const BYTES: usize = 5_000;
     let dir = TestDataDir::new();
     let state = dir.state(PartitionId(1));
-    let with_lock = |hold| Commit {
-        hold,
+    let with_lock = |lock_change| Commit {
+        lock_change,
         ..commit("o", Tag::default(), Change::Keep, &[])
     };
     let begin = BeginLock {
@@ -24,7 +24,7 @@ fn commit_counts_with_the_object_lock_of_its_object() {
         ..BeginLock::default()
     };
     applied(&state, 1, with_lock(Some(LockChange::Begin(begin))));
-    let work = |hold| work_bytes(&state, &with_lock(hold)).unwrap();
+    let work = |lock_change| work_bytes(&state, &with_lock(lock_change)).unwrap();
     let inputs = LockChange::AddInputs(NewInputs::default());
     assert_eq!(work(Some(inputs)), work(None) + BYTES);
 }

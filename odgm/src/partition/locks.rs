@@ -22,7 +22,7 @@ pub enum Cancellation {
 }
 
 impl Partition {
-    /// The turn that holds an object. Cheap if there is none in the whole partition.
+    /// The turn that has locked an object. Cheap if there is none in the whole partition.
     ///
     /// # Errors
     /// The database cannot be read.
@@ -32,15 +32,15 @@ impl Partition {
         object: &ObjectId,
     ) -> Result<Option<ObjectLock>, OdgmError> {
         // A read with a limit stops before a turn that exceeds it.
-        read_meter::count(self.state().holds.turn_bytes(class, object.as_str()));
+        read_meter::count(self.state().locks.turn_bytes(class, object.as_str()));
         read_meter::check()?;
         self.state().object_lock(class, object.as_str())
     }
 
-    /// The invocation id of the turn that holds an object. This does not read the database.
-    pub fn held_invocation(&self, class: ClassId, object: &ObjectId) -> Option<String> {
-        let held = self.state().lock_header(class, object.as_str());
-        held.map(|held| held.invocation)
+    /// The invocation id of the turn that has locked an object. This does not read the database.
+    pub fn locking_invocation(&self, class: ClassId, object: &ObjectId) -> Option<String> {
+        let lock = self.state().lock_header(class, object.as_str());
+        lock.map(|lock| lock.invocation)
     }
 
     /// The stored inputs of a durable turn, in order.
@@ -51,7 +51,7 @@ impl Partition {
         &self,
         class: ClassId,
         object: &ObjectId,
-        held: &ObjectLock,
+        lock: &ObjectLock,
     ) -> Result<Vec<Bytes>, OdgmError> {
         let (source, space) = (self.state().db().newest(), self.state().space());
         let read = |number| {
@@ -59,7 +59,7 @@ impl Partition {
             let missing = || OdgmError::corrupt("a durable turn", "inputs are missing");
             Ok(Bytes::copy_from_slice(&inputs.ok_or_else(missing)?))
         };
-        (0..u64::from(held.inputs)).map(read).collect()
+        (0..u64::from(lock.inputs)).map(read).collect()
     }
 
     /// Up to `limit` locked objects of a class, after the object `after`. Also returns whether more follow.
@@ -77,17 +77,17 @@ impl Partition {
 
     /// When the oldest durable turn began, by the partition's clock. `None` if there is none.
     pub fn oldest_lock_ms(&self) -> Option<u64> {
-        self.state().holds.oldest_ms()
+        self.state().locks.oldest_ms()
     }
 
-    /// Class and id of the objects that a call or a transaction with this id holds. This does not read the database.
+    /// Class and id of the objects that a call or a transaction with this id has locked. This does not read the database.
     pub fn locked_ids_of(&self, invocation: &str) -> Vec<(ClassId, String)> {
-        self.state().holds.objects_of(invocation)
+        self.state().locks.objects_of(invocation)
     }
 
-    /// Whether a turn holds this object. This does not read the database.
+    /// Whether a turn has locked this object. This does not read the database.
     pub fn has_lock_on(&self, class: ClassId, object: &ObjectId) -> bool {
-        self.state().holds.has_object(class, object.as_str())
+        self.state().locks.has_object(class, object.as_str())
     }
 
     /// Class and id of up to `limit` locked objects after `after`, in this order. This does not read the database.
@@ -96,7 +96,7 @@ impl Partition {
         after: Option<&(ClassId, String)>,
         limit: usize,
     ) -> Vec<(ClassId, String)> {
-        self.state().holds.objects(after, limit)
+        self.state().locks.objects(after, limit)
     }
 
     /// Number and size of the partition's durable turns.

@@ -110,7 +110,7 @@ impl Partition {
     /// Cancels a timer of an object. Returns whether there was one of this name.
     ///
     /// # Errors
-    /// Those of [`Partition::commit`]; `unavailable` while a turn holds the object.
+    /// Those of [`Partition::commit`]; `unavailable` while a turn has locked the object.
     pub async fn cancel_timer(
         &self,
         class: ClassId,

@@ -15,7 +15,7 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, OwnedSemaphorePermit, Se
 /// Size of the pending batches of a log. A single entry may be larger.
 const PENDING_BYTES_MAX: usize = 4 * MIB;
 
-/// The room for pending batches in one log. They get it in the order of their arrival.
+/// The capacity for pending batches in one log. They get it in the order of their arrival.
 pub(crate) struct MessageBudgets(Arc<Semaphore>);
 
 /// One lock for each partition that sends to a partition. The sender's batch holds it from its arrival to its outcome.

@@ -26,7 +26,7 @@ use crate::storage::failure_latch::Poison;
 /// Size of a commit in the log. The limits of a turn keep it far below this. If one of them has a gap, the log still gets no
 /// entry that followers refuse.
 const COMMIT_BYTES_MAX: usize = 192 * MIB;
-/// When a commit that had no room to wait should be tried again.
+/// When a commit that found the queue full should be tried again.
 const RETRY_AFTER_MS: u64 = 1_000;
 
 /// A commit that takes effect together with another one; see [`Partition::submit_together`].
@@ -37,7 +37,7 @@ pub struct OtherCommit {
     pub commit: Commit,
 }
 
-/// Fails with `write-limit` if no entry has room for commits that take effect together. They would block all later ones of the log.
+/// Fails with `write-limit` if no entry has capacity for commits that take effect together. They would block all later ones of the log.
 fn check_size(object: &str, commits: usize, bytes: usize) -> Result<(), Problem> {
     let excess = if bytes > COMMIT_BYTES_MAX {
         format!("has {bytes} bytes; {COMMIT_BYTES_MAX}")
@@ -234,7 +234,7 @@ impl Partition {
         space: Space,
     ) -> Result<Option<WaitingCommit<'_>>, Problem> {
         // A replay could not get these inputs again.
-        let has_inputs = matches!(first.hold, Some(LockChange::AddInputs(_)));
+        let has_inputs = matches!(first.lock_change, Some(LockChange::AddInputs(_)));
         if bytes <= SMALL_COMMIT_BYTES_MAX || space == Space::Granted || has_inputs {
             return Ok(None);
         }

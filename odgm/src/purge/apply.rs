@@ -45,7 +45,7 @@ pub(crate) fn put_purge(
         state.usage.put(batch, space, [(class, objects.negated())]);
     }
 
-    for object in &purge.held {
+    for object in &purge.locked_objects {
         let ended = LockWrite {
             class,
             object,

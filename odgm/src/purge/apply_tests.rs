@@ -116,13 +116,13 @@ fn purged_class_is_empty_and_rejects_commits() {
 fn object_of_a_turn_that_ends_during_the_purge_is_deleted() {
     let dir = TestDataDir::new();
     let state = dir.state(PartitionId(1));
-    let hold = LockChange::Begin(BeginLock {
+    let lock_change = LockChange::Begin(BeginLock {
         id: 7,
         ..BeginLock::default()
     });
     let begin = Commit {
         class: ClassId(2),
-        hold: Some(hold),
+        lock_change: Some(lock_change),
         ..commit("a", Tag::default(), Change::Keep, &[])
     };
     applied(&state, 1, begin);
@@ -140,7 +140,7 @@ fn object_of_a_turn_that_ends_during_the_purge_is_deleted() {
         &state,
         3,
         Commit {
-            hold: Some(LockChange::End(7)),
+            lock_change: Some(LockChange::End(7)),
             ..create(PartitionId(2), "a")
         },
     );
@@ -291,13 +291,20 @@ fn object_locks_of_one_entry_have_a_limited_size_with_their_timers() {
     let dir = TestDataDir::new();
     let state = dir.state(PartitionId(1));
     for (id, object) in (1..).zip(["a", "b", "c"]) {
-        let hold = Some(LockChange::Begin(BeginLock {
+        let lock_change = Some(LockChange::Begin(BeginLock {
             id,
             turn: vec![0; 100].into(),
             ..BeginLock::default()
         }));
         let unchanged = commit(object, Tag::default(), Change::Keep, &[]);
-        applied(&state, id, Commit { hold, ..unchanged });
+        applied(
+            &state,
+            id,
+            Commit {
+                lock_change,
+                ..unchanged
+            },
+        );
     }
     let count = |bytes| locked_objects(&state, ClassId(1), 9, bytes).unwrap().len();
     assert_eq!([300, 299, 1].map(count), [3, 2, 1]);

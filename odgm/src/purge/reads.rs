@@ -56,7 +56,7 @@ pub(crate) fn classes_with(
     Ok(numbers.into_iter().map(ClassId).collect())
 }
 
-/// The ids of up to `limit` objects of a class that are held by turns. The turns and the timers of these objects have up to
+/// The ids of up to `limit` objects of a class that are locked by turns. The turns and the timers of these objects have up to
 /// `bytes_max` together, unless there is only one.
 pub(crate) fn locked_objects(
     state: &ReplicaState,
@@ -73,7 +73,7 @@ pub(crate) fn locked_objects(
             .ok_or_else(|| OdgmError::corrupt("a durable turn", "its key"))?;
         let totals = space.message_record(&keys::timer_totals(class, &object));
         let timers: TimerTotals = state.db.newest().get(&totals)?.unwrap_or_default();
-        bytes += state.holds.turn_bytes(class, &object) + timers.bytes as usize;
+        bytes += state.locks.turn_bytes(class, &object) + timers.bytes as usize;
         if bytes > bytes_max && !objects.is_empty() {
             break;
         }

@@ -96,7 +96,7 @@ proptest! {
     ) {
         let applied = AppliedRecord { last_applied: last, ..AppliedRecord::default() };
         for body in [
-            Body::Part(EntryPart { term: vote.term, index: append.first(), offset: 0, data: "part".into(), needs_room: true }),
+            Body::Part(EntryPart { term: vote.term, index: append.first(), offset: 0, data: "part".into(), needs_space: true }),
             Body::AppendParts(AppendParts { append: append.clone(), bytes: 4 }),
             Body::Append(append),
             Body::Vote(Ballot { vote, last, transfer_from: Some(vote) }),

@@ -69,7 +69,7 @@ pub struct Commit {
     pub cancels_invocation: bool,
     /// Begins or ends the lock of the object.
     #[prost(oneof = "LockChange", tags = "20, 21, 22, 23")]
-    pub hold: Option<LockChange>,
+    pub lock_change: Option<LockChange>,
 }
 
 impl Commit {
@@ -198,11 +198,11 @@ pub enum Rejection {
     },
     /// Another turn has settled the message. This turn must not be repeated.
     Settled,
-    /// Another turn holds the object, or the message. It must be finished first.
+    /// Another turn has locked the object, or the message. It must be finished first.
     Locked,
     /// The lock of this turn has ended: another run has finished the turn, or an operator has released it.
     LockEnded,
-    /// The class has no room for another durable turn in the partition.
+    /// The class has no capacity for another durable turn in the partition.
     TooManyLocks,
 }
 

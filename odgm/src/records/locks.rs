@@ -10,16 +10,16 @@ const OVERHEAD_BYTES: usize = 128;
 /// What a commit does to the lock of its object.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum LockChange {
-    /// Hold the object for the turn that makes this commit.
+    /// Lock the object for the turn that makes this commit.
     #[prost(message, tag = "20")]
     Begin(BeginLock),
-    /// Store further inputs of the turn that holds the object.
+    /// Store further inputs of the turn that has locked the object.
     #[prost(message, tag = "21")]
     AddInputs(NewInputs),
     /// End the lock with this id. The commit has what the turn wrote, or nothing if the turn is given up.
     #[prost(fixed64, tag = "22")]
     End(u64),
-    /// Change how the turn that holds the object is run again.
+    /// Change how the turn that has locked the object is run again.
     #[prost(message, tag = "23")]
     Replace(ReplaceTurn),
 }
@@ -77,7 +77,7 @@ pub struct ReplaceTurn {
     pub turn: Bytes,
 }
 
-/// A turn that holds an object.
+/// A turn that has locked an object.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ObjectLock {
     /// The id of the lock.
@@ -165,14 +165,14 @@ pub(crate) struct LockHeader {
 }
 
 impl LockHeader {
-    pub(crate) fn of(held: &ObjectLock) -> Self {
+    pub(crate) fn of(lock: &ObjectLock) -> Self {
         Self {
-            id: held.id,
-            invocation: held.invocation.clone(),
-            message: held.message,
-            turn_bytes: held.turn.len(),
-            bytes: held.bytes,
-            begun_ms: held.begun_ms,
+            id: lock.id,
+            invocation: lock.invocation.clone(),
+            message: lock.message,
+            turn_bytes: lock.turn.len(),
+            bytes: lock.bytes,
+            begun_ms: lock.begun_ms,
         }
     }
 }

@@ -117,7 +117,7 @@ impl ObjectRecord {
     }
 }
 
-/// Sets or deletes one of the fields, which begin at `start`. `None` if the record has no room for it.
+/// Sets or deletes one of the fields, which begin at `start`. `None` if the record has no space for it.
 fn write_field(encoded: &mut Vec<u8>, mut start: usize, write: &FieldWrite) -> Option<()> {
     let key = write.key.as_str();
     let mut rest = &encoded[start..];

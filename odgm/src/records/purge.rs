@@ -23,7 +23,7 @@ pub(crate) struct PurgeClass {
     pub(crate) is_last: bool,
     /// Ids of locked objects. Their turns are given up.
     #[prost(string, repeated, tag = "5")]
-    pub(crate) held: Vec<String>,
+    pub(crate) locked_objects: Vec<String>,
 }
 
 /// The highest revision of a class that a commit was applied for. Commits with an earlier one are rejected.

@@ -68,7 +68,7 @@ struct Expiring<T> {
 
 struct Held<T> {
     until: Instant,
-    /// The states of a failed attempt are never read, so they make room first.
+    /// The states of a failed attempt are never read, so they are evicted first.
     was_read: bool,
     value: T,
 }

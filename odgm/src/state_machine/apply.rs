@@ -6,12 +6,12 @@
 //!    comes first, because nothing that has happened since can undo the call.
 //! 2. **Term.** The commit was computed in the term in which its entry was appended. Otherwise its leader may
 //!    have missed commits of a later leader.
-//! 3. **Hold.** No other turn holds the object or the message, and the class has room for another lock (see
+//! 3. **Lock.** No other turn has locked the object or the message, and the class has capacity for another lock (see
 //!    [`crate::locks`]).
 //! 4. **Message.** The message that the turn has processed is still ready. Otherwise another turn has settled
 //!    it.
 //! 5. **Revision.** No newer revision of the class has committed. Otherwise old code would follow new code. A
-//!    turn that holds its object is finished by the code that began it.
+//!    turn that has locked its object is finished by the code that began it.
 //! 6. **Base.** The object has the version that the turn has read, and the timers that it cancels still
 //!    exist.
 //!
@@ -101,7 +101,7 @@ pub(super) fn check_commit(
     commit: &Commit,
     term: u64,
 ) -> Result<Option<CommitReply>, OdgmError> {
-    let begins_lock = matches!(commit.hold, Some(LockChange::Begin(_)));
+    let begins_lock = matches!(commit.lock_change, Some(LockChange::Begin(_)));
     if (commit.outcome.is_some() || begins_lock)
         && let Some(stored) =
             state.stored_outcome(commit.class, &commit.object, &commit.invocation)?
@@ -128,7 +128,7 @@ pub(super) fn check_commit(
     }
 
     let revision = state.class_revision(commit.class)?;
-    let continues_lock = commit.hold.is_some() && !begins_lock;
+    let continues_lock = commit.lock_change.is_some() && !begins_lock;
     if commit.revision < revision && !continues_lock {
         return rejected(Rejection::Revision { current: revision });
     }
@@ -143,9 +143,9 @@ pub(super) fn check_commit(
     Ok(None)
 }
 
-/// The message that the turn was run for, if the commit settles it or begins to hold it.
+/// The message that the turn was run for, if the commit settles it or locks it.
 fn message_of(commit: &Commit) -> Option<ReadyKey> {
-    match (&commit.settle, &commit.hold) {
+    match (&commit.settle, &commit.lock_change) {
         (Some(settle), _) => Some(settle.key),
         (None, Some(LockChange::Begin(begin))) => begin.message,
         (None, _) => None,
@@ -168,12 +168,12 @@ fn has_cancelled_timers(
 
 fn apply_messages(messages: &mut MessageTransaction<'_>, commit: &Commit) -> Result<(), OdgmError> {
     // A commit that begins a lock only checks that the timers exist. Its turn cancels them when it ends.
-    let begins_lock = matches!(commit.hold, Some(LockChange::Begin(_)));
+    let begins_lock = matches!(commit.lock_change, Some(LockChange::Begin(_)));
     for name in commit.cancels.iter().filter(|_| !begins_lock) {
         messaging::cancel_timer(messages, commit.class, &commit.object, name)?;
     }
 
-    if matches!(commit.hold, Some(LockChange::End(_))) {
+    if matches!(commit.lock_change, Some(LockChange::End(_))) {
         // A timer that the turn replaces must not fire, although it became due during the lock.
         for name in commit
             .sends

@@ -282,9 +282,9 @@ pub(crate) fn any_commit() -> impl Strategy<Value = Commit> {
         Just(Change::Recreate)
     ];
     let writes = proptest::collection::vec(("[xyz]", proptest::option::of("[0-9]")), 0..3);
-    let hold = prop_oneof![3 => Just(None), 2 => any_lock_change().prop_map(Some)];
-    ("[ab]", tag, change, writes, 1..3_u64, 0..3_u64, hold).prop_map(
-        |(object, base, change, writes, term, revision, hold)| {
+    let lock_change = prop_oneof![3 => Just(None), 2 => any_lock_change().prop_map(Some)];
+    ("[ab]", tag, change, writes, 1..3_u64, 0..3_u64, lock_change).prop_map(
+        |(object, base, change, writes, term, revision, lock_change)| {
             let writes: Vec<_> = writes
                 .iter()
                 .map(|(key, value)| (key.as_str(), value.as_deref()))
@@ -292,7 +292,7 @@ pub(crate) fn any_commit() -> impl Strategy<Value = Commit> {
             Commit {
                 term,
                 revision,
-                hold,
+                lock_change,
                 ..commit(&object, base, change, &writes)
             }
         },

@@ -72,20 +72,20 @@ fn one_outdated_object_rejects_all() {
 }
 
 #[test]
-fn held_object_rejects_all() {
+fn locked_object_rejects_all() {
     let mut model = Model::default();
     let begin = BeginLock {
         id: 7,
         turn: "turn".into(),
         ..BeginLock::default()
     };
-    let hold = Commit {
-        hold: Some(LockChange::Begin(begin)),
+    let locking = Commit {
+        lock_change: Some(LockChange::Begin(begin)),
         invocation: "holder".into(),
         ..commit("b", ABSENT, Change::Keep, &[])
     };
-    model.apply_together(&[set("c", ABSENT, "1"), hold], 1);
-    assert_eq!(model.held.len(), 1, "a later commit can begin a hold");
+    model.apply_together(&[set("c", ABSENT, "1"), locking], 1);
+    assert_eq!(model.locks.len(), 1, "a later commit can begin a lock");
     let reply = model.apply_together(&[set("a", ABSENT, "2"), set("b", ABSENT, "2")], 2);
     assert_eq!(reply, CommitReply::Rejected(Rejection::Locked));
     assert_eq!(model.tag("a"), ABSENT);

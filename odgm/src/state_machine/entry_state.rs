@@ -25,14 +25,14 @@ pub(super) struct EntryState<'s, 'a, S> {
     objects: BTreeMap<(ClassId, &'a str), EntryObject<'a>>,
     class_revisions: BTreeMap<ClassId, u64>,
     outcomes: HashMap<(ClassId, &'a str, &'a str), (&'a CommitOutcome, Option<Tag>)>,
-    holds: EntryLocks<'a>,
+    locks: EntryLocks<'a>,
 }
 
 /// The locks that the entry has changed.
 #[derive(Default)]
 struct EntryLocks<'a> {
     by_object: HashMap<(ClassId, &'a str), Option<ObjectLock>>,
-    /// Whether a message is held.
+    /// Whether a message is locked.
     messages: HashMap<ReadyKey, bool>,
     /// The totals that the entry has changed, by the argument of [`ObjectLocks::lock_totals`].
     totals: HashMap<Option<ClassId>, LockTotals>,
@@ -45,7 +45,7 @@ impl<'s, 'a, S: CommittedState + ObjectLocks> EntryState<'s, 'a, S> {
             objects: BTreeMap::new(),
             class_revisions: BTreeMap::new(),
             outcomes: HashMap::new(),
-            holds: EntryLocks::default(),
+            locks: EntryLocks::default(),
         }
     }
 
@@ -101,42 +101,42 @@ impl<'s, 'a, S: CommittedState + ObjectLocks> EntryState<'s, 'a, S> {
         let (before, after) = (write.before.as_ref(), write.after.as_ref());
         for scope in [None, Some(write.class)] {
             let mut totals = self.lock_totals(scope);
-            totals.replace(before.map(|held| held.bytes), after.map(|held| held.bytes));
-            self.holds.totals.insert(scope, totals);
+            totals.replace(before.map(|lock| lock.bytes), after.map(|lock| lock.bytes));
+            self.locks.totals.insert(scope, totals);
         }
-        for (turn, is_held) in [(before, false), (after, true)] {
+        for (turn, is_locked) in [(before, false), (after, true)] {
             if let Some(message) = turn.and_then(|turn| turn.message) {
-                self.holds.messages.insert(message, is_held);
+                self.locks.messages.insert(message, is_locked);
             }
         }
-        self.holds.by_object.insert(object, after.cloned());
+        self.locks.by_object.insert(object, after.cloned());
     }
 }
 
 impl<S: ObjectLocks> ObjectLocks for EntryState<'_, '_, S> {
     fn object_lock(&self, class: ClassId, object: &str) -> Result<Option<ObjectLock>, OdgmError> {
-        match self.holds.by_object.get(&(class, object)) {
-            Some(held) => Ok(held.clone()),
+        match self.locks.by_object.get(&(class, object)) {
+            Some(lock) => Ok(lock.clone()),
             None => self.committed.object_lock(class, object),
         }
     }
 
     fn lock_header(&self, class: ClassId, object: &str) -> Option<LockHeader> {
-        match self.holds.by_object.get(&(class, object)) {
-            Some(held) => held.as_ref().map(LockHeader::of),
+        match self.locks.by_object.get(&(class, object)) {
+            Some(lock) => lock.as_ref().map(LockHeader::of),
             None => self.committed.lock_header(class, object),
         }
     }
 
     fn is_message_locked(&self, key: ReadyKey) -> bool {
-        match self.holds.messages.get(&key) {
-            Some(is_held) => *is_held,
+        match self.locks.messages.get(&key) {
+            Some(is_locked) => *is_locked,
             None => self.committed.is_message_locked(key),
         }
     }
 
     fn lock_totals(&self, class: Option<ClassId>) -> LockTotals {
-        let changed = self.holds.totals.get(&class).copied();
+        let changed = self.locks.totals.get(&class).copied();
         changed.unwrap_or_else(|| self.committed.lock_totals(class))
     }
 }

@@ -52,7 +52,7 @@ pub(crate) struct Model {
     pub(crate) calls: StoredCalls,
     pub(crate) usage: BTreeMap<ClassId, ClassUsage>,
     events: Vec<StoredEvent>,
-    pub(crate) held: BTreeMap<(ClassId, String), ObjectLock>,
+    pub(crate) locks: BTreeMap<(ClassId, String), ObjectLock>,
     pub(crate) inputs: BTreeMap<(ClassId, String, u32), Vec<u8>>,
     /// Those of each class.
     pub(crate) indexes: Arc<ClassIndexes>,
@@ -64,24 +64,24 @@ pub(crate) struct Model {
 
 impl ObjectLocks for Model {
     fn object_lock(&self, class: ClassId, object: &str) -> Result<Option<ObjectLock>, OdgmError> {
-        Ok(self.held.get(&(class, object.to_owned())).cloned())
+        Ok(self.locks.get(&(class, object.to_owned())).cloned())
     }
 
     fn lock_header(&self, class: ClassId, object: &str) -> Option<LockHeader> {
-        self.held
+        self.locks
             .get(&(class, object.to_owned()))
             .map(LockHeader::of)
     }
 
     fn is_message_locked(&self, key: ReadyKey) -> bool {
-        self.held.values().any(|held| held.message == Some(key))
+        self.locks.values().any(|lock| lock.message == Some(key))
     }
 
     fn lock_totals(&self, class: Option<ClassId>) -> LockTotals {
         let mut totals = LockTotals::default();
-        for ((of, _), held) in &self.held {
+        for ((of, _), lock) in &self.locks {
             if class.is_none_or(|class| class == *of) {
-                totals.replace(None, Some(held.bytes));
+                totals.replace(None, Some(lock.bytes));
             }
         }
         totals
@@ -255,14 +255,14 @@ impl Model {
     fn store_lock(&mut self, write: LockWrite<'_>) {
         let id = (write.class, write.object.to_owned());
         let input = |number| (write.class, write.object.to_owned(), number);
-        assert_eq!(self.held.remove(&id), write.before);
-        if let Some(held) = write.after {
+        assert_eq!(self.locks.remove(&id), write.before);
+        if let Some(lock) = write.after {
             self.inputs.extend(
                 write
                     .inputs
-                    .map(|new| (input(held.inputs - 1), new.to_vec())),
+                    .map(|new| (input(lock.inputs - 1), new.to_vec())),
             );
-            self.held.insert(id, held);
+            self.locks.insert(id, lock);
         } else {
             for number in 0..write.before.unwrap().inputs {
                 self.inputs.remove(&input(number)).unwrap();

@@ -9,17 +9,17 @@ use parking_lot::Mutex;
 
 /// Size of the commits of one class that wait for logs. Their calls have ended, so no other limit counts this memory.
 const WAITING_BYTES_MAX: usize = 128 * MIB;
-/// Holds that a class with a full backlog can begin in each [`HOLD_PERIOD`].
-const HOLDS_PER_PERIOD: u32 = 64;
+/// Locks that a class with a full backlog can begin in each [`LOCK_PERIOD`].
+const LOCKS_PER_PERIOD: u32 = 64;
 /// Refused messages come back together after this time.
-const HOLD_PERIOD: Duration = Duration::from_secs(5);
+const LOCK_PERIOD: Duration = Duration::from_secs(5);
 
 /// The throttles of all classes, by class number.
 #[derive(Default)]
 pub(crate) struct ClassThrottles {
     waiting_bytes: Mutex<BTreeMap<ClassId, usize>>,
     /// The start of the current period, and the locks that were asked for in it.
-    holds: Mutex<BTreeMap<ClassId, (Instant, u32)>>,
+    locks: Mutex<BTreeMap<ClassId, (Instant, u32)>>,
 }
 
 /// Counts a commit as waiting until it is dropped.
@@ -47,11 +47,11 @@ impl ClassThrottles {
 
     /// Counts a lock of a class with a full backlog, and returns whether it may begin.
     pub(crate) fn admit_lock(&self, class: ClassId, now: Instant) -> bool {
-        let mut classes = self.holds.lock();
-        classes.retain(|_, (start, _)| now < *start + HOLD_PERIOD);
-        let (_, holds) = classes.entry(class).or_insert((now, 0));
-        *holds += 1;
-        *holds <= HOLDS_PER_PERIOD
+        let mut classes = self.locks.lock();
+        classes.retain(|_, (start, _)| now < *start + LOCK_PERIOD);
+        let (_, locks) = classes.entry(class).or_insert((now, 0));
+        *locks += 1;
+        *locks <= LOCKS_PER_PERIOD
     }
 }
 
@@ -80,11 +80,11 @@ mod tests {
     }
 
     #[test]
-    fn holds_are_limited_for_each_class_and_period() {
+    fn locks_are_limited_for_each_class_and_period() {
         let throttles = ClassThrottles::default();
         let now = Instant::now();
-        assert!((0..HOLDS_PER_PERIOD).all(|_| throttles.admit_lock(ClassId(1), now)));
+        assert!((0..LOCKS_PER_PERIOD).all(|_| throttles.admit_lock(ClassId(1), now)));
         assert!(!throttles.admit_lock(ClassId(1), now) && throttles.admit_lock(ClassId(2), now));
-        assert!(throttles.admit_lock(ClassId(1), now + HOLD_PERIOD));
+        assert!(throttles.admit_lock(ClassId(1), now + LOCK_PERIOD));
     }
 }

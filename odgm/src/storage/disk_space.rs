@@ -153,7 +153,7 @@ impl DiskSpace {
     }
 
     /// Whether log entries and snapshots of other hosts can be stored.
-    pub(crate) fn has_room_for_replication(&self) -> bool {
+    pub(crate) fn has_space_for_replication(&self) -> bool {
         *self.level.lock() < Level::LastReserve
     }
 
@@ -247,11 +247,11 @@ mod tests {
     fn full_disk_is_an_error_with_the_free_space() {
         let dir = tempfile::tempdir().unwrap();
         let enough = DiskSpace::new(dir.path().to_owned(), Some(0));
-        assert!(enough.check().is_ok() && enough.has_room_for_replication());
+        assert!(enough.check().is_ok() && enough.has_space_for_replication());
         let full = DiskSpace::new(dir.path().to_owned(), Some(u64::MAX));
         let problem = full.check().unwrap_err();
         assert_eq!(problem.kind(), Code::DiskFull);
         assert!(problem.detail.contains("MiB left"), "{problem}");
-        assert!(!full.has_room_for_replication() && full.free_bytes() > 0);
+        assert!(!full.has_space_for_replication() && full.free_bytes() > 0);
     }
 }

@@ -11,7 +11,7 @@
 //! | `owner, generation, 0, 0d` | bounds of the event log |
 //! | `owner, generation, 0, 0e` | the clock by which stored outcomes expire |
 //! | `owner, generation, 0, 10, kind, name` | a record of the catalog (group 0 only) |
-//! | `owner, generation, 0, 11, class, object` | the turn that holds the object |
+//! | `owner, generation, 0, 11, class, object` | the turn that has locked the object |
 //! | `owner, generation, 0, 12, class, object, number` | inputs of that turn |
 //! | `owner, generation, 0, 13, class` | what the class stores in the partition |
 //! | `owner, generation, 0, 15` | the last verification of the replicas |
@@ -243,36 +243,36 @@ impl KeySpace {
         key
     }
 
-    /// The turns that hold objects, in all classes.
+    /// The turns that have locked objects, in all classes.
     pub(crate) fn object_locks_prefix(self) -> Vec<u8> {
         self.own_record(OBJECT_LOCK)
     }
 
-    /// The turns that hold objects of a class.
+    /// The turns that have locked objects of a class.
     pub(crate) fn class_object_locks_prefix(self, class: ClassId) -> Vec<u8> {
         self.own_record_of_class(OBJECT_LOCK, class)
     }
 
-    /// The turn that holds an object.
+    /// The turn that has locked an object.
     pub(crate) fn object_lock(self, class: ClassId, object: &str) -> Vec<u8> {
         let mut key = self.class_object_locks_prefix(class);
         push_text(&mut key, object);
         key
     }
 
-    /// The inputs of the turns that hold objects of a class.
+    /// The inputs of the turns that have locked objects of a class.
     pub(crate) fn class_turn_inputs_prefix(self, class: ClassId) -> Vec<u8> {
         self.own_record_of_class(TURN_INPUTS, class)
     }
 
-    /// All inputs of the turn that holds an object.
+    /// All inputs of the turn that has locked an object.
     pub(crate) fn turn_inputs_prefix(self, class: ClassId, object: &str) -> Vec<u8> {
         let mut key = self.class_turn_inputs_prefix(class);
         push_text(&mut key, object);
         key
     }
 
-    /// One record of inputs of the turn that holds an object. Numbers count from 0.
+    /// One record of inputs of the turn that has locked an object. Numbers count from 0.
     pub(crate) fn turn_inputs(self, class: ClassId, object: &str, number: u64) -> Vec<u8> {
         let mut key = self.turn_inputs_prefix(class, object);
         key.extend_from_slice(&number.to_be_bytes());

@@ -77,17 +77,17 @@ async fn wait_until(condition: impl Fn() -> bool) {
 }
 
 /// Begins or ends a lock, and sends messages.
-fn holding(
+fn locking(
     partition: &Partition,
     class: &Class,
     object: &str,
-    hold: LockChange,
+    lock_change: LockChange,
     sends: Vec<OutgoingMessage>,
 ) -> Commit {
     Commit {
         class: class.id,
         revision: class.revision,
-        hold: Some(hold),
+        lock_change: Some(lock_change),
         ..commit(partition, object, Tag::default(), Change::Keep, Vec::new())
     }
     .with_messages(sending(sends))
@@ -100,7 +100,7 @@ async fn begin_lock(
     sends: Vec<OutgoingMessage>,
 ) {
     let begin = LockChange::Begin(BeginLock::default());
-    let begin = holding(partition, class, object, begin, sends);
+    let begin = locking(partition, class, object, begin, sends);
     let reply = partition.commit(begin).await.unwrap();
     assert_committed(&reply);
 }
@@ -213,7 +213,7 @@ async fn class_at_its_quota_can_delete_and_finish_an_object_lock() {
     assert_eq!(of_red(setting("b", Some("1"))).await, Err(Code::DiskFull));
     let begin = LockChange::Begin(BeginLock::default());
     assert_eq!(
-        of_red(holding(&partition, &red, "b", begin, Vec::new())).await,
+        of_red(locking(&partition, &red, "b", begin, Vec::new())).await,
         Err(Code::DiskFull)
     );
     change(&partition, &blue, setting("b", Some("1")))
@@ -221,11 +221,11 @@ async fn class_at_its_quota_can_delete_and_finish_an_object_lock() {
         .unwrap();
 
     let inputs = LockChange::AddInputs(NewInputs::default());
-    of_red(holding(&partition, &red, "held", inputs, Vec::new()))
+    of_red(locking(&partition, &red, "held", inputs, Vec::new()))
         .await
         .unwrap();
     let end = Commit {
-        hold: Some(LockChange::End(0)),
+        lock_change: Some(LockChange::End(0)),
         ..setting("held", Some(&large))
     };
     of_red(end).await.unwrap();
@@ -303,7 +303,7 @@ async fn messages_that_fill_the_limits_can_write_and_begin_locks() {
         message: Some(next()),
         ..BeginLock::default()
     });
-    let begin = holding(&partition, &red, "r", begin, Vec::new());
+    let begin = locking(&partition, &red, "r", begin, Vec::new());
     change(&partition, &red, begin).await.unwrap();
     timeout(TIMEOUT, host.shutdown()).await.unwrap();
 }

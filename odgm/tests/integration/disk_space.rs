@@ -45,7 +45,7 @@ async fn stored_error_bytes(partition: &Partition) -> usize {
 
 fn holding(partition: &Partition, change: LockChange) -> Commit {
     Commit {
-        hold: Some(change),
+        lock_change: Some(change),
         ..commit(partition, "held", Tag::default(), Change::Keep, Vec::new())
     }
 }

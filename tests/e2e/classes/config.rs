@@ -154,14 +154,14 @@ fn later_run_of_a_turn_reads_the_same_configuration() {
                 .header("x-request-timeout-ms", 100_000)
         };
         drop(call("first").send().await);
-        let held = || async {
+        let locks = || async {
             server
                 .cli(&["call", "locks", "ls", &class.name, "--output", "json"])
                 .await
                 .json()
         };
         eventually("the turn waits for an operator", || async {
-            (held().await["items"][0]["state"] == "stuck").then_some(())
+            (locks().await["items"][0]["state"] == "stuck").then_some(())
         })
         .await;
         server
@@ -183,7 +183,7 @@ fn later_run_of_a_turn_reads_the_same_configuration() {
             .await
             .ok();
         eventually("the turn is finished", || async {
-            held().await["items"]
+            locks().await["items"]
                 .as_array()
                 .unwrap()
                 .is_empty()

@@ -21,7 +21,7 @@ fn every_page_shows_its_content_and_is_accessible() {
     run(async {
         let (server, root) = closed(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
-        let (mail, held) = tokio::join!(class_in_use(&root), class_with_a_stuck_turn(&root));
+        let (mail, stuck) = tokio::join!(class_in_use(&root), class_with_a_stuck_turn(&root));
         let key = json!({ "name": "administrator", "scopes": ["admin"] });
         let key = root
             .post("/api/v1/keys")
@@ -36,7 +36,7 @@ fn every_page_shows_its_content_and_is_accessible() {
         page.see("h1", "Overview").await;
 
         let of_mail = |part: &str| format!("#/classes/{}{part}", mail.name);
-        let of_held = |part: &str| format!("#/classes/{}{part}", held.name);
+        let of_stuck = |part: &str| format!("#/classes/{}{part}", stuck.name);
         let contents = [
             ("#/failures".to_owned(), "li a", "1 dead letter"),
             ("#/failures".to_owned(), "li a", "1 durable turn"),
@@ -46,9 +46,9 @@ fn every_page_shows_its_content_and_is_accessible() {
             (of_mail("/settings"), "dl > div", "messages_max50"),
             (of_mail("/dead-letters"), "main li", "not yet"),
             (of_mail("/objects/alice"), "main", "reminder"),
-            (of_held("/locks"), "main li", "wall-limit"),
+            (of_stuck("/locks"), "main li", "wall-limit"),
             (
-                of_held("/objects/carol"),
+                of_stuck("/objects/carol"),
                 ".answer",
                 "is held by ask-and-linger",
             ),
@@ -67,13 +67,13 @@ fn every_page_shows_its_content_and_is_accessible() {
             assert_eq!(failure, Value::Null, "{address}");
             let name = address
                 .replace(&mail.name, "mail")
-                .replace(&held.name, "held")
+                .replace(&stuck.name, "held")
                 .replace('/', "-");
             review_page(&mut page, name.replace("#-", "page-").trim_end_matches('-')).await;
             visited.insert(address);
             assert!(visited.len() <= PAGES_MAX, "{visited:?}");
             // the other class has the same pages
-            let is_new = |link: &String| !visited.contains(link) && !link.contains(&held.name);
+            let is_new = |link: &String| !visited.contains(link) && !link.contains(&stuck.name);
             waiting.extend(links(&mut page).into_iter().filter(is_new));
         }
         for linked in ["#/".to_owned(), "#/keys".to_owned(), of_mail("/calls")] {
@@ -84,10 +84,10 @@ fn every_page_shows_its_content_and_is_accessible() {
         }
 
         page.visit("#/audit").await;
-        page.fill("Class", &held.name).await;
+        page.fill("Class", &stuck.name).await;
         page.click("button", "Search").await;
         page.see_no("main li", &mail.name).await;
-        page.see("main li", &held.name).await;
+        page.see("main li", &stuck.name).await;
 
         page.visit(&of_mail("/logs")).await;
         page.see(".lines li", "shouted hello").await;
@@ -232,12 +232,12 @@ async fn class_in_use(root: &Http) -> Class {
     class
 }
 
-/// A class whose object `carol` is held by a turn that always exceeds its time.
+/// A class whose object `carol` is locked by a turn that always exceeds its time.
 async fn class_with_a_stuck_turn(root: &Http) -> Class {
     let manifest = "[class.limits]\nwall_ms = 400\n[class.turns]\non_stuck = \"hold\"";
     let class = Class::deploy(root, "Booking", guests::caller(), manifest).await;
     let arguments = json!({ "class": class.name, "id": "dave", "method": "add", "payload": "{\"by\": 1}", "ms": 1000 });
-    // on a busy machine, the turn can exceed its time before its call, and then holds nothing
+    // on a busy machine, the turn can exceed its time before its call, and then locks nothing
     eventually("the turn is stuck", || async {
         drop(
             class
@@ -245,13 +245,13 @@ async fn class_with_a_stuck_turn(root: &Http) -> Class {
                 .invoke("ask-and-linger", arguments.clone())
                 .await,
         );
-        let held = root
+        let locks = root
             .get(format!("{}/locks", class.path()))
             .send()
             .await
             .expect(200)
             .json();
-        (held["items"][0]["state"] == "stuck").then_some(())
+        (locks["items"][0]["state"] == "stuck").then_some(())
     })
     .await;
     class

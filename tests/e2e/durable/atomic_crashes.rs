@@ -58,15 +58,15 @@ async fn transfer_survives(accounts: Accounts, place: &str) {
         ],
         [6, 5]
     );
-    eventually("nothing is held", || async {
-        let held = server
+    eventually("nothing is locked", || async {
+        let locks = server
             .http()
             .get(format!("{}/locks", class.path()))
             .send()
             .await
             .expect(200)
             .json();
-        held["items"].as_array().unwrap().is_empty().then_some(())
+        locks["items"].as_array().unwrap().is_empty().then_some(())
     })
     .await;
 }

@@ -119,7 +119,7 @@ fn call_reaches_an_object_whose_turns_always_call_several_others() {
     });
 }
 
-/// A call costs three commits, and two more for each time that its turn held its object and had to abort.
+/// A call costs three commits, and two more for each time that its turn had locked its object and had to abort.
 #[test]
 fn two_objects_that_call_each_other_cost_few_commits() {
     const LANES: usize = 16;
@@ -159,14 +159,14 @@ fn two_objects_that_call_each_other_cost_few_commits() {
             );
         }
         let metrics = Metrics::of_host(&server).await;
-        let [commits, holds, yields] = [
+        let [commits, locks, yields] = [
             "oprc_odgm_commits_total",
             "oprc_host_locks_total",
             "oprc_host_turns_yielded_total",
         ]
         .map(|name| metrics.sum(name, &[]));
-        println!("{commits} commits, {holds} holds, {yields} turns aborted");
-        assert!(holds >= (LANES * CALLS) as u64);
+        println!("{commits} commits, {locks} locks, {yields} turns aborted");
+        assert!(locks >= (LANES * CALLS) as u64);
         assert!(commits <= COMMITS_MAX, "{commits} commits");
     });
 }

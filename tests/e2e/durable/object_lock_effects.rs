@@ -138,14 +138,14 @@ async fn effects_of_an_object_lock_are_shown_and_survive_its_release(server: Ser
     let class = &object.class;
     let waiting = tokio::spawn(scene.call().send());
     let key = scene.requested().await;
-    let held = class
+    let lock = class
         .http
         .get(class.path() + "/locks/a")
         .send()
         .await
         .expect(200)
         .json();
-    let effects = &held["effects"];
+    let effects = &lock["effects"];
     let call = format!("{}/b.add", called.class.name);
     let request = format!("POST {}/slow-once", origin.url());
     let call_id = effects["items"][0]["id"].as_str().unwrap();
@@ -355,7 +355,7 @@ fn call_of_a_purged_turn_does_not_run_again_in_the_next_class() {
         let waiting = tokio::spawn(call.header("x-request-timeout-ms", 100_000).send());
         let request = listener.accept().await.unwrap();
         server.cli(&["rm", &class.name, "--purge"]).await.ok();
-        eventually("the purge has ended the hold", || async {
+        eventually("the purge has ended the lock", || async {
             (Metrics::of_host(&server)
                 .await
                 .sum("oprc_odgm_object_locks", &[])

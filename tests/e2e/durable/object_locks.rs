@@ -12,13 +12,13 @@ embedded!(
     released_message_is_a_dead_letter,
     slow_turn_is_released_after_three_runs,
     runs_that_wait_for_others_are_not_slow,
-    stuck_turn_is_held_until_newer_code_finishes_it,
-    class_that_holds_its_share_does_not_stop_others
+    stuck_turn_keeps_its_lock_until_newer_code_finishes_it,
+    class_at_its_quota_of_locks_does_not_stop_others
 );
 
 /// Longer than a test needs to see a turn that waits for it.
 pub(crate) const LONG_MS: u64 = 50_000;
-/// The arguments are part of the durable turn, with their white space. Three such calls use more than half of the room.
+/// The arguments are part of the durable turn, with their white space. Three such calls use more than half of the capacity.
 const ARGUMENT_BYTES: usize = 12 * 1024 * 1024;
 /// The limits of such calls. Objects whose ids have the same prefix are in the same partition.
 const LARGE_CALLS: &str =
@@ -56,7 +56,7 @@ fn call_and_linger(
 }
 
 /// The durable turns of a class, as `oprc call locks ls` lists them.
-pub(crate) async fn held(server: &Server, class: &Class) -> Vec<Value> {
+pub(crate) async fn locks(server: &Server, class: &Class) -> Vec<Value> {
     let page = server
         .cli(&["call", "locks", "ls", &class.name, "--output", "json"])
         .await
@@ -64,11 +64,12 @@ pub(crate) async fn held(server: &Server, class: &Class) -> Vec<Value> {
     page["items"].as_array().unwrap().clone()
 }
 
-/// Waits until the turn of an object is held in this state.
-async fn held_in_state(server: &Server, object: &Object, state: &str) -> Value {
+/// Waits until the lock of an object is in this state.
+async fn lock_in_state(server: &Server, object: &Object, state: &str) -> Value {
     eventually(&format!("the turn of {} is {state}", object.id), || async {
-        let held = held(server, &object.class).await;
-        held.into_iter()
+        let locks = locks(server, &object.class).await;
+        locks
+            .into_iter()
             .find(|turn| turn["object"] == object.id && turn["state"] == state)
     })
     .await
@@ -107,7 +108,7 @@ async fn released_call_fails_for_good_and_its_object_is_free(server: Server) {
     let call = || call_and_linger(&a, &b, "linger", &json!({ "ms": LONG_MS }), 0);
     let first = call();
     let waiting = tokio::spawn(async move { first.send().await });
-    let turn = held_in_state(&server, &a, "running").await;
+    let turn = lock_in_state(&server, &a, "running").await;
     assert_eq!(
         (&turn["method"], &turn["invocation"]),
         (&json!("ask-and-linger"), &json!("k"))
@@ -142,7 +143,7 @@ async fn released_call_fails_for_good_and_its_object_is_free(server: Server) {
     // Nobody has waited for the end of the run: the method that it called creates `b` when it ends.
     b.get().await.problem(Code::NotFound);
     assert!(
-        held(&server, &class)
+        locks(&server, &class)
             .await
             .iter()
             .all(|turn| turn["object"] != "a")
@@ -162,7 +163,7 @@ async fn released_message_is_a_dead_letter(server: Server) {
         .send()
         .await
         .expect(202);
-    let turn = held_in_state(&server, &a, "running").await;
+    let turn = lock_in_state(&server, &a, "running").await;
     assert_eq!(turn["is_message"], true);
     act(&server, "release", &a, &[]).await;
     let letters = dead_letter(&class).await;
@@ -180,7 +181,7 @@ async fn slow_turn_is_released_after_three_runs(server: Server) {
     let call = || call_and_linger(&a, &b, "add", &json!({ "by": 1 }), LONG_MS);
     drop(call().send().await);
     eventually("the turn is given up", || async {
-        held(&server, &class).await.is_empty().then_some(())
+        locks(&server, &class).await.is_empty().then_some(())
     })
     .await;
     call().send().await.problem(Code::WallLimit);
@@ -224,10 +225,10 @@ async fn runs_that_wait_for_others_are_not_slow(server: Server) {
         .header("idempotency-key", "k");
     let call = call.header("x-request-timeout-ms", 100_000);
     drop(call.clone().send().await);
-    held_in_state(&server, &stuck.object("b"), "stuck").await;
+    lock_in_state(&server, &stuck.object("b"), "stuck").await;
     eventually("the turn of a has run again twice", || async {
-        let held = held(&server, &a.class).await;
-        held.first()?["failed_runs"]
+        let locks = locks(&server, &a.class).await;
+        locks.first()?["failed_runs"]
             .as_u64()
             .filter(|runs| *runs >= 2)
     })
@@ -237,14 +238,14 @@ async fn runs_that_wait_for_others_are_not_slow(server: Server) {
     assert_eq!(origin.received("/slow-once").len(), 2);
 }
 
-async fn stuck_turn_is_held_until_newer_code_finishes_it(server: Server) {
+async fn stuck_turn_keeps_its_lock_until_newer_code_finishes_it(server: Server) {
     let class = deploy(&server, 400, "hold").await;
     let a = class.object("a");
     let b = class.object("b");
     a.invoke("add", json!({ "by": 5 })).await.expect(200);
     let call = || call_and_linger(&a, &b, "add", &json!({ "by": 1 }), 1_000);
     drop(call().send().await);
-    let turn = held_in_state(&server, &a, "stuck").await;
+    let turn = lock_in_state(&server, &a, "stuck").await;
     assert_eq!(turn["problem"]["code"], "wall-limit");
     // Writes fail at once, and reads go on.
     let reply = a.invoke("add", json!({ "by": 1 })).await;
@@ -269,10 +270,10 @@ async fn stuck_turn_is_held_until_newer_code_finishes_it(server: Server) {
         .await
         .expect(201);
     act(&server, "retry", &a, &[]).await;
-    held_in_state(&server, &a, "stuck").await;
+    lock_in_state(&server, &a, "stuck").await;
     act(&server, "retry", &a, &["--latest"]).await;
     eventually("the turn is finished", || async {
-        held(&server, &class).await.is_empty().then_some(())
+        locks(&server, &class).await.is_empty().then_some(())
     })
     .await;
     assert_eq!(call().send().await.expect(200).json(), "1");
@@ -283,7 +284,7 @@ async fn stuck_turn_is_held_until_newer_code_finishes_it(server: Server) {
 }
 
 /// Both classes are in the same partition, because they place objects by the prefix of their ids.
-async fn class_that_holds_its_share_does_not_stop_others(server: Server) {
+async fn class_at_its_quota_of_locks_does_not_stop_others(server: Server) {
     let greedy = Class::deploy(&server, "Greedy", guests::caller(), LARGE_CALLS).await;
     let other = Class::deploy(&server, "Other", guests::caller(), LARGE_CALLS).await;
     let add = |class: &Class, ms: u64| {
@@ -299,8 +300,8 @@ async fn class_that_holds_its_share_does_not_stop_others(server: Server) {
             .header("x-request-timeout-ms", 100_000);
         tokio::spawn(call.send())
     });
-    eventually("three turns are held", || async {
-        (held(&server, &greedy).await.len() == holders.len()).then_some(())
+    eventually("three objects are locked", || async {
+        (locks(&server, &greedy).await.len() == holders.len()).then_some(())
     })
     .await;
     let rejected = greedy
@@ -332,7 +333,7 @@ async fn class_that_holds_its_share_does_not_stop_others(server: Server) {
 
 /// The guest would go on with the error of the request. But the host could not repeat what it does.
 #[test]
-fn method_fails_if_its_object_cannot_be_held_for_a_request() {
+fn method_fails_if_its_object_cannot_be_locked_for_a_request() {
     run(async {
         let server = Server::start(Kind::Embedded).await;
         let _logs_on_panic = server.show_logs_on_panic();
@@ -349,8 +350,8 @@ fn method_fails_if_its_object_cannot_be_held_for_a_request() {
             let call = object.method("fetch").json_text(&arguments);
             tokio::spawn(call.header("x-request-timeout-ms", 100_000).send())
         });
-        eventually("three turns are held", || async {
-            (held(&server, &class).await.len() == holders.len()).then_some(())
+        eventually("three objects are locked", || async {
+            (locks(&server, &class).await.len() == holders.len()).then_some(())
         })
         .await;
         let object = class.object("p:4");

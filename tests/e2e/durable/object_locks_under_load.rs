@@ -10,7 +10,7 @@ use oprc_tests::{Class, Kind, Reply, Server, eventually, guests, run};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::durable::object_locks::{act, held};
+use crate::durable::object_locks::{act, locks};
 use crate::messaging::async_invocations::{accepted, decided, later, read_invocation};
 
 /// About 100 ms of processor time.
@@ -65,7 +65,7 @@ fn turns_with_effects_finish_in_a_busy_class() {
         join_all(ids.map(pay)).await;
         eventually("each turn has ended or outlasted three replays", || async {
             let has_outlasted = |turn: &Value| turn["failed_runs"].as_u64() > Some(3);
-            held(&server, &class)
+            locks(&server, &class)
                 .await
                 .iter()
                 .all(has_outlasted)
@@ -74,7 +74,7 @@ fn turns_with_effects_finish_in_a_busy_class() {
         .await;
         drop(load);
         eventually("all turns have ended", || async {
-            held(&server, &class).await.is_empty().then_some(())
+            locks(&server, &class).await.is_empty().then_some(())
         })
         .await;
         for id in ids {
@@ -144,7 +144,7 @@ fn messages_for_an_unfinished_turn_delay_no_others_and_all_run_after_it() {
         eventually("the turn is unfinished", || async {
             let call = object.method("ask-and-linger").json(&arguments);
             let _ = call.header("x-request-timeout-ms", 1_000).send().await;
-            held(&server, &class).await.pop()
+            locks(&server, &class).await.pop()
         })
         .await;
 
@@ -201,8 +201,8 @@ fn messages_that_call_an_object_with_an_unfinished_turn_are_postponed() {
             accepted(&later(call).send().await)
         };
         submit("held", "ask", &wait).await;
-        eventually("the turn is held", || async {
-            held(&server, &class).await.pop()
+        eventually("the object is locked", || async {
+            locks(&server, &class).await.pop()
         })
         .await;
 

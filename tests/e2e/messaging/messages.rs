@@ -310,7 +310,7 @@ async fn page_of_dead_letters_ends_at_its_size(server: Server) {
         Some(page_sizes().await).filter(|sizes| sizes.iter().sum::<usize>() == LETTERS)
     })
     .await;
-    // One letter leaves room, and the next partition can add two.
+    // One letter leaves capacity, and the next partition can add two.
     assert!(sizes.iter().all(|size| *size <= 3), "{sizes:?}");
 }
 

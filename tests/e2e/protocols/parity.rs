@@ -273,7 +273,7 @@ async fn deploy(http: &Http) {
         ("large", guests::prober(), ""),
         ("brief", guests::prober(), "[class.limits]\nwall_ms = 1000"),
         ("caller", guests::caller(), "deterministic = [\"roll\"]"),
-        // a turn keeps an eighth of this time for the commit that withdraws its call
+        // a turn keeps an eighth of this time for the commit that cancels its call
         ("hasty", guests::caller(), "[class.limits]\nwall_ms = 4000"),
         ("slow", guests::caller(), "[class.limits]\nwall_ms = 60000"),
     ] {

@@ -1,4 +1,4 @@
-//! `oprc call locks`: shows, retries or releases turns that hold their objects because they called others.
+//! `oprc call locks`: shows, retries or releases turns that have locked their objects because they called others.
 
 use clap::Subcommand;
 use oprc_gateway::documents::{ObjectLockDocument, TurnEffectDocument, TurnEffectsDocument};
@@ -13,7 +13,7 @@ use crate::terminal::relative_time::age;
 pub(crate) enum LockCommand {
     /// List the locked objects of a class
     Ls(OfClass),
-    /// Show the turn that holds an object
+    /// Show the turn that has locked an object
     Show(OfObject),
     /// Run the turn again now
     Retry {

@@ -51,7 +51,7 @@ pub(crate) enum CallCommand {
     Outcomes(OfObject),
     /// List, retry or delete messages that could not be delivered
     DeadLetters(DeadLettersArgs),
-    /// List, retry or release turns that are not finished and hold their objects
+    /// List, retry or release turns that are not finished and have locked their objects
     #[command(subcommand)]
     Locks(LockCommand),
     /// List or cancel the timers of an object

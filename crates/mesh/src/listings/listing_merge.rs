@@ -17,7 +17,7 @@ pub trait ListingItem {
     /// Orders the items.
     type Position: Clone + Ord;
 
-    /// The item's place in the listing.
+    /// The item's position in the listing.
     fn position(&self) -> &Self::Position;
 
     /// Size of the values that a host has read for the item.

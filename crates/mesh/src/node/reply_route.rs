@@ -1,4 +1,4 @@
-//! Sends the reply to a request. If the send queue has no room for it, the caller gets a small error instead.
+//! Sends the reply to a request. If the send queue has no capacity for it, the caller gets a small error instead.
 
 use prost::Message as _;
 
@@ -10,7 +10,7 @@ use crate::transport::traffic_class::TrafficClass;
 use oprc_types::error::{Code, Execution, Problem};
 use oprc_types::wire::{Answer, Reply, VERSION};
 
-/// The pause before a caller repeats a request whose reply had no room. It is long, because each attempt computes the reply again.
+/// The pause before a caller repeats a request whose reply did not fit. It is long, because each attempt computes the reply again.
 const RETRY_AFTER_MS: u64 = 1_000;
 
 /// Where to send a reply.
@@ -50,12 +50,12 @@ fn send_or_replace(
     };
     send(encode(correlation, result)).inspect_err(|_| {
         // if the queue rejects this too, the call ends at its deadline
-        let _ = send(encode(correlation, Err(no_room(execution))));
+        let _ = send(encode(correlation, Err(queue_is_full(execution))));
     })
 }
 
 /// `unavailable`, as for a connection that is lost during a call: callers repeat only what may run twice.
-fn no_room(execution: Execution) -> Problem {
+fn queue_is_full(execution: Execution) -> Problem {
     let detail = "the host dropped the response, because too many responses wait to be sent";
     Problem::new(Code::Unavailable, detail)
         .with_execution(execution)
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
     use crate::transport::send_queue::QUEUE_LIMITS;
 
-    /// The replies that a queue gets which has room only for small messages.
+    /// The replies that a queue gets which has capacity only for small messages.
     fn sent_by_full_queue(result: Result<Answer, Problem>) -> Vec<Reply> {
         let sent = RefCell::new(Vec::new());
         let _ = send_or_replace(u64::MAX, result, |reply| {
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn reply_without_room_becomes_an_error_that_says_whether_the_operation_may_have_run() {
+    fn reply_to_a_full_queue_becomes_an_error_that_says_whether_the_operation_may_have_run() {
         let text = "x".repeat(QUEUE_LIMITS.small_bytes);
         let answer = Answer::Status(NodeStatus {
             version: text.clone(),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn reply_with_room_is_sent_once_and_unchanged() {
+    fn reply_that_fits_is_sent_once_and_unchanged() {
         let problem = Problem::new(Code::NotFound, "no such field");
         let sent = sent_by_full_queue(Err(problem.clone()));
         assert_eq!(sent.len(), 1);

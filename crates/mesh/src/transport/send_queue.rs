@@ -32,7 +32,7 @@ pub(crate) struct QueueLimits {
     pub(crate) messages: usize,
     /// Size of these messages. A single message may be larger.
     pub(crate) bytes: usize,
-    /// Only `messages` limits messages of up to this size. So an error can replace a reply that has no room.
+    /// Only `messages` limits messages of up to this size. So an error can replace a reply that does not fit.
     pub(crate) small_bytes: usize,
     /// Open queues. Beyond it, empty ones are closed early.
     pub(crate) queues: usize,

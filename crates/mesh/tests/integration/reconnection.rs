@@ -27,20 +27,20 @@ async fn answers(caller: &Mesh, node: NodeId) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn hosts_that_disagree_about_their_link_reconnect() {
     let _zenoh = exclusive_zenoh().await;
-    split_link_and_wait(0).await;
+    leave_half_open_and_wait(0).await;
 }
 
 /// Host two drops the frames of host one until their sequence numbers have caught up. Then its pings succeed again.
 #[tokio::test(flavor = "multi_thread")]
 async fn link_that_works_in_one_direction_is_repaired() {
     let _zenoh = exclusive_zenoh().await;
-    split_link_and_wait(200).await;
+    leave_half_open_and_wait(200).await;
 }
 
 /// Two hosts have two connections, one opened by each. Both become silent, so that host one notices first and
 /// reconnects before host two has lost both. Host two then treats the new connection as an additional one.
 /// Meanwhile host one sends `datagrams` with the priority of replies.
-async fn split_link_and_wait(datagrams: usize) {
+async fn leave_half_open_and_wait(datagrams: usize) {
     let folder = tempfile::tempdir().unwrap();
     let without_gossip = folder.path().join("zenoh.json5");
     std::fs::write(

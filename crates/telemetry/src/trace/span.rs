@@ -1,7 +1,7 @@
 //! Spans. A [`Span`] may be one of this process, the context of one in another process, or empty. Callers
 //! treat all alike.
 //!
-//! Clients and guests control names, attributes and events, and no share counts their memory. So all of them are limited here.
+//! Clients and guests control names, attributes and events, and no quota counts their memory. So all of them are limited here.
 
 use std::borrow::Cow;
 use std::fmt;

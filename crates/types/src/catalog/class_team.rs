@@ -1,4 +1,4 @@
-//! The team of a class, whose shares of hosts and groups the class uses.
+//! The team of a class, whose quotas of hosts and groups the class uses.
 
 use super::class_access::ClassAccess;
 use super::settings::ClassSettings;
@@ -17,7 +17,7 @@ impl ClassSettings {
         self.access.as_ref()?.team_classes()
     }
 
-    /// The team that has deployed the class. `None` if the class has shares of its own.
+    /// The team that has deployed the class. `None` if the class has quotas of its own.
     pub fn team(&self) -> Option<Team> {
         self.team_classes().map(Team::of)
     }

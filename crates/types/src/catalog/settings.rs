@@ -126,7 +126,7 @@ pub enum InstancePolicy {
 pub enum StuckTurnPolicy {
     /// Its call fails, and the object is free.
     Release = 0,
-    /// The object is held until an operator decides.
+    /// The object is locked until an operator decides.
     Hold = 1,
 }
 

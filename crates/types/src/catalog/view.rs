@@ -20,7 +20,7 @@ pub const CATALOG_PARTITION: PartitionId = PartitionId(0);
 
 /// One revision of the catalog. `view_encoding.rs` has the tags of its fields.
 ///
-/// A request must not keep a view while it waits. The view keeps all classes that were replaced since, and no share counts them.
+/// A request must not keep a view while it waits. The view keeps all classes that were replaced since, and no quota counts them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct CatalogView {
     /// The index in the catalog's log after which it had this content; increases with each change.

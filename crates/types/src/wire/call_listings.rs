@@ -70,7 +70,7 @@ pub struct CallPage {
 /// A call in a listing.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ListedCall {
-    /// Its place in the listing. Only the host interprets it.
+    /// Its position in the listing. Only the host interprets it.
     #[prost(bytes = "bytes", tag = "1")]
     pub position: Bytes,
     /// The invocation id, or the id of a message.

@@ -106,7 +106,7 @@ pub struct TurnAge {
     pub number: u64,
 }
 
-/// Waits until an object is free for a turn that had to abort there. The turn holds nothing meanwhile.
+/// Waits until an object is free for a turn that had to abort there. The turn has no lock meanwhile.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct AwaitObject {
     /// The name of the class.
@@ -118,10 +118,10 @@ pub struct AwaitObject {
     /// The age of the outermost turn. Older turns go first.
     #[prost(message, required, tag = "3")]
     pub age: TurnAge,
-    /// How often the turn has given way. From the second time on, the object is reserved for its next run.
+    /// How often the turn has aborted. From the second time on, the object is reserved for its next run.
     #[prost(uint32, tag = "4")]
     pub yields: u32,
-    /// The turn can be postponed. If a turn that could not be finished holds the object, the answer is `conflict` at once.
+    /// The turn can be postponed. If a turn that could not be finished has locked the object, the answer is `conflict` at once.
     #[prost(bool, tag = "6")]
     pub can_postpone: bool,
 }

@@ -15,7 +15,7 @@ pub enum ConditionKind {
     DiskStuck = 1,
     /// The free space is below the reserve.
     DiskFull = 2,
-    /// The free space limits a class, for which the other hosts have room.
+    /// The free space limits a class, for which the other hosts have capacity.
     DiskLimitsClass = 3,
     /// Writes take much longer than on the other hosts.
     DiskSlow = 4,

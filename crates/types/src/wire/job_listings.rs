@@ -70,7 +70,7 @@ pub struct JobRequest {
 /// An unfinished task or workflow. Times are in milliseconds since the Unix epoch.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Job {
-    /// Its place in a listing. Only the host interprets it.
+    /// Its position in a listing. Only the host interprets it.
     #[prost(bytes = "bytes", tag = "1")]
     pub position: Bytes,
     /// The id of its object.

@@ -1,10 +1,10 @@
-//! Durable turns: turns that hold their objects until they are finished, because they have called others.
+//! Durable turns: turns that lock their objects until they are finished, because they have called others.
 
 use super::WaitingCaller;
 use crate::error::Problem;
 use crate::id::PartitionId;
 
-/// Lists turns that hold objects of a class in one partition.
+/// Lists turns that have locked objects of a class in one partition.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ListObjectLocks {
     /// The class.
@@ -19,7 +19,7 @@ pub struct ListObjectLocks {
     /// Maximum number of items.
     #[prost(uint32, tag = "4")]
     pub limit: u32,
-    /// Only the turn that holds this object.
+    /// Only the turn that has locked this object.
     #[prost(string, optional, tag = "5")]
     pub object: Option<String>,
 }
@@ -35,7 +35,7 @@ pub struct ObjectLockPage {
     pub more: bool,
 }
 
-/// A turn that holds an object, and what its host knows about it.
+/// A turn that has locked an object, and what its host knows about it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ObjectLockStatus {
     /// The object.
@@ -59,7 +59,7 @@ pub struct ObjectLockStatus {
     /// The version of the class whose code runs.
     #[prost(uint64, tag = "7")]
     pub class_version: u64,
-    /// When the object was held, in milliseconds since the Unix epoch.
+    /// When the object was locked, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "8")]
     pub begun_ms: u64,
     /// Runs on this host that did not finish the turn.
@@ -147,7 +147,7 @@ impl ObjectLockState {
     }
 }
 
-/// An operator's decision about the turn that holds an object.
+/// An operator's decision about the turn that has locked an object.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ChangeObjectLock {
     /// The class.

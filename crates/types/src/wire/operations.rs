@@ -124,13 +124,13 @@ pub enum Op {
     /// Read the output of a class's guests on this host.
     #[prost(message, tag = "74")]
     ReadLogs(ReadLogs),
-    /// Withdraw a nested call.
+    /// Cancel a nested call.
     #[prost(message, tag = "80")]
     CancelCall(CancelCall),
-    /// List turns that hold objects of a class.
+    /// List turns that have locked objects of a class.
     #[prost(message, tag = "81")]
     ListObjectLocks(ListObjectLocks),
-    /// Retry or release the turn that holds an object.
+    /// Retry or release the turn that has locked an object.
     #[prost(message, tag = "82")]
     ChangeObjectLock(ChangeObjectLock),
     /// A step of the transaction of an atomic method.

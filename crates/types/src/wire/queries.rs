@@ -113,7 +113,7 @@ pub struct QueryMatch {
     /// The object.
     #[prost(message, required, tag = "1")]
     pub object: ObjectEntry,
-    /// Its place in the result. Positions from all partitions ascend in the order of the query.
+    /// Its position in the result. Positions from all partitions ascend in the order of the query.
     #[prost(bytes = "bytes", tag = "2")]
     pub position: Bytes,
     /// The requested fields that the object has.

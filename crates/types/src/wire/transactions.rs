@@ -185,7 +185,7 @@ pub enum TransactionStepResult {
     /// Of [`TransactionStep::Prepare`].
     #[prost(message, tag = "11")]
     Prepared(BranchPrepared),
-    /// Of [`TransactionStep::Finish`]: no object of the branch is held any longer. Also of [`TransactionStep::Drain`].
+    /// Of [`TransactionStep::Finish`]: no object of the branch is locked any longer. Also of [`TransactionStep::Drain`].
     #[prost(message, tag = "12")]
     Finished(Empty),
     /// Of [`TransactionStep::ReadDecision`].

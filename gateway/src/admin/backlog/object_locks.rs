@@ -1,4 +1,4 @@
-//! `/classes/{class}/locks`: shows, retries and releases durable turns. A turn that calls others holds its object until it is finished.
+//! `/classes/{class}/locks`: shows, retries and releases durable turns. A turn that calls others locks its object until it is finished.
 
 use oprc_mesh::cluster_client::{Idempotency, Target};
 use oprc_types::error::{Code, Problem};
@@ -23,7 +23,7 @@ use crate::rest::objects::whole::ObjectPath;
 
 type TurnResult = Result<Json<ObjectLockDocument>>;
 
-/// A turn that holds its object, because it called others.
+/// A turn that has locked its object, because it called others.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = ObjectLock)]
 pub struct ObjectLockDocument {
@@ -96,9 +96,9 @@ impl From<ObjectLockStatus> for ObjectLockDocument {
     }
 }
 
-/// List turns that hold objects of a class
+/// List turns that have locked objects of a class
 ///
-/// A turn that calls others holds its object until it is finished, so that a failure in between cannot separate its own writes from what
+/// A turn that calls others locks its object until it is finished, so that a failure in between cannot separate its own writes from what
 /// it called. Usually that takes milliseconds. The turns are ordered by partition, and by object in each.
 #[utoipa::path(get, path = "/api/v1/classes/{class}/locks", operation_id = "listObjectLocks", params(PageParams),
     responses((status = 200, description = "A page.", body = Listing<ObjectLockDocument>)))]
@@ -128,7 +128,7 @@ pub(crate) async fn list(
     Ok(Json(pager.finish()))
 }
 
-/// Show the turn that holds an object
+/// Show the turn that has locked an object
 #[utoipa::path(get, path = "/api/v1/classes/{class}/locks/{id}", operation_id = "showObjectLock",
     responses((status = 200, description = "The turn.", body = ObjectLockDocument)))]
 pub(crate) async fn show(context: Context, Path((class, object)): ObjectPath) -> TurnResult {
@@ -140,8 +140,8 @@ pub(crate) async fn show(context: Context, Path((class, object)): ObjectPath) ->
     };
     let target = Target::Object(&class, &object);
     let mut found = send(&context, target, op).await?;
-    let not_held = || ApiError::new(Code::NotFound, format!("no turn holds {class}/{object}"));
-    Ok(Json(found.items.pop().ok_or_else(not_held)?.into()))
+    let not_locked = || ApiError::new(Code::NotFound, format!("no turn holds {class}/{object}"));
+    Ok(Json(found.items.pop().ok_or_else(not_locked)?.into()))
 }
 
 /// How a durable turn runs again.
@@ -198,13 +198,13 @@ async fn change(
     };
     record(context, &op).await?;
     let target = Target::Object(class, object);
-    let held = context
+    let lock = context
         .state
         .call(target, context.deadline.at, Idempotency::Idempotent, |_| {
             op.clone()
         })
         .await?;
-    Ok(Json(ObjectLockDocument::from(*held)))
+    Ok(Json(ObjectLockDocument::from(*lock)))
 }
 
 #[cfg(test)]
@@ -216,13 +216,13 @@ mod tests {
 
     #[test]
     fn document_names_state_and_problem() {
-        let held = ObjectLockStatus {
+        let lock = ObjectLockStatus {
             object: "a".into(),
             state: ObjectLockState::Stuck as i32,
             problem: Some(Problem::new(Code::WallLimit, "too slow")),
             ..ObjectLockStatus::default()
         };
-        let document = serde_json::to_value(ObjectLockDocument::from(held)).unwrap();
+        let document = serde_json::to_value(ObjectLockDocument::from(lock)).unwrap();
         assert_eq!(
             (&document["state"], &document["caller"]),
             (&"stuck".into(), &serde_json::Value::Null)

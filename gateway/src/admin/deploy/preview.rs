@@ -102,7 +102,7 @@ fn settings(class: &Class) -> Settings {
     let mcp = settings.mcp.as_ref();
     let triggers: Vec<_> = settings.triggers.iter().map(trigger_text).collect();
     let is_prefix = settings.colocate() == Colocation::Prefix;
-    let is_held = settings.on_stuck() == StuckTurnPolicy::Hold;
+    let pauses = settings.on_stuck() == StuckTurnPolicy::Hold;
     let is_reused = settings.instances() == InstancePolicy::Reused;
     let number = |number: u32| Some(number.to_string()).filter(|_| number > 0);
     let others = [
@@ -123,7 +123,7 @@ fn settings(class: &Class) -> Settings {
             patterns(reach.and_then(|key| key.deployable.clone())),
         ),
         ("colocate", is_prefix.then(|| "prefix".to_owned())),
-        ("on_stuck", is_held.then(|| "hold".to_owned())),
+        ("on_stuck", pauses.then(|| "hold".to_owned())),
         ("instances", is_reused.then(|| "reused".to_owned())),
         ("attempts", number(settings.message_attempts)),
         ("expire_after_hours", number(settings.expire_after_hours)),

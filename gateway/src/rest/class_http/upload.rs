@@ -191,7 +191,7 @@ impl Upload {
             let written = loop {
                 tokio::select! {
                     written = &mut write => break written,
-                    read = source.read_chunk(), if source.has_room() => read?,
+                    read = source.read_chunk(), if source.has_capacity() => read?,
                 }
             };
             match written {
@@ -251,7 +251,7 @@ impl Upload {
         send(&self.context, rest, write).await
     }
 
-    /// Waits until the client has room for `part`. Drops it if the client is gone.
+    /// Waits until the client has capacity for `part`. Drops it if the client is gone.
     async fn send(&self, part: PartResult) {
         drop(self.client.send(part).await);
     }
@@ -270,7 +270,7 @@ struct PieceReader {
 }
 
 impl PieceReader {
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         !self.has_ended && self.buffer.len() < UPLOAD_PIECE_BYTES_MAX
     }
 

@@ -80,7 +80,7 @@ impl IdleInstances {
         Some(idle.remove(index))
     }
 
-    /// Adds an instance if there is room. No turn gets it until the returned lease is released.
+    /// Adds an instance if there is capacity. No turn gets it until the returned lease is released.
     pub(crate) fn put(&self, key: InstanceKey, instance: IdleInstance) -> InstanceLease {
         let lease = instance.lease.clone();
         let mut classes = self.classes.lock();

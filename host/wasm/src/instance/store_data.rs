@@ -219,7 +219,7 @@ impl StoreData {
                 let is_stream = resource.is::<DynOutputStream>() || resource.is::<DynInputStream>();
                 index < resources_max && (is_stream || resource.is::<DynPollable>())
             });
-        has_only_standard_streams && self.memory.has_room_for_reuse()
+        has_only_standard_streams && self.memory.has_capacity_for_reuse()
     }
 
     /// Checks that the run may do something outside its object.

@@ -108,7 +108,7 @@ fn answers_are_found_by_number_although_they_arrived_in_another_order() {
 
 #[test]
 fn tiny_answers_take_no_more_memory_than_they_count() {
-    // One past a power of two, so that a vector has the most spare room.
+    // One past a power of two, so that a vector has the most spare capacity.
     const ANSWERS: usize = 4_097;
     const ALLOCATOR_BYTES: usize = 16;
     let first = Journal::new(SEED);

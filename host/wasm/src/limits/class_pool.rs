@@ -126,9 +126,9 @@ impl ClassPool {
     }
 
     /// Returns whether the class may take one unit now.
-    pub fn has_room(&self, class: &ClassName) -> bool {
+    pub fn has_capacity(&self, class: &ClassName) -> bool {
         let usage = self.0.usage.lock();
-        usage.has_room(&self.0, usage.of(class), 1)
+        usage.has_capacity(&self.0, usage.of(class), 1)
     }
 }
 
@@ -138,7 +138,7 @@ impl Usage {
     }
 
     /// Whether a class that has `held` units may take more. Without the `+ 1`, no class could take the last unit.
-    fn has_room(&self, pool: &Inner, held: usize, units: usize) -> bool {
+    fn has_capacity(&self, pool: &Inner, held: usize, units: usize) -> bool {
         let free = (pool.size - self.shared).checked_sub(units);
         free.is_some_and(|free| held + units <= pool.factor * (free + 1))
     }
@@ -158,7 +158,7 @@ impl Reservation {
         let pool = &*self.pool.0;
         let mut usage = pool.usage.lock();
         let held = usage.of(&self.class);
-        if usage.has_room(pool, held, units) {
+        if usage.has_capacity(pool, held, units) {
             usage.by_class.insert(self.class.clone(), held + units);
             usage.shared += units;
             self.shared += units;

@@ -76,7 +76,7 @@ impl MemoryLimiter {
     }
 
     /// Returns whether another call in this instance could still allocate half of its limit.
-    pub(crate) fn has_room_for_reuse(&self) -> bool {
+    pub(crate) fn has_capacity_for_reuse(&self) -> bool {
         self.bytes() <= self.bytes_max / 2
     }
 

@@ -201,7 +201,7 @@ impl Runtime {
     }
 
     /// Returns whether components may be loaded before their first call. Half of the memory is left for those with calls.
-    pub fn has_room_to_preload(&self) -> bool {
+    pub fn has_capacity_to_preload(&self) -> bool {
         self.0.loaded.bytes() < self.0.loaded.bytes_max / 2
     }
 

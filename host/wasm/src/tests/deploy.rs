@@ -427,7 +427,7 @@ async fn compilation_past_the_quota_of_its_class_is_rejected() {
                 .map(drop)
         });
     }
-    // components past the share are rejected at once
+    // components past the quota are rejected at once
     for _ in 0..2 {
         let problem = loads.join_next().await.unwrap().unwrap().unwrap_err();
         assert_eq!(

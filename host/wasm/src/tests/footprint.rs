@@ -133,7 +133,7 @@ async fn turn_takes_slots_for_its_memories_and_tables() {
 }
 
 #[tokio::test]
-async fn class_with_the_largest_turns_leaves_room_for_others() {
+async fn class_with_the_largest_turns_leaves_capacity_for_others() {
     let fixture = Fixture::new();
     let items = "(memory 1) (table 1 funcref) (table 1 funcref)";
     let component = fixture.load_text(&component(items, 8)).await.unwrap();

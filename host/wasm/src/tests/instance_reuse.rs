@@ -123,7 +123,7 @@ async fn instance_is_dropped_unless_its_turn_ends_cleanly() {
 }
 
 #[tokio::test]
-async fn turn_that_may_be_held_moves_to_a_fresh_instance_before_an_effect() {
+async fn turn_that_may_become_durable_moves_to_a_fresh_instance_before_an_effect() {
     let (_fixture, tally) = tally().await;
     for (revision, action) in [(1, "call"), (2, "use-http")] {
         let step = |action| step_of("Bench", revision, action);
@@ -161,7 +161,7 @@ async fn output_and_caller_belong_to_the_current_turn() {
 }
 
 #[tokio::test]
-async fn idle_instances_give_way_and_expire() {
+async fn idle_instances_are_evicted_and_expire() {
     let (fixture, tally) = tally().await;
     let Fixture { runtime, .. } = &fixture;
     // twice as many classes as the host has slots

@@ -230,7 +230,7 @@ async fn trap_has_a_backtrace() {
 }
 
 #[tokio::test]
-async fn turn_past_the_share_of_its_class_is_rejected() {
+async fn turn_past_the_quota_of_its_class_is_rejected() {
     let (_fixture, component) = types().await;
     let sleeps = (0..12).map(|_| run(&component, json("sleep-for", "[200]")));
     let other = CallContext {

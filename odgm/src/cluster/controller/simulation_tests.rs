@@ -169,7 +169,7 @@ impl World {
             return;
         };
         for command in plan(&self.view(), leader, &self.liveness, CONFIG, self.now) {
-            self.check_place(&command);
+            self.check_assignment(&command);
             // The state may have changed since the decision.
             let _ = self.catalog.run(&command);
         }
@@ -248,7 +248,7 @@ impl World {
                 );
                 assert!(voters.iter().filter(|id| alive.contains(id)).count() * 2 > voters.len());
                 let fewest = if let Some(info) = view.group(id) {
-                    // `check_place` checks that the placement has enough hosts.
+                    // `check_assignment` checks that the placement has enough hosts.
                     info.desired_nodes.len()
                 } else {
                     // The catalog prefers an odd number of voters.
@@ -277,7 +277,7 @@ impl World {
     }
 
     /// A placement drops only replicas of hosts that leave the cluster.
-    fn check_place(&self, command: &CatalogCommand) {
+    fn check_assignment(&self, command: &CatalogCommand) {
         let CatalogCommand::AssignPartition(place) = command else {
             return;
         };

@@ -14,14 +14,14 @@ pub(crate) struct RunKey {
 pub(crate) enum Event {
     /// A leader begins to run a call.
     Start(Call),
-    /// A leader begins to run the turn that holds an account, because the earlier run was lost.
+    /// A leader begins to run the turn that has locked an account, because the earlier run was lost.
     Resume { account: usize },
     /// A run goes on until it calls another account, or ends.
     Continue(RunKey),
     /// A run gives up its lock, because its call would have to wait for another turn.
     Yield(RunKey),
-    /// A run waited for too long, and withdraws its call.
-    Withdraw(RunKey),
+    /// A run waited for too long, and cancels its call.
+    Cancel(RunKey),
     /// A run loses the connection to its callee and sends its call again. The first message may arrive late.
     Repeat(RunKey),
     /// A run is lost: its client disconnects, or its host crashes.
@@ -32,7 +32,7 @@ pub(crate) enum Event {
     NewTerm { account: usize },
     /// New code is deployed, and runs for other objects.
     Deploy,
-    /// Time passes. No run and no message survives this, but holds do.
+    /// Time passes. No run and no message survives this, but locks do.
     Tick,
 }
 
@@ -50,9 +50,9 @@ pub(crate) struct Faults {
 /// A rule of the protocol that a test can remove.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Rule {
-    /// A turn holds its account before its first call leaves.
+    /// A turn locks its account before its first call leaves.
     LockBeforeEffects,
-    /// `apply` rejects the commits of other turns to a held account.
+    /// `apply` rejects the commits of other turns to a locked account.
     OnlyHolderCommits,
     /// A later run gets the inputs that the earlier ones were given.
     SameInputs,
@@ -64,7 +64,7 @@ pub(crate) enum Rule {
     OnlyFirstMessageYields,
     /// A call does not abort for an earlier run of itself.
     NoYieldToItself,
-    /// If a turn restarts, its callers do so, too: they hold their accounts.
+    /// If a turn restarts, its callers do so, too: they have locked their accounts.
     CallersYield,
     /// A call that can be given back does not wait for one turn forever: that one may no longer be able to restart.
     LimitedWait,

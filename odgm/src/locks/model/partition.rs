@@ -96,17 +96,17 @@ impl Partition {
         assert_eq!(reply, CommitReply::Committed(None));
     }
 
-    /// Applies a commit as if nothing were held.
+    /// Applies a commit as if nothing were locked.
     pub(super) fn apply_without_locks(&mut self, record: Commit, now_ms: u64) -> CommitReply {
-        let held = Rc::make_mut(&mut self.store)
-            .held
+        let lock = Rc::make_mut(&mut self.store)
+            .locks
             .remove(&(CLASS, ACCOUNT.into()));
         let reply = self.apply(record, now_ms);
-        if let Some(held) = held {
+        if let Some(lock) = lock {
             Rc::make_mut(&mut self.store)
-                .held
+                .locks
                 .entry((CLASS, ACCOUNT.into()))
-                .or_insert(held);
+                .or_insert(lock);
             self.fingerprint = self.hash();
         }
         reply
@@ -120,8 +120,8 @@ impl Partition {
         self.store.fields(ACCOUNT)[0].1.parse().unwrap()
     }
 
-    pub(super) fn held(&self) -> Option<&ObjectLock> {
-        self.store.held.get(&(CLASS, ACCOUNT.into()))
+    pub(super) fn object_lock(&self) -> Option<&ObjectLock> {
+        self.store.locks.get(&(CLASS, ACCOUNT.into()))
     }
 
     /// The stored inputs of the durable turn.
@@ -175,14 +175,14 @@ impl Partition {
 
     fn hash(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
-        let held = self
-            .held()
-            .map(|held| (held.id, &held.invocation, &held.turn));
+        let lock = self
+            .object_lock()
+            .map(|lock| (lock.id, &lock.invocation, &lock.turn));
         (
             self.tag(),
             self.balance(),
             self.revision(),
-            held,
+            lock,
             self.inputs(),
         )
             .hash(&mut hasher);
@@ -191,8 +191,8 @@ impl Partition {
 }
 
 /// Whether a commit continues or ends this lock.
-pub(super) fn continues(record: &Commit, held: &ObjectLock) -> bool {
-    record.hold.as_ref().and_then(LockChange::continued) == Some(held.id)
+pub(super) fn continues(record: &Commit, lock: &ObjectLock) -> bool {
+    record.lock_change.as_ref().and_then(LockChange::continued) == Some(lock.id)
 }
 
 fn stored(call: &Call, outcome: Outcome) -> CommitOutcome {

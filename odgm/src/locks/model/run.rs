@@ -26,7 +26,7 @@ pub(super) struct AwaitedCall {
     pub(super) call: Call,
     /// The caller can restart if the call has to wait for another turn.
     pub(super) may_yield: bool,
-    /// The callee has begun anew, and so must the caller.
+    /// The callee has aborted, and so must the caller.
     pub(super) is_given_back: bool,
 }
 
@@ -44,7 +44,7 @@ pub(super) struct Run {
     /// Inputs that are not stored yet, as pairs of number and balance.
     pub(super) new_inputs: Vec<u8>,
     /// The id of the lock.
-    pub(super) hold: Option<u64>,
+    pub(super) lock_id: Option<u64>,
     pub(super) is_resumed: bool,
     pub(super) awaits: Option<AwaitedCall>,
 }
@@ -59,7 +59,7 @@ impl Run {
             answers: Vec::new(),
             recorded: BTreeMap::new(),
             new_inputs: Vec::new(),
-            hold: None,
+            lock_id: None,
             is_resumed: false,
             awaits: None,
         }
@@ -68,15 +68,15 @@ impl Run {
     /// A run that finishes a durable turn with the inputs of the earlier ones.
     pub(super) fn resume(
         account: usize,
-        held: &ObjectLock,
+        lock: &ObjectLock,
         inputs: &[u8],
         base: Tag,
         balance: i32,
     ) -> Self {
-        let [method, age, revision] = held.turn[..] else {
-            panic!("{held:?}")
+        let [method, age, revision] = lock.turn[..] else {
+            panic!("{lock:?}")
         };
-        let id = held.invocation.as_str().into();
+        let id = lock.invocation.as_str().into();
         let call = Call {
             id,
             account,
@@ -89,7 +89,7 @@ impl Run {
             .collect();
         Self {
             recorded,
-            hold: Some(held.id),
+            lock_id: Some(lock.id),
             is_resumed: true,
             ..Self::new(call, revision.into(), base, balance)
         }

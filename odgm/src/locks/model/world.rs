@@ -91,7 +91,7 @@ impl World {
             Event::Resume { account } => self.resume(*account),
             Event::Continue(key) => self.continue_run(*key)?,
             Event::Yield(key) => self.restart(*key)?,
-            Event::Withdraw(key) => self.withdraw(*key)?,
+            Event::Cancel(key) => self.cancel(*key)?,
             Event::Repeat(key) => self.repeat_message(*key),
             Event::Lose(key) => {
                 self.faults.lost_runs -= u8::from(!self.is_stale(*key));
@@ -119,7 +119,7 @@ impl World {
         Ok(())
     }
 
-    /// Checks that the balances are what the clients were answered, and that nothing is held.
+    /// Checks that the balances are what the clients were answered, and that nothing is locked.
     ///
     /// # Errors
     /// They are not.
@@ -144,8 +144,8 @@ impl World {
                 "the balances are {balances:?}, and by the answers {expected:?}"
             ));
         }
-        match self.partitions.iter().find_map(Partition::held) {
-            Some(held) => Err(format!("{held:?} remains")),
+        match self.partitions.iter().find_map(Partition::object_lock) {
+            Some(lock) => Err(format!("{lock:?} remains")),
             None => Ok(()),
         }
     }
@@ -170,7 +170,7 @@ impl World {
         self.partitions[call.account].outcome(call)
     }
 
-    /// A host may begin although the account is held. Then `apply` rejects the turn.
+    /// A host may begin although the account is locked. Then `apply` rejects the turn.
     fn start(&mut self, call: &Call) {
         self.late_messages.remove(call);
         let partition = &self.partitions[call.account];
@@ -189,10 +189,12 @@ impl World {
 
     fn resume(&mut self, account: usize) {
         let partition = &self.partitions[account];
-        let Some(held) = partition.held() else { return };
+        let Some(lock) = partition.object_lock() else {
+            return;
+        };
         let mut run = Run::resume(
             account,
-            held,
+            lock,
             &partition.inputs(),
             partition.tag(),
             partition.balance(),
@@ -237,7 +239,7 @@ impl World {
         }
     }
 
-    /// Sends a call if the account is held. Otherwise the run ends, and its call runs again.
+    /// Sends a call if the account is locked. Otherwise the run ends, and its call runs again.
     fn send(
         &mut self,
         key: RunKey,
@@ -249,11 +251,11 @@ impl World {
             return Ok(());
         }
         let partition = &self.partitions[key.account];
-        let is_held = partition
-            .held()
-            .is_some_and(|held| Some(held.id) == run.hold);
-        if !is_held && !self.is_removed(Rule::LockBeforeEffects) {
-            return Err(format!("an effect leaves {run:?} without a hold"));
+        let is_locked = partition
+            .object_lock()
+            .is_some_and(|lock| Some(lock.id) == run.lock_id);
+        if !is_locked && !self.is_removed(Rule::LockBeforeEffects) {
+            return Err(format!("an effect leaves {run:?} without a lock"));
         }
         let call = run.next_call(account, method);
         if let Some(earlier) = self.sent.insert(call.id.clone(), call.clone())
@@ -270,14 +272,15 @@ impl World {
         Ok(())
     }
 
-    /// Holds the account, and stores the inputs. Returns whether an effect may leave.
+    /// Locks the account, and stores the inputs. Returns whether an effect may leave.
     fn prepare_effect(&mut self, key: RunKey, run: &mut Run) -> Result<bool, String> {
         let inputs = Bytes::from(std::mem::take(&mut run.new_inputs));
-        if self.is_removed(Rule::LockBeforeEffects) || (run.hold.is_some() && inputs.is_empty()) {
+        if self.is_removed(Rule::LockBeforeEffects) || (run.lock_id.is_some() && inputs.is_empty())
+        {
             return Ok(!self.is_stale(key)); // the leader has a lease
         }
-        let id = run.hold.unwrap_or_else(|| self.unused_lock_id());
-        let change = match run.hold.replace(id) {
+        let id = run.lock_id.unwrap_or_else(|| self.unused_lock_id());
+        let change = match run.lock_id.replace(id) {
             Some(id) => LockChange::AddInputs(NewInputs { id, inputs }),
             None => LockChange::Begin(BeginLock {
                 id,
@@ -291,7 +294,7 @@ impl World {
         let reply = self.commit(
             key.account,
             Commit {
-                hold: Some(change),
+                lock_change: Some(change),
                 ..record
             },
         )?;
@@ -305,7 +308,7 @@ impl World {
         let record = Partition::record(key.term, run.revision, run.base, &run.call);
         let record = Partition::end(record, &run.call, outcome, balance);
         let record = Commit {
-            hold: run.hold.map(LockChange::End),
+            lock_change: run.lock_id.map(LockChange::End),
             ..record
         };
         match self.commit(key.account, record)? {
@@ -322,7 +325,7 @@ impl World {
         };
         let record = Partition::record(key.term, run.revision, run.base, &run.call);
         let record = Commit {
-            hold: run.hold.map(LockChange::End),
+            lock_change: run.lock_id.map(LockChange::End),
             ..record
         };
         if !matches!(self.commit(key.account, record)?, CommitReply::Committed(_)) {
@@ -343,7 +346,7 @@ impl World {
     }
 
     /// See `Partition::cancel_call`.
-    fn withdraw(&mut self, key: RunKey) -> Result<(), String> {
+    fn cancel(&mut self, key: RunKey) -> Result<(), String> {
         self.faults.cancellations = self.faults.cancellations.saturating_sub(1);
         let Some(run) = self.runs.get_mut(&key) else {
             return Ok(());
@@ -395,30 +398,31 @@ impl World {
         let of_partitions = self
             .partitions
             .iter()
-            .filter_map(|partition| Some(partition.held()?.id));
+            .filter_map(|partition| Some(partition.object_lock()?.id));
         let used: BTreeSet<u64> = of_partitions
-            .chain(self.runs.values().filter_map(|run| run.hold))
+            .chain(self.runs.values().filter_map(|run| run.lock_id))
             .collect();
         (1..=used.len() as u64 + 1)
             .find(|id| !used.contains(id))
             .unwrap_or_default()
     }
 
-    /// Applies a commit, and checks that it leaves an account alone that another turn holds.
+    /// Applies a commit, and checks that it leaves an account alone that another turn has locked.
     fn commit(&mut self, account: usize, record: Commit) -> Result<CommitReply, String> {
         let partition = &mut self.partitions[account];
-        let held = partition
-            .held()
-            .filter(|held| !continues(&record, held))
+        let lock = partition
+            .object_lock()
+            .filter(|lock| !continues(&record, lock))
             .cloned();
         let before = partition.tag();
-        if held.is_some() && self.removed_rule == Some(Rule::OnlyHolderCommits) {
+        if lock.is_some() && self.removed_rule == Some(Rule::OnlyHolderCommits) {
             return Ok(partition.apply_without_locks(record, self.now_ms));
         }
         let reply = partition.apply(record, self.now_ms);
-        if held.is_some() && (partition.held() != held.as_ref() || partition.tag() != before) {
+        if lock.is_some() && (partition.object_lock() != lock.as_ref() || partition.tag() != before)
+        {
             return Err(format!(
-                "another turn than {held:?} has changed its account"
+                "another turn than {lock:?} has changed its account"
             ));
         }
         Ok(reply)

@@ -23,8 +23,8 @@ pub(super) struct TestPartition {
     pub(super) index: u64,
     /// See [`MessageTransaction::sequences_after`].
     pub(super) sequences_after: u64,
-    /// A turn holds every object.
-    pub(super) is_held: bool,
+    /// A turn has locked every object.
+    pub(super) is_locked: bool,
     /// Number of records that scans have returned.
     pub(super) scanned: Cell<usize>,
     /// The counters of all classes together.
@@ -56,7 +56,7 @@ impl MessageStore for TestPartition {
     }
 
     fn is_object_locked(&self, _: ClassId, _: &str) -> Result<bool, OdgmError> {
-        Ok(self.is_held)
+        Ok(self.is_locked)
     }
 }
 

@@ -301,13 +301,13 @@ fn forwarded_message_is_sent_to_the_other_partition() {
 }
 
 #[test]
-fn purge_empties_queues_in_steps_unless_their_object_is_held() {
+fn purge_empties_queues_in_steps_unless_their_object_is_locked() {
     let mut partition = TestPartition::new(PartitionId(1));
     for _ in 0..3 {
         partition.send(1, &outgoing("s", "r", PartitionId(1), &"x".repeat(200_000)));
     }
-    for (is_held, purged, backlog) in [(true, 0, 3), (false, 2, 1), (false, 1, 0)] {
-        partition.is_held = is_held;
+    for (is_locked, purged, backlog) in [(true, 0, 3), (false, 2, 1), (false, 1, 0)] {
+        partition.is_locked = is_locked;
         let queues = vec![partition.ready(1)[0].0];
         let purge = MessageOperation::PurgeQueues(PurgeQueues {
             class: ClassId(1),

@@ -172,7 +172,7 @@ fn named_timer_can_be_replaced_and_cancelled_only_by_its_sender() {
 }
 
 #[test]
-fn timers_of_a_held_object_wait_until_the_lock_ends() {
+fn timers_of_a_locked_object_wait_until_the_lock_ends() {
     let mut partition = TestPartition::new(PartitionId(1));
     for (due, name) in [
         (10, "cancelled"),
@@ -185,7 +185,7 @@ fn timers_of_a_held_object_wait_until_the_lock_ends() {
             &named(name, at(due, outgoing("s", "r", PartitionId(1), name))),
         );
     }
-    partition.is_held = true;
+    partition.is_locked = true;
     assert_eq!(partition.fire_timers(50, 99), MessageReply::Done(3));
     assert_eq!(
         partition.fire_timers(50, 99),
@@ -195,7 +195,7 @@ fn timers_of_a_held_object_wait_until_the_lock_ends() {
     assert_eq!(partition.run_all(50), [""; 0]);
     // The turn was told that these timers exist, and may still cancel them.
     assert!(partition.cancel_timer(60, ClassId(1), "s", "cancelled"));
-    partition.is_held = false;
+    partition.is_locked = false;
     partition.entry(70, |messages| send_parked_timers(messages, 1, "s").unwrap());
     assert_eq!(partition.run_all(70), ["first", "second"]);
     partition.fire_timers(900, 99);

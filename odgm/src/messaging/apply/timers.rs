@@ -121,7 +121,7 @@ fn count(
 }
 
 /// Sends the messages of due timers, ordered by due time and then by commit, up to the limits of one entry.
-/// Timers of objects that a turn holds are parked until the lock ends.
+/// Timers of objects that a turn has locked are parked until the lock ends.
 /// Returns their number.
 pub(super) fn fire(
     messages: &mut MessageTransaction<'_>,
@@ -163,7 +163,7 @@ pub(super) fn fire(
     Ok(u64::from(fired))
 }
 
-/// Sends the messages of an object's timers that became due while a turn held the object.
+/// Sends the messages of an object's timers that became due while a turn had locked the object.
 pub(crate) fn send_parked(
     messages: &mut MessageTransaction<'_>,
     class: ClassId,

@@ -25,7 +25,7 @@ pub(crate) trait MessageStore {
     fn scan(&self, from: &[u8], prefix: &[u8], limit: usize) -> Result<Records, OdgmError>;
     /// Reads the first record of a range, and none behind the range.
     fn first(&self, keys: Range<&[u8]>) -> Result<Option<Record>, OdgmError>;
-    /// Whether a turn holds the object, so that its timers must not fire.
+    /// Whether a turn has locked the object, so that its timers must not fire.
     fn is_object_locked(&self, class: ClassId, object: &str) -> Result<bool, OdgmError>;
 }
 

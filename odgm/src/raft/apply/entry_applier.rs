@@ -33,7 +33,7 @@ use crate::records::{AppliedRecord, VerificationRecord, VerifyReplicas};
 use crate::storage::failure_latch::Poison;
 use crate::storage::{PartitionStates, ReplicaState};
 
-/// Room for the writes of a few dozen small commits, so that their batch does not grow in steps.
+/// Capacity for the writes of a few dozen small commits, so that their batch does not grow in steps.
 const USUAL_BATCH_BYTES: usize = 8 * 1024;
 
 /// What a group replicates.

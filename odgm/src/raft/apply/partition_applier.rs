@@ -110,11 +110,11 @@ impl PartitionApplier {
         purge_timers(&mut messages, purge.class, &purge.timers)?;
         purge_schedules(&mut messages, purge.class)?;
 
-        for object in &purge.held {
+        for object in &purge.locked_objects {
             send_parked_timers(&mut messages, purge.class, object)?;
             if let Some(message) = state
                 .lock_header(purge.class, object)
-                .and_then(|held| held.message)
+                .and_then(|lock| lock.message)
             {
                 settle_purged(&mut messages, message)?;
             }

@@ -141,8 +141,8 @@ pub(crate) async fn take(
 
 /// The size up to which one of the logs with these `sizes` waits for a replica. Together they can always have `total_min`.
 pub(super) fn needed_log_bytes(sizes: Vec<u64>, free_bytes: u64, total_min: u64) -> u64 {
-    let room_bytes = free_bytes.saturating_add(sizes.iter().sum()) / NEEDED_LOGS_DIVISOR;
-    largest_log(sizes, room_bytes.max(total_min)).min(NEEDED_LOG_BYTES_MAX)
+    let space_bytes = free_bytes.saturating_add(sizes.iter().sum()) / NEEDED_LOGS_DIVISOR;
+    largest_log(sizes, space_bytes.max(total_min)).min(NEEDED_LOG_BYTES_MAX)
 }
 
 impl Group {

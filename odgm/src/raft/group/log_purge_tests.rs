@@ -49,7 +49,7 @@ async fn log_is_purged_by_its_size() {
     assert_eq!(
         (host.group.purged(), host.group.log_bytes()),
         (None, size),
-        "there is room for all entries"
+        "there is space for all entries"
     );
     take(500_000).await;
     until("a smaller log", || {

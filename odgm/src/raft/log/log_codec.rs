@@ -23,7 +23,7 @@ use crate::records::{
 use crate::storage::StoredEntry;
 
 const ENTRY_FORMAT: u8 = CLUSTER_VERSION as u8;
-/// Room for an entry with a few commits.
+/// Capacity for an entry with a few commits.
 const INITIAL_CAPACITY: usize = 1024;
 
 const KIND_BLANK: u8 = 0;

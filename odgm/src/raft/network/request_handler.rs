@@ -57,11 +57,11 @@ impl RequestHandler {
             {
                 Err("the replica was hibernating and waits for its leader first".to_owned())
             }
-            Body::Chunk(_) if !self.has_room() => Err(DISK_FULL.to_owned()),
+            Body::Chunk(_) if !self.has_space() => Err(DISK_FULL.to_owned()),
             Body::Append(append) => self.append(append).await,
             Body::Part(part) => self
                 .parts
-                .add(from, &part, self.has_room())
+                .add(from, &part, self.has_space())
                 .map(Body::Received),
             Body::AppendParts(parts) => self.append(self.parts.take(from, parts)?).await,
             Body::Vote(ballot) => self.vote(false, &ballot).await,
@@ -84,9 +84,9 @@ impl RequestHandler {
     }
 
     /// Whether the disk has space for data of other leaders. The catalog is small, so it may use the reserve.
-    fn has_room(&self) -> bool {
+    fn has_space(&self) -> bool {
         self.state.space().group() == CATALOG_GROUP
-            || self.state.db().disk.has_room_for_replication()
+            || self.state.db().disk.has_space_for_replication()
     }
 
     async fn append(&self, append: Append) -> Result<Body, String> {
@@ -94,7 +94,7 @@ impl RequestHandler {
             // Parts that remain are of a transfer that its leader has given up.
             self.parts.clear();
         }
-        if append.needs_room() && !self.has_room() {
+        if append.needs_space() && !self.has_space() {
             return Err(DISK_FULL.to_owned());
         }
         let current_as_of = self.current_as_of(&append);

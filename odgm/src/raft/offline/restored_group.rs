@@ -118,10 +118,10 @@ fn extend_retention(mut record: Pair, by_ms: u64) -> Result<Pair, OdgmError> {
             record.value = stored.encode_to_vec().into();
         }
         Some(StateKey::ObjectLock { .. }) => {
-            let mut held = ObjectLock::decode(record.value)
+            let mut lock = ObjectLock::decode(record.value)
                 .map_err(|error| OdgmError::corrupt("a durable turn of the backup", error))?;
-            held.begun_ms = held.begun_ms.saturating_add(by_ms);
-            record.value = held.encode_to_vec().into();
+            lock.begun_ms = lock.begun_ms.saturating_add(by_ms);
+            record.value = lock.encode_to_vec().into();
         }
         _ => {}
     }
@@ -142,7 +142,7 @@ mod tests {
             generation: 0,
         };
         let relative = |key: Vec<u8>| key[space.prefix().len()..].to_vec();
-        let held = |begun_ms| {
+        let lock = |begun_ms| {
             ObjectLock {
                 id: 3,
                 begun_ms,
@@ -173,12 +173,12 @@ mod tests {
                     record(space.outcome_expiry(1_600, ClassId(5)), b"x".to_vec()),
                 ),
                 (
-                    record(space.object_lock(ClassId(1), "a"), held(1_000)),
-                    record(space.object_lock(ClassId(1), "a"), held(1_600)),
+                    record(space.object_lock(ClassId(1), "a"), lock(1_000)),
+                    record(space.object_lock(ClassId(1), "a"), lock(1_600)),
                 ),
                 (
-                    record(space.head(ClassId(1), "a"), held(1_000)),
-                    record(space.head(ClassId(1), "a"), held(1_000)),
+                    record(space.head(ClassId(1), "a"), lock(1_000)),
+                    record(space.head(ClassId(1), "a"), lock(1_000)),
                 ),
             ] {
                 assert_eq!(extend_retention(before, 600).unwrap(), after);

@@ -39,7 +39,7 @@ pub(crate) async fn send<Reply: Future<Output = Result<Body, String>>>(
             index: append.first(),
             offset: range.start as u64,
             data: entry.slice(range.clone()),
-            needs_room: append.needs_room(),
+            needs_space: append.needs_space(),
         };
         let received = match exchange(part).await? {
             Body::Received(received) => usize::try_from(received).unwrap_or(usize::MAX),
@@ -94,9 +94,14 @@ impl PartBuffer {
     /// Adds a part if it follows the earlier ones. Drops the parts of another entry. Returns the size of all parts.
     ///
     /// # Errors
-    /// The reason as text: the entry is too large, or it needs room on the disk and `has_room` is false.
-    pub(crate) fn add(&self, leader: u64, part: &EntryPart, has_room: bool) -> Result<u64, String> {
-        if part.needs_room && !has_room {
+    /// The reason as text: the entry is too large, or it needs space on the disk and `has_space` is false.
+    pub(crate) fn add(
+        &self,
+        leader: u64,
+        part: &EntryPart,
+        has_space: bool,
+    ) -> Result<u64, String> {
+        if part.needs_space && !has_space {
             self.clear();
             return Err(DISK_FULL.to_owned());
         }

@@ -140,7 +140,7 @@ impl Append {
     }
 
     /// Whether a replica on a full disk must reject the request.
-    pub(crate) fn needs_room(&self) -> bool {
+    pub(crate) fn needs_space(&self) -> bool {
         // Without a majority, not even deletions could be committed. Entries that are committed have one already.
         let is_uncommitted = self.committed.is_none_or(|last| self.first() > last.index);
         let may_use_reserve = self.majority_is_full && is_uncommitted;
@@ -162,9 +162,9 @@ pub(crate) struct EntryPart {
     pub(crate) offset: u64,
     #[prost(bytes = "bytes", tag = "4")]
     pub(crate) data: Bytes,
-    /// See [`Append::needs_room`].
+    /// See [`Append::needs_space`].
     #[prost(bool, tag = "5")]
-    pub(crate) needs_room: bool,
+    pub(crate) needs_space: bool,
 }
 
 /// Append the entry that was sent in parts. The reply is [`Appended`].

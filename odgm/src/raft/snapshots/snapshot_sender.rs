@@ -156,7 +156,7 @@ pub(crate) async fn send(
             request: rpc.request(to, Body::Chunk(chunk)),
             bytes,
         });
-        while (is_last || !has_room(in_flight.len(), bytes_in_flight))
+        while (is_last || !has_capacity(in_flight.len(), bytes_in_flight))
             && let Some(mut oldest) = in_flight.pop_front()
         {
             bytes_in_flight -= oldest.bytes;
@@ -180,7 +180,7 @@ pub(crate) async fn send(
 }
 
 /// Whether another piece may follow this many without a reply, which have this size together.
-fn has_room(pieces: usize, bytes: usize) -> bool {
+fn has_capacity(pieces: usize, bytes: usize) -> bool {
     pieces <= PIECES_IN_FLIGHT_MAX && bytes <= BYTES_IN_FLIGHT_MAX
 }
 
@@ -213,9 +213,9 @@ mod tests {
 
     #[test]
     fn window_is_limited_by_number_and_by_size() {
-        assert!(has_room(PIECES_IN_FLIGHT_MAX, BYTES_IN_FLIGHT_MAX));
-        assert!(!has_room(PIECES_IN_FLIGHT_MAX + 1, 0));
-        assert!(!has_room(1, BYTES_IN_FLIGHT_MAX + 1));
+        assert!(has_capacity(PIECES_IN_FLIGHT_MAX, BYTES_IN_FLIGHT_MAX));
+        assert!(!has_capacity(PIECES_IN_FLIGHT_MAX + 1, 0));
+        assert!(!has_capacity(1, BYTES_IN_FLIGHT_MAX + 1));
     }
 
     #[test]

@@ -20,7 +20,7 @@ pub(crate) struct TimerRecord {
     pub(crate) class: ClassId,
 }
 
-/// Number and size of the messages of one object that are not due yet, or wait because a turn holds the object.
+/// Number and size of the messages of one object that are not due yet, or wait because a turn has locked the object.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct TimerTotals {
     /// Their number.

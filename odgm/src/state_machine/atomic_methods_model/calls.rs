@@ -70,8 +70,8 @@ impl World {
                 is_calling: run.phase == Phase::Calling,
             });
         }
-        let held = self.partitions[leader.partition].view.accounts[&account].held;
-        held.map(|transaction| Holder {
+        let locked_by = self.partitions[leader.partition].view.accounts[&account].locked_by;
+        locked_by.map(|transaction| Holder {
             transaction,
             is_calling: false,
         })

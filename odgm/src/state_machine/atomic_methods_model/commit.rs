@@ -73,28 +73,28 @@ impl World {
                 self.leads(host) && branch.accounts.iter().all(|locked| self.is_current(locked));
             return is_current || self.is_removed(Rule::ReadIsCurrent);
         }
-        if self.is_removed(Rule::ReadIsHeld) {
+        if self.is_removed(Rule::ReadIsLocked) {
             branch.accounts.retain(|locked| locked.change != 0);
             if branch.accounts.is_empty() {
                 return true;
             }
         }
-        let holds = branch
+        let locks = branch
             .accounts
             .iter()
             .map(|locked| locked.prepare(transaction))
             .collect();
-        let is_held = self.is_removed(Rule::PreparedIsHeld)
+        let is_locked = self.is_removed(Rule::PreparedIsLocked)
             || matches!(
-                self.commit(host.partition, holds),
+                self.commit(host.partition, locks),
                 CommitReply::Committed(_)
             );
-        if is_held {
+        if is_locked {
             branch.is_prepared = true;
             branch.has_late_request = false;
             self.branches.insert(key, branch);
         }
-        is_held
+        is_locked
     }
 
     fn is_current(&self, locked: &LockedAccount) -> bool {

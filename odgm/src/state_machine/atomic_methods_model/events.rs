@@ -29,7 +29,7 @@ pub(super) enum Event {
     },
     /// The coordinator deletes the record of a decision, because all branches have followed.
     DeleteRecord(TransactionId),
-    /// The leader of a held account asks `host` for the decision, and gets an answer.
+    /// The leader of a locked account asks `host` for the decision, and gets an answer.
     Ask { account: usize, host: Host },
     /// A host unlocks the accounts of a transaction that has ended.
     Unlock(BranchKey),
@@ -58,10 +58,10 @@ pub(super) enum Rule {
     SameBranch,
     /// All branches are prepared before the decision.
     PreparedBeforeDecision,
-    /// A prepared branch holds its accounts, and stores their changes.
-    PreparedIsHeld,
+    /// A prepared branch locks its accounts, and stores their changes.
+    PreparedIsLocked,
     /// This includes accounts that the transaction has only read.
-    ReadIsHeld,
+    ReadIsLocked,
     /// A transaction that changes nothing ends only if everything that it has read is current.
     ReadIsCurrent,
     /// `apply` rejects commits of earlier terms.
@@ -70,7 +70,7 @@ pub(super) enum Rule {
     RecordWithDecision,
     /// No branch is rolled back while the decision is proposed.
     NoRollbackOfProposed,
-    /// Reads wait until an account is no longer held.
+    /// Reads wait until an account is no longer locked.
     ReadsWait,
     /// A host does not answer for a transaction that still runs on it.
     RunningIsOpen,
@@ -80,6 +80,6 @@ pub(super) enum Rule {
     LeaderDecides,
     /// Only the leader of a partition knows whether its branch has followed.
     LeaderFinishes,
-    /// A branch has followed when none of its accounts is held.
+    /// A branch has followed when none of its accounts is locked.
     WholeBranchFinishes,
 }

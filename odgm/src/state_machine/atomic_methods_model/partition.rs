@@ -38,8 +38,8 @@ pub(super) struct View {
 pub(super) struct Account {
     pub(super) tag: Tag,
     pub(super) balance: i32,
-    /// The transaction that holds the account.
-    pub(super) held: Option<TransactionId>,
+    /// The transaction that has locked the account.
+    pub(super) locked_by: Option<TransactionId>,
 }
 
 impl Partition {
@@ -89,23 +89,23 @@ impl Partition {
         replies.remove(0)
     }
 
-    /// The transaction that holds an account, and the change that it has stored.
+    /// The transaction that has locked an account, and the change that it has stored.
     pub(super) fn prepared_change(&self, account: usize) -> Option<(TransactionId, Commit)> {
-        let held = self.store.held.get(&(CLASS, account.to_string()))?;
-        Some(read_change(&held.turn))
+        let lock = self.store.locks.get(&(CLASS, account.to_string()))?;
+        Some(read_change(&lock.turn))
     }
 
-    /// Whether a transaction holds an account.
-    pub(super) fn is_held_for(&self, transaction: TransactionId) -> bool {
+    /// Whether a transaction has locked an account.
+    pub(super) fn is_locked_for(&self, transaction: TransactionId) -> bool {
         self.view
             .accounts
             .values()
-            .any(|account| account.held == Some(transaction))
+            .any(|account| account.locked_by == Some(transaction))
     }
 
     /// Whether the state contains anything of a transaction.
     pub(super) fn refers_to(&self, transaction: TransactionId) -> bool {
-        self.is_held_for(transaction) || self.view.decisions.contains_key(&transaction)
+        self.is_locked_for(transaction) || self.view.decisions.contains_key(&transaction)
     }
 
     /// Lets the other host lead.
@@ -119,8 +119,8 @@ impl Partition {
 impl View {
     fn read(store: &Model, accounts: impl Iterator<Item = usize>) -> Self {
         let holder = |class: ClassId, object: &str| {
-            let held = store.held.get(&(class, object.to_owned()))?;
-            Some(read_lock(&held.turn).0)
+            let lock = store.locks.get(&(class, object.to_owned()))?;
+            Some(read_lock(&lock.turn).0)
         };
         let account = |account: usize| {
             let object = account.to_string();
@@ -130,16 +130,16 @@ impl View {
                 Account {
                     tag: store.tag(&object),
                     balance,
-                    held: holder(CLASS, &object),
+                    locked_by: holder(CLASS, &object),
                 },
             )
         };
         let decisions = store
-            .held
+            .locks
             .iter()
             .filter(|((class, _), _)| *class == NO_CLASS)
-            .map(|(_, held)| {
-                let (transaction, partitions) = read_lock(&held.turn);
+            .map(|(_, lock)| {
+                let (transaction, partitions) = read_lock(&lock.turn);
                 (
                     transaction,
                     partitions

@@ -27,21 +27,21 @@ impl TransactionId {
     }
 
     /// The id of all locks of the transaction. Each account has at most one of them.
-    fn hold(self) -> u64 {
+    fn lock_id(self) -> u64 {
         1 + u64::from(u16::from_be_bytes([self.call, self.run]))
     }
 
     fn begin_lock(self, content: &[u8]) -> LockChange {
         let turn = Bytes::from([&[self.call, self.run][..], content].concat());
         LockChange::Begin(BeginLock {
-            id: self.hold(),
+            id: self.lock_id(),
             turn,
             ..BeginLock::default()
         })
     }
 }
 
-/// The transaction that holds an object, and what is stored with the lock.
+/// The transaction that has locked an object, and what is stored with the lock.
 pub(super) fn read_lock(turn: &Bytes) -> (TransactionId, &[u8]) {
     (
         TransactionId {
@@ -52,7 +52,7 @@ pub(super) fn read_lock(turn: &Bytes) -> (TransactionId, &[u8]) {
     )
 }
 
-/// The stored change of a held account.
+/// The stored change of a locked account.
 pub(super) fn read_change(turn: &Bytes) -> (TransactionId, Commit) {
     let (transaction, change) = read_lock(turn);
     (transaction, Commit::decode(change).unwrap())
@@ -89,11 +89,11 @@ impl LockedAccount {
         }
     }
 
-    /// Holds the account, and stores its change.
+    /// Locks the account, and stores its change.
     pub(super) fn prepare(&self, transaction: TransactionId) -> Commit {
         let change = self.commit(transaction).encode_to_vec();
         Commit {
-            hold: Some(transaction.begin_lock(&change)),
+            lock_change: Some(transaction.begin_lock(&change)),
             ..self.keep(transaction)
         }
     }
@@ -130,17 +130,17 @@ pub(super) fn end_lock(
     change: Commit,
     is_committed: bool,
 ) -> Commit {
-    let hold = Some(LockChange::End(transaction.hold()));
+    let lock_change = Some(LockChange::End(transaction.lock_id()));
     if is_committed {
         return Commit {
             term,
-            hold,
+            lock_change,
             ..change
         };
     }
     Commit {
         term,
-        hold,
+        lock_change,
         change: Change::Keep as i32,
         writes: Vec::new(),
         ..change
@@ -154,7 +154,7 @@ pub(super) fn decision(transaction: TransactionId, term: u64, partitions: &[usiz
         .map(|partition| *partition as u8)
         .collect();
     Commit {
-        hold: Some(transaction.begin_lock(&partitions)),
+        lock_change: Some(transaction.begin_lock(&partitions)),
         ..decision_object(transaction, term)
     }
 }
@@ -162,7 +162,7 @@ pub(super) fn decision(transaction: TransactionId, term: u64, partitions: &[usiz
 /// Deletes the decision.
 pub(super) fn delete_decision(transaction: TransactionId, term: u64) -> Commit {
     Commit {
-        hold: Some(LockChange::End(transaction.hold())),
+        lock_change: Some(LockChange::End(transaction.lock_id())),
         ..decision_object(transaction, term)
     }
 }

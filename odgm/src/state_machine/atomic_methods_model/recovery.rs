@@ -27,7 +27,7 @@ impl World {
                 }
             }
             for (account, found) in &partition.view.accounts {
-                let Some(transaction) = found.held else {
+                let Some(transaction) = found.locked_by else {
                     continue;
                 };
                 for host in hosts_of(self.transfer(transaction).partition()) {
@@ -54,7 +54,7 @@ impl World {
         let partition = &self.partitions[host.partition];
         let has_branch = self.branches.contains_key(&BranchKey { host, transaction });
         if self.leads(host) {
-            return has_branch || !partition.is_held_for(transaction);
+            return has_branch || !partition.is_locked_for(transaction);
         }
         self.is_removed(Rule::LeaderFinishes) && partition.outdated_view.is_some() && !has_branch
     }
@@ -62,9 +62,9 @@ impl World {
     /// Whether a branch keeps accounts locked for a transaction that has ended.
     fn can_unlock(&self, key: BranchKey, branch: &Branch) -> bool {
         let BranchKey { host, transaction } = key;
-        let is_held =
-            branch.is_prepared && self.partitions[host.partition].is_held_for(transaction);
-        self.leads(host) && !self.runs.contains_key(&transaction) && !is_held
+        let is_locked =
+            branch.is_prepared && self.partitions[host.partition].is_locked_for(transaction);
+        self.leads(host) && !self.runs.contains_key(&transaction) && !is_locked
     }
 
     /// Lets a branch follow the decision to commit.

@@ -86,7 +86,7 @@ impl World {
             .iter()
             .flat_map(|partition| &partition.view.accounts)
         {
-            let is_readable = found.held.is_none() || self.is_removed(Rule::ReadsWait);
+            let is_readable = found.locked_by.is_none() || self.is_removed(Rule::ReadsWait);
             let expected = self.balances[*account];
             if is_readable && found.balance != expected {
                 return Err(format!(
@@ -219,7 +219,10 @@ impl EventModel for World {
         }
         for Partition { view, .. } in &self.partitions {
             if !view.decisions.is_empty()
-                || view.accounts.values().any(|account| account.held.is_some())
+                || view
+                    .accounts
+                    .values()
+                    .any(|account| account.locked_by.is_some())
             {
                 return Err(format!("something remains: {view:?}"));
             }

@@ -22,7 +22,7 @@ type LockId = (ClassId, String);
 /// Number, size, age, objects and messages of a partition's durable turns.
 #[derive(Default)]
 pub(crate) struct LockIndex {
-    held: RwLock<Locks>,
+    published: RwLock<Locks>,
     /// Changes of the entry that is being applied.
     staged: Mutex<Vec<(LockId, Option<LockHeader>)>>,
 }
@@ -56,14 +56,16 @@ impl LockIndex {
             locks.set(lock_id(key)?, Some(LockHeader::of(&decode(value)?)));
         }
         self.staged.lock().clear(); // An entry that has failed leaves its changes.
-        *self.held.write() = locks;
+        *self.published.write() = locks;
         Ok(())
     }
 
     /// Sets or removes the lock of an object, but not before [`Self::publish`]. A reader that does not see a lock any longer must
     /// see what its last commit has changed.
-    pub(crate) fn stage(&self, class: ClassId, object: &str, held: Option<LockHeader>) {
-        self.staged.lock().push(((class, object.to_owned()), held));
+    pub(crate) fn stage(&self, class: ClassId, object: &str, header: Option<LockHeader>) {
+        self.staged
+            .lock()
+            .push(((class, object.to_owned()), header));
     }
 
     /// Whether changes wait for [`Self::publish`].
@@ -73,13 +75,13 @@ impl LockIndex {
 
     /// Shows the staged changes, once they are stored.
     pub(crate) fn publish(&self) {
-        for (id, held) in self.staged.lock().drain(..) {
-            self.held.write().set(id, held);
+        for (id, header) in self.staged.lock().drain(..) {
+            self.published.write().set(id, header);
         }
     }
 
     pub(crate) fn has_message(&self, key: ReadyKey) -> bool {
-        self.held.read().messages.contains(&key)
+        self.published.read().messages.contains(&key)
     }
 
     pub(crate) fn has_object(&self, class: ClassId, object: &str) -> bool {
@@ -87,27 +89,29 @@ impl LockIndex {
     }
 
     pub(crate) fn header(&self, class: ClassId, object: &str) -> Option<LockHeader> {
-        let held = self.held.read();
+        let locks = self.published.read();
         // Most classes have no locks, and need no allocated key then.
-        held.totals.get(&Some(class))?;
-        held.objects.get(&(class, object.to_owned())).cloned()
+        locks.totals.get(&Some(class))?;
+        locks.objects.get(&(class, object.to_owned())).cloned()
     }
 
-    /// The size of the turn that holds an object; 0 if there is none.
+    /// The size of the turn that has locked an object; 0 if there is none.
     pub(crate) fn turn_bytes(&self, class: ClassId, object: &str) -> usize {
-        self.header(class, object).map_or(0, |held| held.turn_bytes)
+        self.header(class, object)
+            .map_or(0, |header| header.turn_bytes)
     }
 
     pub(crate) fn objects(&self, after: Option<&LockId>, limit: usize) -> Vec<LockId> {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let held = self.held.read();
-        let following = held.objects.range((start, Bound::Unbounded));
+        let locks = self.published.read();
+        let following = locks.objects.range((start, Bound::Unbounded));
         following.take(limit).map(|(id, _)| id.clone()).collect()
     }
 
     pub(crate) fn objects_of(&self, invocation: &str) -> Vec<LockId> {
-        let held = self.held.read();
-        held.invocations
+        let locks = self.published.read();
+        locks
+            .invocations
             .range((invocation.to_owned(), LockId::default())..)
             .take_while(|(other, _)| other == invocation)
             .map(|(_, id)| id.clone())
@@ -115,21 +119,21 @@ impl LockIndex {
     }
 
     pub(crate) fn totals(&self, class: Option<ClassId>) -> LockTotals {
-        let held = self.held.read();
-        held.totals.get(&class).copied().unwrap_or_default()
+        let locks = self.published.read();
+        locks.totals.get(&class).copied().unwrap_or_default()
     }
 
     /// When the oldest durable turn began. This visits all of them, and is meant for metrics.
     pub(crate) fn oldest_ms(&self) -> Option<u64> {
-        let held = self.held.read();
-        held.objects.values().map(|held| held.begun_ms).min()
+        let locks = self.published.read();
+        locks.objects.values().map(|header| header.begun_ms).min()
     }
 }
 
 impl Locks {
     fn set(&mut self, id: LockId, after: Option<LockHeader>) {
         let before = self.objects.remove(&id);
-        let bytes = |held: &LockHeader| held.bytes;
+        let bytes = |header: &LockHeader| header.bytes;
         for scope in [None, Some(id.0)] {
             let totals = self.totals.entry(scope).or_default();
             totals.replace(before.as_ref().map(bytes), after.as_ref().map(bytes));
@@ -137,17 +141,17 @@ impl Locks {
                 self.totals.remove(&scope);
             }
         }
-        if let Some(held) = before {
-            self.invocations.remove(&(held.invocation, id.clone()));
-            if let Some(message) = held.message {
+        if let Some(header) = before {
+            self.invocations.remove(&(header.invocation, id.clone()));
+            if let Some(message) = header.message {
                 self.messages.remove(&message);
             }
         }
-        if let Some(held) = after {
+        if let Some(header) = after {
             self.invocations
-                .insert((held.invocation.clone(), id.clone()));
-            self.messages.extend(held.message);
-            self.objects.insert(id, held);
+                .insert((header.invocation.clone(), id.clone()));
+            self.messages.extend(header.message);
+            self.objects.insert(id, header);
         }
     }
 }
@@ -162,7 +166,7 @@ mod tests {
     use crate::testing::TestDataDir;
 
     /// A turn with this size and time.
-    fn held(number: u64) -> LockHeader {
+    fn header(number: u64) -> LockHeader {
         LockHeader::of(&ObjectLock {
             invocation: "t".into(),
             bytes: number,
@@ -174,7 +178,7 @@ mod tests {
     #[test]
     fn staged_changes_are_seen_when_they_are_published() {
         let index = LockIndex::default();
-        for after in [Some(held(1)), None] {
+        for after in [Some(header(1)), None] {
             index.stage(ClassId(1), "o", after.clone());
             assert_ne!(index.header(ClassId(1), "o"), after);
             index.publish();
@@ -186,7 +190,7 @@ mod tests {
     fn changes_of_a_failed_entry_do_not_outlast_a_snapshot() {
         let dir = TestDataDir::new();
         let index = LockIndex::default();
-        index.stage(ClassId(1), "o", Some(held(1)));
+        index.stage(ClassId(1), "o", Some(header(1)));
         index
             .load(dir.store.state.newest(), dir.state(PartitionId(1)).space())
             .unwrap();
@@ -198,7 +202,7 @@ mod tests {
     fn object_is_listed_and_counted_until_its_lock_ends() {
         let index = LockIndex::default();
         for (class, object, number) in [(2, "a", 30), (1, "b", 20), (1, "a", 10), (1, "b", 25)] {
-            index.stage(class, object, Some(held(number)));
+            index.stage(class, object, Some(header(number)));
         }
         index.publish();
         let first = index.objects(None, 2);
@@ -216,6 +220,6 @@ mod tests {
         assert_eq!(index.oldest_ms(), Some(30));
         assert_eq!(index.objects_of("t"), [(2, "a".to_owned())]);
         assert!(index.objects_of("s").is_empty() && index.objects_of("u").is_empty());
-        assert!(!index.held.read().totals.contains_key(&Some(1)));
+        assert!(!index.published.read().totals.contains_key(&Some(1)));
     }
 }

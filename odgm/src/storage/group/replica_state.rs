@@ -47,7 +47,7 @@ pub(crate) struct ReplicaState {
     commit_rate: CommitRate,
     /// The last result of [`Self::sample_size`].
     pub(super) size_bytes: Mutex<Option<u64>>,
-    pub(crate) holds: LockIndex,
+    pub(crate) locks: LockIndex,
     pub(crate) usage: UsageIndex,
     pub(crate) cached: CachedState,
     /// See `verification_state.rs`.
@@ -79,14 +79,14 @@ impl ReplicaState {
             message_notify: MessageNotify::default(),
             commit_rate: CommitRate::default(),
             size_bytes: Mutex::new(None),
-            holds: LockIndex::default(),
+            locks: LockIndex::default(),
             usage: UsageIndex::new(db.usage.clone()),
             cached: CachedState::new(&db.objects),
             quarantine: watch::Sender::new(None),
         };
         state.delete_other_generations()?;
         state.load_usage()?;
-        state.holds.load(state.db.newest(), state.space())?;
+        state.locks.load(state.db.newest(), state.space())?;
         state.load_quarantine()?;
         Ok(state)
     }
@@ -213,14 +213,14 @@ impl ReplicaState {
 
     /// Whether changes of counters or locks wait for [`Self::publish_changes`].
     pub(crate) fn has_staged_changes(&self) -> bool {
-        self.usage.has_staged() || self.holds.has_staged()
+        self.usage.has_staged() || self.locks.has_staged()
     }
 
     /// Shows the changes that an entry has made to what is in memory, once they are stored.
     pub(crate) fn publish_changes(&self) {
         self.cached.publish();
         self.usage.publish();
-        self.holds.publish();
+        self.locks.publish();
     }
 
     /// Returns a new, empty generation for a snapshot. Deletes the generation before the current one, and
@@ -282,7 +282,7 @@ impl ReplicaState {
         self.cached.reset();
         self.load_quarantine()?; // The mark belongs to the generation that was replaced.
         self.load_usage()?;
-        self.holds.load(self.db.newest(), self.space())
+        self.locks.load(self.db.newest(), self.space())
     }
 
     /// Hands over a view whose content is durable, which spares the next snapshot a flush.

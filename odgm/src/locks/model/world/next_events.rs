@@ -16,7 +16,7 @@ impl World {
             if self.current_run(account).is_some() {
                 continue;
             }
-            if self.partitions[account].held().is_some() {
+            if self.partitions[account].object_lock().is_some() {
                 events.push(Event::Resume { account });
             }
             events.extend(self.waiting_calls(account).into_iter().map(Event::Start));
@@ -42,7 +42,7 @@ impl World {
         let mut events = Vec::new();
         for (key, run) in &self.runs {
             // Without a lock, it is as if the run had not begun.
-            if faults.lost_runs > 0 && run.hold.is_some() && !self.is_stale(*key) {
+            if faults.lost_runs > 0 && run.lock_id.is_some() && !self.is_stale(*key) {
                 events.push(Event::Lose(*key));
             }
             if faults.new_terms > 0 && !self.is_stale(*key) {
@@ -57,7 +57,7 @@ impl World {
                 continue;
             };
             if faults.cancellations > 0 {
-                events.push(Event::Withdraw(*key));
+                events.push(Event::Cancel(*key));
             }
             if faults.repeated_messages > 0 && !self.late_messages.contains(&awaited.call) {
                 events.push(Event::Repeat(*key));
@@ -110,12 +110,12 @@ impl World {
         }
         // Only if neither of the two turns can restart, the call waits until its time is over.
         let other_may_yield = before.awaits.as_ref().is_some_and(|other| other.may_yield);
-        (!other_may_yield).then_some(Event::Withdraw(key))
+        (!other_may_yield).then_some(Event::Cancel(key))
     }
 
     /// Whether the durable turns can still run again when the time has passed: the callees' outcomes must be stored until then.
     fn can_tick(&self) -> bool {
-        let mut held = self.partitions.iter().filter_map(Partition::held);
-        held.all(|held| self.now_ms + 2 * TICK_MS <= held.begun_ms + NESTED_RETENTION_MS)
+        let mut locks = self.partitions.iter().filter_map(Partition::object_lock);
+        locks.all(|lock| self.now_ms + 2 * TICK_MS <= lock.begun_ms + NESTED_RETENTION_MS)
     }
 }

@@ -65,7 +65,7 @@ pub(crate) fn run(args: &NewArgs) -> Result<()> {
     match output {
         Format::Table => output::line(&next_steps(name, &template)),
         Format::Json => {
-            let files: Vec<_> = files.iter().map(|file| file.path).collect();
+            let files: Vec<_> = files.iter().map(|file| &file.path).collect();
             output::json(&json!({ "name": name.as_str(), "class": name.class(), "files": files }))
         }
     }

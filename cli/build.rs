@@ -52,15 +52,7 @@ const CONTENTS: [(&str, &[&str]); 5] = [
     ),
     (
         "typescript/vendor/oprc-sdk",
-        &[
-            "bin",
-            "globals.d.ts",
-            "index.d.ts",
-            "package.json",
-            "src",
-            "testing.d.ts",
-            "wit",
-        ],
+        &["bin", "bootstrap", "package.json", "src", "wit"],
     ),
 ];
 

@@ -36,12 +36,14 @@ show() {
   "$@"
 }
 
-# Installs npm package $2, which names its version, into folder $1 unless it is there.
+# Installs the npm packages $2..., which name their versions, into folder $1 unless they are there.
 npm_tool() {
-  [[ $(cat "$1/.tool" 2>/dev/null) != "$2" ]] || return 0
-  say "setting up $2"
-  npm install --silent --no-fund --no-audit --no-save --prefix "$1" "$2" &&
-    printf '%s\n' "$2" >"$1/.tool"
+  local place=$1
+  shift
+  [[ $(cat "$place/.tool" 2>/dev/null) != "$*" ]] || return 0
+  say "setting up ${place##*/}"
+  npm install --silent --no-fund --no-audit --no-save --prefix "$place" "$@" &&
+    printf '%s\n' "$*" >"$place/.tool"
 }
 
 # Installs the Python packages $2..., which name their versions, into a virtual environment in

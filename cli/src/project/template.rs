@@ -147,6 +147,8 @@ mod tests {
         ];
         let other_in_sdk = [
             "oprc-sdk/test",
+            "oprc-sdk/tsconfig.json",
+            "oprc-sdk/typedoc.json",
             "oprc-sdk/README.md",
             "oprc-sdk/LICENSE",
             "oprc-sdk/Cargo.lock",

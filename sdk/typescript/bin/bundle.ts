@@ -1,6 +1,8 @@
-// Bundles a project with its packages, and with the globals that they use, into one module for QuickJS.
+// Bundles a project with its packages, and with the globals that they use, into one module for
+// QuickJS.
 //
-// It takes two passes. The first one shows which words remain after unused code is removed. The second one adds the globals for them.
+// It takes two passes. The first one shows which words remain after unused code is removed. The
+// second one adds the globals for them.
 import { readFileSync } from "node:fs";
 import { isBuiltin } from "node:module";
 import { dirname, isAbsolute, join, relative, resolve, sep } from "node:path";
@@ -8,77 +10,136 @@ import { fileURLToPath } from "node:url";
 
 import { decode } from "@jridgewell/sourcemap-codec";
 import tokens from "js-tokens";
-import { rolldown } from "rolldown";
+import {
+  rolldown,
+  type BundleError,
+  type OutputChunk,
+  type Plugin,
+  type SourceMap,
+} from "rolldown";
 
-import { BLOCK_LINES } from "../src/runtime/stack.js";
+import { BLOCK_LINES, type SourceTable } from "../src/runtime/stack.js";
 import { instrumented } from "./instrument.js";
 import { intlModules } from "./intl.js";
-import { FETCH_MODULE, FETCH_PACKAGES, globalsFor, hasNodeModule, nodeModule, rejectMissingGlobals, sdkModule } from "./platform.js";
+import {
+  FETCH_MODULE,
+  FETCH_PACKAGES,
+  globalsFor,
+  hasNodeModule,
+  nodeModule,
+  rejectMissingGlobals,
+  sdkModule,
+} from "./platform.js";
+import type { ValueClass } from "./schema.js";
+
+interface PassOptions {
+  /** The code of the module with the exports of the component. */
+  entry: string;
+  classes: ValueClass[];
+  /** The code of the modules that run before `entry`. */
+  prelude: string[];
+  usesPromises?: boolean;
+}
 
 const SDK_SOURCE = dirname(sdkModule("index")) + sep;
-/** Generated modules have paths in this folder, which does not exist. So their imports resolve to the packages of the SDK. */
+/**
+ * Generated modules have paths in this folder, which does not exist. So their imports resolve to
+ * the packages of the SDK.
+ */
 const GENERATED = join(SDK_SOURCE, "generated") + sep;
 const ENTRY = resolve("oprc-entry.js");
 /** These variants for browsers rely on the `TextDecoder` that their package is to provide here. */
 const NEEDS_BROWSER = /@exodus.bytes.*\.browser\.js$/;
 
-const isSdk = (path) => path.startsWith(SDK_SOURCE) || path === ENTRY || !isAbsolute(path);
-const isOwn = (path) => !isSdk(path) && !path.includes(`${sep}node_modules${sep}`);
-const shown = (path) => relative(".", path).replaceAll(sep, "/").replace(/^.*?(?=node_modules\/)/, "");
+const isSdk = (path: string) => path.startsWith(SDK_SOURCE) || path === ENTRY || !isAbsolute(path);
+const isOwn = (path: string) => !isSdk(path) && !path.includes(`${sep}node_modules${sep}`);
+const shown = (path: string) =>
+  relative(".", path)
+    .replaceAll(sep, "/")
+    .replace(/^.*?(?=node_modules\/)/, "");
 
 /** Makes the classes of stored values known to the SDK. Their modules need not export them. */
-function withRegistrations(code, id, classes) {
+function withRegistrations(code: string, id: string, classes: ValueClass[]): string {
   const declared = classes.filter(({ file }) => resolve(file) === id);
   if (declared.length === 0) return code;
-  const assignments = declared.map(({ name, variable }) => `oprcClasses$[${JSON.stringify(name)}] = ${variable};`);
-  return [code, ';import { classes as oprcClasses$ } from "oprc-sdk/component";', ...assignments].join("\n");
+  const assignments = declared.map(
+    ({ name, variable }) => `oprcClasses$[${JSON.stringify(name)}] = ${variable};`,
+  );
+  return [
+    code,
+    ';import { classes as oprcClasses$ } from "oprc-sdk/component";',
+    ...assignments,
+  ].join("\n");
 }
 
-/** `prelude` has the code of the modules that run before `entry`. */
-function plugin({ entry, classes, prelude, usesPromises }) {
+function plugin({ entry, classes, prelude, usesPromises }: PassOptions): Plugin {
   const generated = new Map(prelude.map((code, index) => [`${GENERATED}${index}.js`, code]));
   const first = [sdkModule("runtime/globals"), "oprc-sdk:mode", ...generated.keys()];
-  generated.set(ENTRY, [...first.map((path) => `import ${JSON.stringify(path)};`), entry].join("\n"));
-  const generate = (name, code) => (generated.set(GENERATED + name, code), GENERATED + name);
+  generated.set(
+    ENTRY,
+    [...first.map((path) => `import ${JSON.stringify(path)};`), entry].join("\n"),
+  );
+  const generate = (name: string, code: string) => (
+    generated.set(GENERATED + name, code),
+    GENERATED + name
+  );
   return {
     name: "oprc",
     resolveId: {
       filter: { id: /^[^.]/ },
-      async handler(id, importer, { kind }) {
+      async handler(id, importer = ENTRY, { kind }) {
         if (generated.has(id)) return id;
-        if (id === "oprc-sdk:mode") return sdkModule(usesPromises ? "runtime/with_promises" : "runtime/without_promises");
+        if (id === "oprc-sdk:mode") {
+          return sdkModule(usesPromises ? "runtime/with_promises" : "runtime/without_promises");
+        }
         if (/^(oprc|wasi):/.test(id)) return { id, external: true };
         // its variant for browsers only passes the globals on
-        if (id === "formdata-node" && isSdk(importer)) return fileURLToPath(import.meta.resolve(id));
+        if (id === "formdata-node" && isSdk(importer)) {
+          return fileURLToPath(import.meta.resolve(id));
+        }
         if (FETCH_PACKAGES.includes(id)) return generate("fetch.cjs", FETCH_MODULE);
         const name = id.replace(/^node:/, "").replace(/^process\/$/, "process");
         if (!hasNodeModule(name)) {
           const found = id.startsWith("node:") ? null : await this.resolve(id, importer, { kind });
           if (found && !found.external) return found;
-          const problem = `${shown(importer)} imports ${id}, which is not ${isBuiltin(id) ? "available in oprc" : "installed"}`;
-          if (isOwn(importer) || (kind === "import-statement" && !isBuiltin(id))) throw new Error(problem);
+          const lack = isBuiltin(id) ? "not available in oprc" : "not installed";
+          const problem = `${shown(importer)} imports ${id}, which is ${lack}`;
+          if (isOwn(importer) || (kind === "import-statement" && !isBuiltin(id))) {
+            throw new Error(problem);
+          }
           // packages try to load optional dependencies, and catch the error
-          if (!isBuiltin(id)) return generate(`${encodeURIComponent(id)}.cjs`, `throw new Error(${JSON.stringify(problem)});`);
+          if (!isBuiltin(id)) {
+            return generate(
+              `${encodeURIComponent(id)}.cjs`,
+              `throw new Error(${JSON.stringify(problem)});`,
+            );
+          }
         }
         return generate(`node_${name}.cjs`, nodeModule(name));
       },
     },
     load: {
       filter: { id: [/generated|oprc-entry/, NEEDS_BROWSER] },
-      handler: (id) => (NEEDS_BROWSER.test(id) ? readFileSync(id.replace(/browser\.js$/, "js"), "utf8") : generated.get(id)),
+      handler: (id) =>
+        NEEDS_BROWSER.test(id)
+          ? readFileSync(id.replace(/browser\.js$/, "js"), "utf8")
+          : generated.get(id),
     },
     transform: {
       filter: { id: { include: /\.[cm]?[jt]sx?$/, exclude: /node_modules/ } },
       handler(code, id) {
         if (!isOwn(id)) return null;
         // both keep the numbers of the lines, so the source map remains right
-        return { code: withRegistrations(usesPromises ? instrumented(code, shown(id)) : code, id, classes), map: null };
+        return {
+          code: withRegistrations(usesPromises ? instrumented(code, shown(id)) : code, id, classes),
+          map: null,
+        };
       },
     },
   };
 }
 
-async function pass(options, sourcemap) {
+async function pass(options: PassOptions, sourcemap: "hidden" | false): Promise<OutputChunk> {
   const build = await rolldown({
     input: ENTRY,
     platform: "neutral",
@@ -95,18 +156,28 @@ async function pass(options, sourcemap) {
     },
   });
   try {
-    const { output } = await build.generate({ format: "esm", dir: ".", codeSplitting: false, comments: false, keepNames: true, sourcemap });
+    const { output } = await build.generate({
+      format: "esm",
+      dir: ".",
+      codeSplitting: false,
+      comments: false,
+      keepNames: true,
+      sourcemap,
+    });
     return output[0];
   } catch (error) {
-    throw error.errors?.find(({ plugin }) => plugin === "oprc") ?? error;
+    throw (error as BundleError).errors?.find((it) => it.plugin === "oprc") ?? error;
   } finally {
     await build.close();
   }
 }
 
-/** The identifiers and strings of the code. A string keeps its quotes, unless it can be the name of a property. */
-function wordsOf(code) {
-  const words = new Set();
+/**
+ * The identifiers and strings of the code. A string keeps its quotes, unless it can be the name of
+ * a property.
+ */
+function wordsOf(code: string): Set<string> {
+  const words = new Set<string>();
   let previous;
   for (const { type, value } of tokens(code)) {
     if (type === "IdentifierName") words.add(value);
@@ -117,14 +188,21 @@ function wordsOf(code) {
 }
 
 /**
- * Reduces a source map to files and lines, without the code of the SDK. `blocks` are texts, which need little memory and no
- * parsing. For each line of the bundle they have `;NUMBER`, followed by spans of the form ` FIRST_COLUMN,FILE_INDEX,SOURCE_LINE`.
+ * Reduces a source map to files and lines, without the code of the SDK. `blocks` are texts, which
+ * need little memory and no parsing. For each line of the bundle they have `;NUMBER`, followed by
+ * spans of the form ` FIRST_COLUMN,FILE_INDEX,SOURCE_LINE`.
  */
-function sourceTable({ sources, mappings }) {
-  const files = sources.map((source) => (isSdk(resolve(source)) ? "" : shown(source)));
+function sourceTable({ sources, mappings }: SourceMap): SourceTable {
+  const files = sources.map((source) =>
+    source === null || isSdk(resolve(source)) ? "" : shown(source),
+  );
   const lines = decode(mappings).map((segments, index) => {
-    const spans = segments.filter(([, file, line], at) => files[file] && line !== segments[at - 1]?.[2]);
-    return spans.length > 0 ? `;${index + 1} ${spans.map(([column, file, line]) => [column, file, line + 1]).join(" ")}` : "";
+    const spans = segments.filter(
+      ([, file, line], at) => file !== undefined && files[file] && line !== segments[at - 1]?.[2],
+    );
+    return spans.length > 0
+      ? `;${index + 1} ${spans.map(([column, file, line]) => [column, file, line! + 1]).join(" ")}`
+      : "";
   });
   const blocks = [];
   while (lines.length > 0) blocks.push(`${lines.splice(0, BLOCK_LINES).join("")};`);
@@ -132,9 +210,10 @@ function sourceTable({ sources, mappings }) {
 }
 
 /** Returns the `code` of the bundle, its source `table`, and whether it `usesPromises`. */
-export async function bundle(entry, classes, hasWorkflows) {
+export async function bundle(entry: string, classes: ValueClass[], hasWorkflows: boolean) {
   const draft = Object.entries((await pass({ entry, classes, prelude: [] }, false)).modules);
-  const codeOf = (isWanted) => draft.flatMap(([id, { code }]) => (isWanted(id) ? code : [])).join(";\n");
+  const codeOf = (isWanted: (id: string) => boolean) =>
+    draft.flatMap(([id, { code }]) => (isWanted(id) ? code : [])).join(";\n");
   // the modules of the SDK import what they need
   const code = codeOf((id) => !isSdk(id) || id.startsWith(GENERATED));
   rejectMissingGlobals(codeOf(isOwn), code);
@@ -142,9 +221,16 @@ export async function bundle(entry, classes, hasWorkflows) {
   // the SDK runs a workflow with promises, also one that is not `async`
   if (hasWorkflows) words.add("Promise");
   const { modules, usesPromises } = globalsFor(words);
-  const prelude = modules.map((path) => `import * as globals from ${JSON.stringify(path)}; Object.assign(globalThis, globals);`);
+  const prelude = modules.map(
+    (path) =>
+      `import * as globals from ${JSON.stringify(path)}; Object.assign(globalThis, globals);`,
+  );
   prelude.push(...intlModules(code, codeOf(isOwn)));
   const chunk = await pass({ entry, classes, prelude, usesPromises }, "hidden");
-  const table = sourceTable(chunk.map);
-  return { code: `${chunk.code}\nfunction oprcSourceTable$() { return ${JSON.stringify(table)}; }`, table, usesPromises };
+  const table = sourceTable(chunk.map!);
+  return {
+    code: `${chunk.code}\nfunction oprcSourceTable$() { return ${JSON.stringify(table)}; }`,
+    table,
+    usesPromises,
+  };
 }

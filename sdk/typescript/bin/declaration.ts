@@ -1,41 +1,70 @@
-// Reads the classes of a project from its source: their state, their methods, and the types of the methods that they call.
+// Reads the classes of a project from its source: their state, their methods, and the types of the
+// methods that they call.
 import { relative, resolve } from "node:path";
 
-import { AMBIGUOUS, ANY_CLASS } from "../src/declaration.js";
-import { kebab, letters } from "../src/names.js";
-import { cacheCompiledCode, createProgram, ts } from "./compiler.js";
-import { Deriver, hasTag, UnsupportedType } from "./schema.js";
-import { outcomeValue, sdkCalls, takesFlow } from "./sdk_uses.js";
+import type TS from "typescript6";
 
-const TYPES = "the types of JSON, undefined, bigint, Date, Uint8Array, Map, Set, and your own classes";
-/** The functions of the SDK whose first argument names a class, and whose type argument has its methods. */
+import {
+  AMBIGUOUS,
+  ANY_CLASS,
+  type CalleeTypes,
+  type Declared,
+  type DeclaredClass,
+  type DeclaredMethod,
+  type MethodMarks,
+  type MethodTypes,
+} from "../src/declaration.js";
+import { kebab, letters } from "../src/names.js";
+import type { StateSchema } from "../src/state.js";
+import { cacheCompiledCode, createProgram, ts } from "./compiler.js";
+import { Deriver, hasTag, initializerOf, UnsupportedType, type ValueClass } from "./schema.js";
+import { outcomeValue, sdkCalls, takesFlow, type SdkCall } from "./sdk_uses.js";
+
+export interface SourceDeclaration extends Declared {
+  valueClasses: ValueClass[];
+  /** Remarks for the user. */
+  notes: string[];
+}
+
+const TYPES =
+  "the types of JSON, undefined, bigint, Date, Uint8Array, Map, Set, and your own classes";
+/**
+ * The functions of the SDK whose first argument names a class, and whose type argument has its
+ * methods.
+ */
 const CALLING = ["remote", "functions", "message", "request", "call"];
 
 /**
- * Reads the classes with these `names` from the module `source`. `worldFunctions` are the exports of a hand-written world in camel case;
- * without them, all public methods are declared. Returns:
- *
- * - `classes` by name, each with its `exportName`, its `doc`, the schema of its `state`, and its `methods` by their names in the source
- * - `callees`: the types of the methods that the source calls, by class and method
- * - `valueClasses`: the classes of stored and passed values, each with its `name` in the schemas, its `file`, and its `variable` there
- * - `notes` for the user
+ * Reads the classes with these `names` from the module `source`. `worldFunctions` are the exports
+ * of a hand-written world in camel case; without them, all public methods are declared.
  */
-export function readDeclaration(source, names, worldFunctions) {
+export function readDeclaration(
+  source: string,
+  names: string[],
+  worldFunctions?: string[],
+): SourceDeclaration {
   const program = createProgram(source);
   const file = program.getSourceFile(resolve(source));
   if (!file) throw new Error(`cannot read ${source}`);
-  const files = program.getSourceFiles().filter((file) => !file.isDeclarationFile);
-  const [mistake] = files.flatMap((file) => program.getSyntacticDiagnostics(file));
-  if (mistake) throw new Error(`${place(mistake.file, mistake.start)}: ${ts.flattenDiagnosticMessageText(mistake.messageText, "\n")}`);
+  const files = program.getSourceFiles().filter((it) => !it.isDeclarationFile);
+  const [mistake] = files.flatMap((it) => program.getSyntacticDiagnostics(it));
+  if (mistake) {
+    throw new Error(
+      `${place(mistake.file, mistake.start)}: ${ts.flattenDiagnosticMessageText(mistake.messageText, "\n")}`,
+    );
+  }
 
   const reader = new Reader(program.getTypeChecker(), files);
   const found = reader.findClasses(file, names);
-  // The states come first, so that a change of a method cannot change the name under which a class of values is stored.
+  // The states come first, so that a change of a method cannot change the name under which a class
+  // of values is stored.
   const states = found.map(({ name, type }) => reader.state(name, type));
-  const declared = found.map(({ name, exportName, type, statics }, index) => {
-    const methods = reader.methods(name, type, statics, worldFunctions);
-    return [name, { exportName, doc: reader.doc(type.symbol), state: states[index], methods }];
-  });
+  const declared = found.map(
+    ({ name, exportName, type, statics }, index): [string, DeclaredClass] => {
+      const methods = reader.methods(name, type, statics, worldFunctions);
+      return [name, { exportName, doc: reader.doc(type.symbol), state: states[index], methods }];
+    },
+  );
   const classes = Object.fromEntries(declared);
   const callees = reader.callees((name) => Object.hasOwn(classes, name));
   cacheCompiledCode();
@@ -43,55 +72,83 @@ export function readDeclaration(source, names, worldFunctions) {
 }
 
 class Reader {
-  #checker;
-  #calls;
-  valueClasses = new Map();
-  notes = [];
+  #checker: TS.TypeChecker;
+  #calls: SdkCall[];
+  valueClasses = new Map<TS.Declaration, ValueClass>();
+  notes: string[] = [];
 
-  constructor(checker, files) {
+  constructor(checker: TS.TypeChecker, files: TS.SourceFile[]) {
     this.#checker = checker;
     this.#calls = sdkCalls(checker, files);
   }
 
-  /** A name stands for the export with this name. One name can instead stand for the default export, or for the only class. */
-  findClasses(file, names) {
+  /**
+   * A name stands for the export with this name. One name can instead stand for the default export,
+   * or for the only class.
+   */
+  findClasses(file: TS.SourceFile, names: string[]) {
     const checker = this.#checker;
     const module = checker.getSymbolAtLocation(file);
     const exported = (module ? checker.getExportsOfModule(module) : []).flatMap((symbol) => {
       const statics = checker.getTypeOfSymbol(symbol);
       const [constructor] = statics.getConstructSignatures();
-      return constructor ? [{ exportName: symbol.name, type: constructor.getReturnType(), statics }] : [];
+      return constructor
+        ? [{ exportName: symbol.name, type: constructor.getReturnType(), statics }]
+        : [];
     });
     const byDefault = exported.find((it) => it.exportName === "default");
-    const defaultName = byDefault?.type.symbol?.valueDeclaration?.name?.text ?? "Main";
-    const named = (name) =>
+    const defaultClass = byDefault?.type.symbol?.valueDeclaration as
+      TS.ClassLikeDeclaration | undefined;
+    const defaultName = defaultClass?.name?.text ?? "Main";
+    const named = (name: string) =>
       exported.find((it) => it.exportName === name) ??
-      exported.find((it) => letters(it === byDefault ? defaultName : it.exportName) === letters(name));
-    const single = names.length > 1 ? undefined : (byDefault ?? (exported.length === 1 ? exported[0] : undefined));
+      exported.find(
+        (it) => letters(it === byDefault ? defaultName : it.exportName) === letters(name),
+      );
+    const single =
+      names.length > 1
+        ? undefined
+        : (byDefault ?? (exported.length === 1 ? exported[0] : undefined));
     checkClashes("the classes", names);
     return (names.length > 0 ? names : [defaultName]).map((name) => {
       const found = named(name) ?? single;
-      if (!found) throw new Error(`${relative(".", file.fileName)} exports no class ${name}\nhint: export each class that oprc.toml names`);
+      if (!found) {
+        throw new Error(
+          `${relative(".", file.fileName)} exports no class ${name}\nhint: export each class that oprc.toml names`,
+        );
+      }
       return { name, ...found };
     });
   }
 
-  state(className, type) {
-    const onTransient = (name) =>
-      this.notes.push(`${className}.${name} is not stored, so each call begins with its initial value; /** @transient */ confirms that`);
+  state(className: string, type: TS.Type): StateSchema {
+    const onTransient = (name: string) =>
+      this.notes.push(
+        `${className}.${name} is not stored, so each call begins with its initial value; /** @transient */ confirms that`,
+      );
     try {
       return new Deriver(this.#checker, this.valueClasses).state(type, onTransient);
     } catch (error) {
       if (!(error instanceof UnsupportedType)) throw error;
       const hint = `hint: a property can have ${TYPES}. Keep anything else in a #private property, which lasts for one call`;
-      throw new Error(`the property ${error.path} of ${className} cannot be stored: ${error.message}\n${hint}`);
+      throw new Error(
+        `the property ${error.path} of ${className} cannot be stored: ${error.message}\n${hint}`,
+        { cause: error },
+      );
     }
   }
 
-  methods(className, type, statics, worldFunctions) {
+  methods(
+    className: string,
+    type: TS.Type,
+    statics: TS.Type,
+    worldFunctions?: string[],
+  ): DeclaredClass["methods"] {
     // Other static methods are helpers, whose types need not be ones that can be passed.
-    const tasks = statics.getProperties().filter((it) => this.#isCallable(it) && (hasTag(it, "task") || this.#starts(it).length > 0));
-    const marks = (member) => ({
+    const tasks = statics
+      .getProperties()
+      .filter((it) => this.#isCallable(it) && (hasTag(it, "task") || this.#starts(it).length > 0));
+    const marks = (member: TS.Symbol): MethodMarks => ({
       doc: this.doc(member),
       readonly: hasTag(member, "readonly"),
       atomic: hasTag(member, "atomic"),
@@ -99,10 +156,16 @@ class Reader {
       workflow: takesFlow(this.#checker, this.#firstSignature(member)),
     });
     if (worldFunctions) {
-      const method = (name) => {
+      const method = (name: string): [string, DeclaredMethod] => {
         const member = type.getProperty(name) ?? tasks.find((task) => task.name === name);
-        if (!member || !this.#isCallable(member)) throw new Error(`the world exports ${name}, but the class has no such method`);
-        if (this.#replyValue(member)) throw new Error(`${name} takes an Outcome; with wit/world.wit, it takes the record that is declared there`);
+        if (!member || !this.#isCallable(member)) {
+          throw new Error(`the world exports ${name}, but the class has no such method`);
+        }
+        if (this.#replyValue(member)) {
+          throw new Error(
+            `${name} takes an Outcome; with wit/world.wit, it takes the record that is declared there`,
+          );
+        }
         return [name, marks(member)];
       };
       return Object.fromEntries(worldFunctions.map(method));
@@ -110,10 +173,14 @@ class Reader {
     for (const task of tasks) this.#checkReplies(className, type, task);
     const members = [...this.#publicMethods(type), ...tasks];
     if (members.length === 0) throw new Error(`the class ${className} has no public methods`);
-    checkClashes(`in ${className}, the methods`, members.map((member) => member.name));
-    const method = (member) => {
+    checkClashes(
+      `in ${className}, the methods`,
+      members.map((member) => member.name),
+    );
+    const method = (member: TS.Symbol): [string, DeclaredMethod] => {
       const node = member.declarations?.[0];
-      const where = `${className}.${member.name}${node ? ` (${place(node.getSourceFile(), node.getStart())})` : ""}`;
+      const location = node ? ` (${place(node.getSourceFile(), node.getStart())})` : "";
+      const where = `${className}.${member.name}${location}`;
       try {
         const { paramNames, types } = this.#signature(member);
         checkClashes(`in ${where}, the parameters`, paramNames);
@@ -121,60 +188,82 @@ class Reader {
       } catch (error) {
         if (!(error instanceof UnsupportedType)) throw error;
         const hint = `hint: a call can pass ${TYPES}. If only the class itself uses the method, make it private`;
-        throw new Error(`${where}: ${error.path} cannot be passed: ${error.message}\n${hint}`);
+        throw new Error(`${where}: ${error.path} cannot be passed: ${error.message}\n${hint}`, {
+          cause: error,
+        });
       }
     };
     return Object.fromEntries(members.map(method));
   }
 
   /** Finds calls such as `remote<Stock>("Stock", id)`, for the classes that are not `isOwn`. */
-  callees(isOwn) {
-    const callees = Object.create(null);
+  callees(isOwn: (name: string) => boolean): Declared["callees"] {
+    const callees: Declared["callees"] = Object.create(null);
     for (const { args, typeArgument } of this.#calls.filter(({ name }) => CALLING.includes(name))) {
       if (!typeArgument || args.length === 0) continue;
       const nameType = this.#checker.getTypeAtLocation(args[0]);
       const name = nameType.isStringLiteral() ? nameType.value : ANY_CLASS;
-      if (!isOwn(name)) this.#addCallee((callees[name] ??= Object.create(null)), this.#checker.getTypeFromTypeNode(typeArgument));
+      if (!isOwn(name)) {
+        this.#addCallee(
+          (callees[name] ??= Object.create(null)),
+          this.#checker.getTypeFromTypeNode(typeArgument),
+        );
+      }
     }
     return callees;
   }
 
-  doc(symbol) {
+  doc(symbol?: TS.Symbol): string | undefined {
     return ts.displayPartsToString(symbol?.getDocumentationComment(this.#checker)) || undefined;
   }
 
   /** The calls of `task` and `flow.task` that name a static method. */
-  #starts(member) {
+  #starts(member: TS.Symbol): SdkCall[] {
     const { symbol } = this.#checker.getTypeOfSymbol(member);
-    return this.#calls.filter(({ name, args }) => name === "task" && args[0] && this.#checker.getTypeAtLocation(args[0]).symbol === symbol);
+    return this.#calls.filter(
+      ({ name, args }) =>
+        name === "task" && args[0] && this.#checker.getTypeAtLocation(args[0]).symbol === symbol,
+    );
   }
 
-  /** The compiler cannot check `reply`, because the type of a static method does not lead to its class. */
-  #checkReplies(className, type, task) {
+  /**
+   * The compiler cannot check `reply`, because the type of a static method does not lead to its
+   * class.
+   */
+  #checkReplies(className: string, type: TS.Type, task: TS.Symbol): void {
     const checker = this.#checker;
-    const result = checker.getAwaitedType(this.#firstSignature(task).getReturnType());
+    const result = checker.getAwaitedType(this.#firstSignature(task).getReturnType())!;
     for (const { isStep, args, node } of this.#starts(task)) {
-      const reply = args[1]?.properties?.find((option) => option.name?.text === "reply")?.initializer;
+      const reply = optionOf(args[1], "reply");
       // An inherited task may be started by another class.
-      if (isStep || !reply || !ts.isStringLiteralLike(reply) || task.valueDeclaration?.parent !== type.symbol.valueDeclaration) continue;
+      if (
+        isStep ||
+        !reply ||
+        !ts.isStringLiteralLike(reply) ||
+        task.valueDeclaration?.parent !== type.symbol.valueDeclaration
+      ) {
+        continue;
+      }
       const method = this.#publicMethods(type).find(({ name }) => name === reply.text);
       const value = method && this.#replyValue(method);
       if (value && checker.isTypeAssignableTo(result, value)) continue;
       const wanted = `${reply.text}(outcome: Outcome<${checker.typeToString(result)}>)`;
-      throw new Error(`${place(node.getSourceFile(), node.getStart())}: ${className} needs the public method ${wanted} for this reply`);
+      throw new Error(
+        `${place(node.getSourceFile(), node.getStart())}: ${className} needs the public method ${wanted} for this reply`,
+      );
     }
   }
 
   /** `T` if a method takes an `Outcome<T>`. */
-  #replyValue(member) {
+  #replyValue(member: TS.Symbol): TS.Type | undefined {
     return outcomeValue(this.#checker, this.#firstSignature(member).parameters[0]);
   }
 
-  #firstSignature(member) {
+  #firstSignature(member: TS.Symbol): TS.Signature {
     return this.#checker.getTypeOfSymbol(member).getCallSignatures()[0];
   }
 
-  #addCallee(known, type) {
+  #addCallee(known: Record<string, CalleeTypes>, type: TS.Type): void {
     for (const member of this.#publicMethods(type)) {
       try {
         const { types } = this.#signature(member);
@@ -186,35 +275,55 @@ class Reader {
     }
   }
 
-  #isCallable(member) {
-    return !(member.flags & ts.SymbolFlags.Accessor) && this.#checker.getTypeOfSymbol(member).getCallSignatures().length > 0;
+  #isCallable(member: TS.Symbol): boolean {
+    return (
+      !(member.flags & ts.SymbolFlags.Accessor) &&
+      this.#checker.getTypeOfSymbol(member).getCallSignatures().length > 0
+    );
   }
 
-  #publicMethods(type) {
-    const isHidden = (node) => ts.getCombinedModifierFlags(node) & ts.ModifierFlags.NonPublicAccessibilityModifier;
+  #publicMethods(type: TS.Type): TS.Symbol[] {
+    const isHidden = (node: TS.Declaration) =>
+      ts.getCombinedModifierFlags(node) & ts.ModifierFlags.NonPublicAccessibilityModifier;
     // `__@` begins the name of a member whose key is a symbol
-    return type.getProperties().filter((it) => !/^(#|__@)/.test(it.name) && !it.declarations?.some(isHidden) && this.#isCallable(it));
+    return type
+      .getProperties()
+      .filter(
+        (it) =>
+          !/^(#|__@)/.test(it.name) && !it.declarations?.some(isHidden) && this.#isCallable(it),
+      );
   }
 
-  #signature(member) {
+  #signature(member: TS.Symbol): { paramNames: string[]; types: MethodTypes } {
     const checker = this.#checker;
     const overloads = checker.getTypeOfSymbol(member).getCallSignatures();
-    const implementation = overloads.length > 1 && member.declarations.find((node) => node.body);
-    if (overloads.length > 1 && !implementation) throw new UnsupportedType("its arguments", "it has several signatures");
-    const signature = implementation ? checker.getSignatureFromDeclaration(implementation) : overloads[0];
+    const implementation = overloads.length > 1 && member.declarations?.find(hasBody);
+    if (overloads.length > 1 && !implementation) {
+      throw new UnsupportedType("its arguments", "it has several signatures");
+    }
+    const signature = implementation
+      ? checker.getSignatureFromDeclaration(implementation)!
+      : overloads[0];
     const deriver = new Deriver(checker, this.valueClasses);
     const passed = signature.parameters.slice(takesFlow(checker, signature) ? 1 : 0);
     // The compiler calls a destructured parameter `__0`.
-    const paramNames = passed.map(({ name }, index) => (/^[_$]+\d*$/.test(name) ? `arg${index + 1}` : name));
+    const paramNames = passed.map(({ name }, index) =>
+      /^[_$]+\d*$/.test(name) ? `arg${index + 1}` : name,
+    );
     const params = passed.map((param, index) => {
-      const node = param.valueDeclaration;
+      const node = param.valueDeclaration as TS.ParameterDeclaration | undefined;
       const isRest = Boolean(node?.dotDotDotToken);
       const path = `the parameter ${paramNames[index]}`;
       const replied = outcomeValue(checker, param);
-      // It is `json` in WIT. The host would reject a record with further members, and the reply would not arrive.
+      // It is `json` in WIT. The host would reject a record with further members, and the reply
+      // would not arrive.
       if (replied) return { schema: {}, outcome: deriver.value(replied, path) };
       const schema = deriver.value(checker.getTypeOfSymbol(param), path);
-      return { schema, isRest, isOptional: isRest || Boolean(node?.questionToken ?? node?.initializer) };
+      return {
+        schema,
+        isRest,
+        isOptional: isRest || Boolean(node?.questionToken ?? node?.initializer),
+      };
     });
     const returned = checker.getAwaitedType(signature.getReturnType()) ?? signature.getReturnType();
     const isVoid = returned.flags & (ts.TypeFlags.VoidLike | ts.TypeFlags.Never);
@@ -223,20 +332,41 @@ class Reader {
   }
 }
 
-/** The types of a method that is called with two. If they differ but are both plain JSON, the signature in WIT is enough: `null`. */
-function reconciled(known, types) {
+/**
+ * The types of a method that is called with two. If they differ but are both plain JSON, the
+ * signature in WIT is enough: `null`.
+ */
+function reconciled(known: CalleeTypes, types: MethodTypes): CalleeTypes {
   const texts = [JSON.stringify(known), JSON.stringify(types)];
   if (texts[0] === texts[1]) return known;
-  return known === AMBIGUOUS || /"format":"(?!undefined)|"class":"|"isRest":true/.test(texts.join()) ? AMBIGUOUS : null;
+  return known === AMBIGUOUS || /"format":"(?!undefined)|"class":"|"isRest":true/.test(texts.join())
+    ? AMBIGUOUS
+    : null;
 }
 
-function checkClashes(subject, names) {
-  const seen = new Map();
+/** The value of an option, if the options are written as an object literal. */
+function optionOf(options: TS.Expression | undefined, wanted: string): TS.Expression | undefined {
+  if (!options || !ts.isObjectLiteralExpression(options)) return undefined;
+  return initializerOf(
+    options.properties.find(({ name }) => name && "text" in name && name.text === wanted),
+  );
+}
+
+const hasBody = (node: TS.Declaration): node is TS.FunctionLikeDeclaration =>
+  "body" in node && node.body !== undefined;
+
+function checkClashes(subject: string, names: string[]): void {
+  const seen = new Map<string, string>();
   for (const name of names) {
     const other = seen.get(letters(name));
-    if (other !== undefined) throw new Error(`${subject} ${other} and ${name} are both ${kebab(name)} to callers; rename one of them`);
+    if (other !== undefined) {
+      throw new Error(
+        `${subject} ${other} and ${name} are both ${kebab(name)} to callers; rename one of them`,
+      );
+    }
     seen.set(letters(name), name);
   }
 }
 
-const place = (file, position) => `${relative(".", file.fileName)}:${file.getLineAndCharacterOfPosition(position).line + 1}`;
+const place = (file: TS.SourceFile, position: number) =>
+  `${relative(".", file.fileName)}:${file.getLineAndCharacterOfPosition(position).line + 1}`;

@@ -1,13 +1,20 @@
-// Selects the parts of `Intl` and the locales for a bundle. They come from FormatJS, and all of them would not fit into a component.
+// Selects the parts of `Intl` and the locales for a bundle. They come from FormatJS, and all of
+// them would not fit into a component.
 import { existsSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
+import type { Service } from "../src/intl/formats.js";
 import { sdkModule } from "./platform.js";
 
-/** The constructors with data for each locale, in the order in which they load, and the code that needs them. */
-const SERVICES = {
-  PluralRules: /\b(PluralRules|NumberFormat|(Date|Relative)TimeFormat)\b|\.toLocale(Date|Time)?String(\?\.|\.call)?\(/,
-  NumberFormat: /\b(NumberFormat|(Date|Relative)TimeFormat)\b|\.toLocale(Date|Time)?String(\?\.|\.call)?\(/,
+/**
+ * The constructors with data for each locale, in the order in which they load, and the code that
+ * needs them.
+ */
+const SERVICES: Record<Service, RegExp> = {
+  PluralRules:
+    /\b(PluralRules|NumberFormat|(Date|Relative)TimeFormat)\b|\.toLocale(Date|Time)?String(\?\.|\.call)?\(/,
+  NumberFormat:
+    /\b(NumberFormat|(Date|Relative)TimeFormat)\b|\.toLocale(Date|Time)?String(\?\.|\.call)?\(/,
   DateTimeFormat: /\bDateTimeFormat\b|\.toLocale(Date|Time)?String(\?\.|\.call)?\(/,
   RelativeTimeFormat: /\bRelativeTimeFormat\b/,
   ListFormat: /\bListFormat\b/,
@@ -18,41 +25,71 @@ const LOCALES = [
   /(?:[lL]ocale\w*|Intl\.\w+)(?:\(|: | = )\[?["`]([a-z]{2,3}(?:-[A-Z][a-z]{3})?)["`]/g,
 ];
 
-const packageOf = (service) => `@formatjs/intl-${service.toLowerCase()}`;
+const packageOf = (service: string) => `@formatjs/intl-${service.toLowerCase()}`;
 
-/** The module with the data of a locale; undefined if there is none. CLDR names it without the script and region that are usual. */
-function dataModule(service, tag) {
+/**
+ * The module with the data of a locale; undefined if there is none. CLDR names it without the
+ * script and region that are usual.
+ */
+function dataModule(service: Service, tag: string): string | undefined {
   const { language, script, region } = new Intl.Locale(tag).maximize();
-  const names = [`${language}-${script}-${region}`, `${language}-${region}`, `${language}-${script}`, language];
+  const names = [
+    `${language}-${script}-${region}`,
+    `${language}-${region}`,
+    `${language}-${script}`,
+    language,
+  ];
   const modules = names.map((name) => `${packageOf(service)}/locale-data/${name}.js`);
   return modules.find((module) => existsSync(fileURLToPath(import.meta.resolve(module))));
 }
 
-function localesOf(ownCode) {
-  const listed = existsSync("package.json") ? (JSON.parse(readFileSync("package.json", "utf8")).oprc?.locales ?? []) : [];
-  const written = LOCALES.flatMap((pattern) => [...ownCode.matchAll(pattern)].map(([, tag]) => tag));
-  return [...new Set(["en-US", "en", ...listed, ...written])].filter((tag) => dataModule("NumberFormat", tag));
+function localesOf(ownCode: string): string[] {
+  const listed: string[] = existsSync("package.json")
+    ? (JSON.parse(readFileSync("package.json", "utf8")).oprc?.locales ?? [])
+    : [];
+  const written = LOCALES.flatMap((pattern) =>
+    [...ownCode.matchAll(pattern)].map(([, tag]) => tag),
+  );
+  return [...new Set(["en-US", "en", ...listed, ...written])].filter((tag) =>
+    dataModule("NumberFormat", tag),
+  );
 }
 
-/** Returns the code of the modules that give `code` what it uses of `Intl`. `ownCode` is the part of it from the project. */
-export function intlModules(code, ownCode) {
-  const services = Object.keys(SERVICES).filter((service) => SERVICES[service].test(code));
+/**
+ * Returns the code of the modules that give `code` what it uses of `Intl`. `ownCode` is the part of
+ * it from the project.
+ */
+export function intlModules(code: string, ownCode: string): string[] {
+  const services = (Object.keys(SERVICES) as Service[]).filter((service) =>
+    SERVICES[service].test(code),
+  );
   const sorts = /\b(localeCompare|Collator)\b/.test(code);
   if (services.length === 0 && !sorts && !/\bIntl\b/.test(code)) return [];
-  const load = (...modules) => modules.map((module) => `import ${JSON.stringify(module)};`).join("\n");
+  const load = (...modules: string[]) =>
+    modules.map((module) => `import ${JSON.stringify(module)};`).join("\n");
   const modules = [load(sdkModule("intl/namespace"))];
   if (sorts) modules.push(load(sdkModule("intl/collator")));
   if (services.length > 0 || /\bIntl\.(Locale|getCanonicalLocales)\b/.test(code)) {
-    modules.push(load(...["getCanonicalLocales", "Locale"].map((name) => `${packageOf(name)}/polyfill-force.js`)));
+    modules.push(
+      load(
+        ...["getCanonicalLocales", "Locale"].map((name) => `${packageOf(name)}/polyfill-force.js`),
+      ),
+    );
   }
   if (services.length === 0) return modules;
   const locales = localesOf(ownCode);
   for (const service of services) {
     modules.push(load(`${packageOf(service)}/polyfill-force.js`));
-    if (service === "DateTimeFormat" && !code.includes("formatRange")) modules.push(load(sdkModule("intl/without_ranges")));
+    if (service === "DateTimeFormat" && !code.includes("formatRange")) {
+      modules.push(load(sdkModule("intl/without_ranges")));
+    }
     modules.push(load(...locales.flatMap((tag) => dataModule(service, tag) ?? [])));
   }
-  if (services.includes("DateTimeFormat")) modules.push(load(`${packageOf("DateTimeFormat")}/add-all-tz.js`));
-  const [path, ...args] = [sdkModule("intl/formats"), services, locales].map((value) => JSON.stringify(value));
+  if (services.includes("DateTimeFormat")) {
+    modules.push(load(`${packageOf("DateTimeFormat")}/add-all-tz.js`));
+  }
+  const [path, ...args] = [sdkModule("intl/formats"), services, locales].map((value) =>
+    JSON.stringify(value),
+  );
   return [...modules, `import { prepare } from ${path}; prepare(${args});`];
 }

@@ -1,4 +1,3 @@
-#!/usr/bin/env node
 // Builds the component of the project in the current directory.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -8,10 +7,11 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 
+import type { Declared, DeclaredMethod } from "../src/declaration.js";
 import { camel } from "../src/names.js";
 import { deriveSignature, interfaceName, printWorld } from "./derived_world.js";
-import { BUILD_FOLDER, readManifest, writeFile } from "./project.js";
-import { readWorld, witTexts } from "./written_world.js";
+import { BUILD_FOLDER, readManifest, SDK_WIT, writeFile } from "./project.js";
+import { readWorld, witTexts, type WorldFunctions } from "./written_world.js";
 
 const USAGE = `usage: oprc-sdk build [--check] [SOURCE [COMPONENT]]
   SOURCE exports the classes; by default src/index.ts. COMPONENT is by default that of oprc.toml. --check also runs tsc.
@@ -22,14 +22,25 @@ const hasWrittenWorld = existsSync("wit/world.wit");
 const isDevelopment = process.env.OPRC_DEV === "1";
 
 /** `wit` is a temporary folder with the WIT of the project. */
-async function build(wit, check, source = "src/index.ts", output) {
+async function build(
+  wit: string,
+  check: boolean | undefined,
+  source = "src/index.ts",
+  output?: string,
+): Promise<void> {
   const { component, names } = readManifest(output);
-  if (hasWrittenWorld && names.length > 1) throw new Error("wit/world.wit describes one class; remove it to build several");
+  if (hasWrittenWorld && names.length > 1) {
+    throw new Error("wit/world.wit describes one class; remove it to build several");
+  }
   const world = hasWrittenWorld ? await readWorld(wit) : undefined;
   const typeCheck = check ? checkTypes() : undefined;
   // A type error is reported first, because it can be the cause of the other one.
-  const [checked, built] = await Promise.allSettled([typeCheck, compile(wit, source, names, world)]);
-  if (checked.reason ?? built.reason) throw checked.reason ?? built.reason;
+  const [checked, built] = await Promise.allSettled([
+    typeCheck,
+    compile(wit, source, names, world),
+  ]);
+  if (checked.status === "rejected") throw checked.reason;
+  if (built.status === "rejected") throw built.reason;
   const { bytes, classes } = built.value;
   writeFile(join(BUILD_FOLDER, "declaration.json"), JSON.stringify({ classes }));
   const sections = [customSection("oprc:classes", JSON.stringify(describeClasses(classes, world)))];
@@ -39,79 +50,134 @@ async function build(wit, check, source = "src/index.ts", output) {
   console.log(`built ${component}`);
 }
 
-async function compile(wit, source, names, world) {
-  const [{ readDeclaration }, { buildComponent }] = await Promise.all([import("./declaration.js"), import("./componentize.js")]);
-  const { classes, callees, valueClasses, notes } = readDeclaration(source, names, world && [...world.keys()]);
+async function compile(wit: string, source: string, names: string[], world?: WorldFunctions) {
+  const [{ readDeclaration }, { buildComponent }] = await Promise.all([
+    import("./declaration.js"),
+    import("./componentize.js"),
+  ]);
+  const { classes, callees, valueClasses, notes } = readDeclaration(
+    source,
+    names,
+    world && [...world.keys()],
+  );
   for (const note of notes) console.error(`note: ${note}`);
   if (!world) {
     for (const { methods } of Object.values(classes)) {
-      for (const [name, method] of Object.entries(methods)) method.signature = deriveSignature(name, method);
+      for (const [name, method] of Object.entries(methods)) {
+        method.signature = deriveSignature(name, method.paramNames!, method.types!);
+      }
     }
-    for (const folder of [wit, BUILD_FOLDER]) writeFile(join(folder, "world.wit"), printWorld(classes));
+    for (const folder of [wit, BUILD_FOLDER]) {
+      writeFile(join(folder, "world.wit"), printWorld(classes));
+    }
   }
-  const hasWorkflows = Object.values(classes).some(({ methods }) => Object.values(methods).some((method) => method.workflow));
-  const bytes = await buildComponent({ entry: entry(source, { classes, callees }), classes: valueClasses, wit, hasWorkflows, isDevelopment });
+  const hasWorkflows = Object.values(classes).some(({ methods }) =>
+    Object.values(methods).some((method) => method.workflow),
+  );
+  const bytes = await buildComponent({
+    entry: entry(source, { classes, callees }),
+    classes: valueClasses,
+    wit,
+    hasWorkflows,
+    isDevelopment,
+  });
   return { classes, bytes };
 }
 
 /** Runs the compiler of the project, which prints the errors. */
-async function checkTypes() {
-  const tsc = join(createRequire(resolve("package.json")).resolve("typescript/package.json"), "../bin/tsc");
-  const [status] = await once(spawn(process.execPath, [tsc, "--noEmit"], { stdio: "inherit" }), "exit");
+async function checkTypes(): Promise<void> {
+  const tsc = join(
+    createRequire(resolve("package.json")).resolve("typescript/package.json"),
+    "../bin/tsc",
+  );
+  const [status] = await once(
+    spawn(process.execPath, [tsc, "--noEmit"], { stdio: "inherit" }),
+    "exit",
+  );
   if (status !== 0) throw new Error("the type check has failed");
 }
 
-/** The module that the component consists of: it connects the methods of the classes to the exports of the world. */
-function entry(source, declaration) {
+/**
+ * The module that the component consists of: it connects the methods of the classes to the exports
+ * of the world.
+ */
+function entry(source: string, declaration: Declared): string {
   const quoted = JSON.stringify;
   const classes = Object.entries(declaration.classes);
   const exports = classes.flatMap(([className, { methods }]) => {
-    const method = (name) => `method(${quoted(className)}, ${quoted(name)})`;
+    const method = (name: string) => `method(${quoted(className)}, ${quoted(name)})`;
     if (hasWrittenWorld) return Object.keys(methods).map((name) => [name, method(name)]);
-    const members = Object.entries(methods).map(([name, { signature }]) => `${camel(signature.name)}: ${method(name)}`);
+    const members = Object.entries(methods).map(
+      ([name, { signature }]) => `${camel(signature!.name)}: ${method(name)}`,
+    );
     return [[camel(interfaceName(className)), `{ ${members.join(", ")} }`]];
   });
   const constructors = classes.map(([name], index) => `${quoted(name)}: Class${index}`);
   return [
     'import { connect } from "oprc-sdk/component";',
-    ...classes.map(([, { exportName }], index) => `import { ${exportName} as Class${index} } from ${quoted(resolve(source))};`),
+    ...classes.map(
+      ([, { exportName }], index) =>
+        `import { ${exportName} as Class${index} } from ${quoted(resolve(source))};`,
+    ),
     `const { method, state } = connect({ ${constructors.join(", ")} }, JSON.parse(${quoted(quoted(declaration))}));`,
     "export { state as storedState };",
     // reserved words such as `delete` can be names of exports, but not of variables
-    ...exports.map(([name, value], index) => `const export${index} = ${value};\nexport { export${index} as ${name} };`),
+    ...exports.map(
+      ([name, value], index) =>
+        `const export${index} = ${value};\nexport { export${index} as ${name} };`,
+    ),
   ].join("\n");
 }
 
-/** The content of the section `oprc:classes`, from which the host takes the interface, the comments and the marks of each class. */
-function describeClasses(classes, world) {
-  const method = ([name, { signature, doc, readonly, atomic, task, workflow }]) => {
-    return [world?.get(name) ?? signature.name, { doc, readonly, atomic, task, workflow }];
+/**
+ * The content of the section `oprc:classes`, from which the host takes the interface, the comments
+ * and the marks of each class.
+ */
+function describeClasses(classes: Declared["classes"], world?: WorldFunctions): object {
+  const method = ([name, { signature, doc, readonly, atomic, task, workflow }]: [
+    string,
+    DeclaredMethod,
+  ]) => {
+    return [world?.get(name) ?? signature!.name, { doc, readonly, atomic, task, workflow }];
   };
   const described = Object.entries(classes).map(([name, { doc, methods }]) => {
     const exported = world ? undefined : `local:guest/${interfaceName(name)}`;
-    return [name, { interface: exported, doc, methods: Object.fromEntries(Object.entries(methods).map(method)) }];
+    return [
+      name,
+      {
+        interface: exported,
+        doc,
+        methods: Object.fromEntries(Object.entries(methods).map(method)),
+      },
+    ];
   });
   return Object.fromEntries(described);
 }
 
 /** A custom section of WebAssembly: the id 0, then name and content. Sizes are in LEB128. */
-function customSection(name, content) {
-  const leb128 = (size) => (size < 128 ? [size] : [(size & 127) | 128, ...leb128(size >>> 7)]);
+function customSection(name: string, content: string): Buffer {
+  const leb128 = (size: number): number[] =>
+    size < 128 ? [size] : [(size & 127) | 128, ...leb128(size >>> 7)];
   const body = Buffer.concat([Buffer.from(leb128(name.length)), Buffer.from(name + content)]);
   return Buffer.concat([Buffer.from([0, ...leb128(body.length)]), body]);
 }
 
-/** Copies the hand-written WIT to `folder`, and the package `oprc:odgm` unless the project has it. */
-function copyWit(folder) {
+/**
+ * Copies the hand-written WIT to `folder`, and the package `oprc:odgm` unless the project has it.
+ */
+function copyWit(folder: string): void {
   if (hasWrittenWorld) cpSync("wit", folder, { recursive: true, dereference: true });
   mkdirSync(join(folder, "deps"), { recursive: true });
   if (witTexts(folder).some((text) => /^package oprc:odgm@/m.test(text))) return;
-  cpSync(new URL("../wit/odgm.wit", import.meta.url), join(folder, "deps", "odgm.wit"));
+  cpSync(join(SDK_WIT, "odgm.wit"), join(folder, "deps", "odgm.wit"));
 }
 
 const wit = mkdtempSync(join(tmpdir(), "oprc-sdk-"));
 try {
-  const { values, positionals } = parseArgs({ options: { check: { type: "boolean" }, help: { type: "boolean" } }, allowPositionals: true });
+  const { values, positionals } = parseArgs({
+    options: { check: { type: "boolean" }, help: { type: "boolean" } },
+    allowPositionals: true,
+  });
   const [command, ...args] = positionals;
   copyWit(wit);
   if (values.help) console.log(USAGE);
@@ -119,9 +185,12 @@ try {
   else if (command !== "types" || args.length > 0) throw new Error(USAGE);
   else if (hasWrittenWorld) await readWorld(wit);
 } catch (error) {
-  console.error(`error: ${error.message.replaceAll(wit, "wit")}`);
-  if (error.message.includes("invalid character in identifier")) {
-    console.error("hint: names in wit/world.wit are lower case with hyphens: write add-tags for the method addTags");
+  const { message } = error as Error;
+  console.error(`error: ${message.replaceAll(wit, "wit")}`);
+  if (message.includes("invalid character in identifier")) {
+    console.error(
+      "hint: names in wit/world.wit are lower case with hyphens: write add-tags for the method addTags",
+    );
   }
   process.exitCode = 1;
 } finally {

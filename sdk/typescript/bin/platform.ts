@@ -1,15 +1,17 @@
-// What a component has of the web platform and of Node.js. It gets only the parts that its code mentions.
+// What a component has of the web platform and of Node.js. It gets only the parts that its code
+// mentions.
 import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
 
 const require = createRequire(import.meta.url);
 
-/** The path of a module in the SDK's folder `src`. */
-export const sdkModule = (name) => fileURLToPath(new URL(`../src/${name}.js`, import.meta.url));
+/** The path of a compiled module of the SDK's folder `src`. */
+export const sdkModule = (name: string): string =>
+  fileURLToPath(new URL(`../src/${name}.js`, import.meta.url));
 
 /**
- * The modules whose exports become globals, in the order in which they load. A bundle has a module if one of its words matches
- * `words`, or if a later module `needs` these globals.
+ * The modules whose exports become globals, in the order in which they load. A bundle has a module
+ * if one of its words matches `words`, or if a later module `needs` these globals.
  */
 const GLOBALS = [
   { module: "node/process", words: /^process$/ },
@@ -36,8 +38,11 @@ const GLOBALS = [
 ];
 const PROMISE_WORDS = ["async", "await", "Promise", "fromAsync", "nextTick", "queueMicrotask"];
 
-/** Returns the paths of the `modules` with the globals for code that has these words, and whether it `usesPromises`. */
-export function globalsFor(words) {
+/**
+ * Returns the paths of the `modules` with the globals for code that has these words, and whether it
+ * `usesPromises`.
+ */
+export function globalsFor(words: Set<string>): { modules: string[]; usesPromises: boolean } {
   const wanted = [...words];
   const chosen = [];
   for (const part of GLOBALS.toReversed()) {
@@ -47,28 +52,39 @@ export function globalsFor(words) {
   }
   return {
     modules: chosen.map(({ module }) => sdkModule(module)),
-    usesPromises: chosen.some((part) => part.usesPromises) || PROMISE_WORDS.some((word) => words.has(word)),
+    usesPromises:
+      chosen.some((part) => part.usesPromises) || PROMISE_WORDS.some((word) => words.has(word)),
   };
 }
 
-/** Throws if the project's code constructs a global that its types have, and perhaps Node.js in a unit test, but a component does not. */
-export function rejectMissingGlobals(ownCode, code) {
-  for (const [, name] of ownCode.matchAll(/\bnew (BroadcastChannel|EventSource|MessageChannel|WebSocket|Worker|XMLHttpRequest)\(/g)) {
+/**
+ * Throws if the project's code constructs a global that its types have, and perhaps Node.js in a
+ * unit test, but a component does not.
+ */
+export function rejectMissingGlobals(ownCode: string, code: string): void {
+  for (const [, name] of ownCode.matchAll(
+    /\bnew (BroadcastChannel|EventSource|MessageChannel|WebSocket|Worker|XMLHttpRequest)\(/g,
+  )) {
     // the bundler renames a declaration if other code uses a global of this name
-    const isDeclared = new RegExp(`\\b(class|function) ${name}\\b|\\b${name}( =|,|\\)| })`).test(code);
+    const isDeclared = new RegExp(`\\b(class|function) ${name}\\b|\\b${name}( =|,|\\)| })`).test(
+      code,
+    );
     if (!isDeclared) throw new Error(`the project uses ${name}, which is not available in oprc`);
   }
 }
 
-/** Packages that provide `fetch` over `node:http` or `XMLHttpRequest`, and the CommonJS code that replaces them. */
+/**
+ * Packages that provide `fetch` over `node:http` or `XMLHttpRequest`, and the CommonJS code that
+ * replaces them.
+ */
 export const FETCH_PACKAGES = ["cross-fetch", "isomorphic-fetch", "node-fetch"];
 export const FETCH_MODULE =
   "module.exports = Object.assign((...args) => fetch(...args), { default: fetch, fetch, Blob, File, FormData, Headers, Request, Response });";
 
-const own = (name) => `require(${JSON.stringify(sdkModule(name))})`;
+const own = (name: string): string => `require(${JSON.stringify(sdkModule(name))})`;
 
 /** An expression for each module of Node.js that a component has. */
-const NODE_MODULES = {
+const NODE_MODULES: Record<string, string> = {
   assert: 'require("assert/build/assert.js")',
   "assert/strict": 'require("node:assert").strict',
   buffer: `{ ...require("buffer/index.js"), ...${own("node/buffer")}, atob, btoa }`,
@@ -93,15 +109,23 @@ const NODE_MODULES = {
   zlib: `${own("node/zlib")}.default`,
 };
 
-export const hasNodeModule = (name) => Object.hasOwn(NODE_MODULES, name);
+export const hasNodeModule = (name: string): boolean => Object.hasOwn(NODE_MODULES, name);
 
-/** The CommonJS code of a module of Node.js. It has all functions and objects of the real one; those that are missing throw. */
-export function nodeModule(name) {
-  const real = Object.entries(Object.getOwnPropertyDescriptors(require(`node:${name}`))).filter(([, { enumerable }]) => enumerable);
+/**
+ * The CommonJS code of a module of Node.js. It has all functions and objects of the real one; those
+ * that are missing throw.
+ */
+export function nodeModule(name: string): string {
+  const real = Object.entries(Object.getOwnPropertyDescriptors(require(`node:${name}`))).filter(
+    ([, { enumerable }]) => enumerable,
+  );
   // as one text, so that the names do not count as words of the bundle
-  const names = (isWanted) => `${JSON.stringify(real.filter(([, member]) => isWanted(member)).map(([key]) => key).join(" "))}.match(/\\S+/g) ?? []`;
+  const names = (isWanted: (member: PropertyDescriptor) => boolean) => {
+    const keys = real.filter(([, member]) => isWanted(member)).map(([key]) => key);
+    return `${JSON.stringify(keys.join(" "))}.match(/\\S+/g) ?? []`;
+  };
   const functions = names(({ value }) => typeof value === "function");
-  const objects = names(({ value, get }) => get || typeof value === "object");
+  const objects = names(({ value, get }) => get !== undefined || typeof value === "object");
   // packages look at the members of these two to find out where they run
   if (name === "process" || name === "console") return `module.exports = ${NODE_MODULES[name]};`;
   const module = NODE_MODULES[name] ?? (name === "os" ? '{ EOL: "\\n" }' : "{}");

@@ -1,132 +1,231 @@
 import { Declaration } from "./declaration.js";
 import { CallError, named, ValueError } from "./errors.js";
 import { host } from "./host.js";
-import { parse, plain, stringify, toBytes, toText } from "./json.js";
+import type { DueTime, InvokeError, ObjectRef, Option } from "./imports.js";
+import { parse, plain, stringify, toBytes, toText, type Json, type Members } from "./json.js";
+import type { Later, Remote } from "./method_types.js";
 import { kebab } from "./names.js";
-import { noteWrite, saveBeforeEffect } from "./state.js";
+import { noteWrite, saveBeforeEffect, type GuestClass } from "./state.js";
 import { own } from "./values.js";
-import { fromJson, parseSignature, toJson } from "./wit.js";
+import { fromJson, parseSignature, toJson, type Signature, type WitType } from "./wit.js";
+
+/** When a message is due: now, after some milliseconds, or at a time. */
+export type Due = { delay?: number; at?: never } | { at?: Date; delay?: never };
+
+export type TaskOptions = {
+  /**
+   * Names the task within this object. An unfinished task with this key is cancelled. By default it
+   * is unique.
+   */
+  key?: string;
+  /** The public method of this object that gets the {@link Outcome}, exactly once. */
+  reply?: string;
+};
+
+/** A static method, whatever its parameters are. */
+type TaskMethod = (...args: never) => unknown;
+type Invoke = (method: string, payload: Uint8Array) => Uint8Array;
 
 /** Empty in a unit test. */
 let project = new Declaration();
 /** The constructors of its classes, by name. */
-let constructors = {};
+let constructors: Record<string, GuestClass> = {};
 
-export function setDeclaration(declaration, classes) {
+export function setDeclaration(
+  declaration: Declaration,
+  classes: Record<string, GuestClass>,
+): void {
   project = declaration;
   constructors = classes;
 }
 
-/** The name that a class has in the project. The only class of a component can be deployed under any name. */
-function declaredName(className) {
+/**
+ * The name that a class has in the project. The only class of a component can be deployed under any
+ * name.
+ */
+function declaredName(className: string): string {
   const names = Object.keys(project.classes);
-  return names.length === 1 && className === (host("context").self() ?? host("tasks").current()?.owner)?.class ? names[0] : className;
+  return names.length === 1 &&
+    className === (host("context").self() ?? host("tasks").current()?.owner)?.class
+    ? names[0]
+    : className;
 }
 
 /** An object whose methods pass their names and their arguments to `call`. */
-export function methods(call) {
+export function methods<Stub>(call: (name: string, args: unknown[]) => unknown): Stub {
   // Not a thenable, so that a stub can be returned from an async function.
-  const get = (_, name) => (typeof name === "string" && name !== "then" ? (...args) => call(name, args) : undefined);
-  return new Proxy({}, { get });
+  const get = (_: object, name: string | symbol) =>
+    typeof name === "string" && name !== "then"
+      ? (...args: unknown[]) => call(name, args)
+      : undefined;
+  return new Proxy({}, { get }) as Stub;
 }
 
 /** Converts the arguments and the outcome of one call, by the signature of the method. */
 export class Call {
-  #signature;
+  /** The name in WIT. */
+  readonly method: string;
+  readonly payload: Uint8Array<ArrayBuffer>;
+  #signature: Signature | undefined;
 
-  /** `signature` is the text of the host. It has none if the class has the generic handler, or is not deployed yet. */
-  constructor(declaration, className, name, signature, args) {
-    const parsed = signature ? parseSignature(signature) : own(own(declaration.classes, className)?.methods, name)?.signature;
+  /**
+   * `signature` is the text of the host. It has none if the class has the generic handler, or is
+   * not deployed yet.
+   */
+  constructor(
+    declaration: Declaration,
+    className: string,
+    name: string,
+    signature: Option<string>,
+    args: unknown[],
+  ) {
+    const parsed = signature
+      ? parseSignature(signature)
+      : own(own(declaration.classes, className)?.methods, name)?.signature;
     // without one, the values are plain JSON
     this.#signature = parsed && declaration.join(parsed, declaration.types(className, name));
-    /** The name in WIT. */
     this.method = parsed?.name ?? name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
     this.payload = toBytes(stringify(named(name, () => this.#arguments(args))));
   }
 
   /** The result has bytes that are not JSON, unless the caller asks for that. */
-  get returnsBytes() {
+  get returnsBytes(): boolean {
     return this.#signature?.ok?.kind === "bytes";
   }
 
-  result(text) {
-    return text === "" ? undefined : named(`the result of ${this.method}`, () => this.#value(this.#signature?.ok, parse(text)));
+  result(text: string): unknown {
+    return text === ""
+      ? undefined
+      : named(`the result of ${this.method}`, () => this.#value(this.#signature?.ok, parse(text)));
   }
 
-  error(json) {
+  error(json: Json): unknown {
     return this.#value(this.#signature?.err, json);
   }
 
-  #value(type, json) {
+  #value(type: WitType | undefined, json: Json): unknown {
     return type ? fromJson(type, json) : json;
   }
 
-  #arguments(args) {
+  #arguments(args: unknown[]): Json {
     const params = this.#signature?.params;
     if (!params) return plain(args);
-    if (this.#signature.hasRest) args = params.map((_, index) => (index < params.length - 1 ? args[index] : args.slice(index)));
-    if (args.length > params.length) throw new ValueError(`expected ${params.length} arguments, found ${args.length}`);
+    if (this.#signature?.hasRest) {
+      args = params.map((_, index) =>
+        index < params.length - 1 ? args[index] : args.slice(index),
+      );
+    }
+    if (args.length > params.length) {
+      throw new ValueError(`expected ${params.length} arguments, found ${args.length}`);
+    }
     return params.map(([name, type], index) => named(`(${name})`, () => toJson(type, args[index])));
   }
 }
 
 /** The methods of a class, which pass a {@link Call} to `send`. */
-export function methodsOf(className, send) {
+export function methodsOf<Stub>(className: string, deliver: (call: Call) => unknown): Stub {
   return methods((name, args) => {
-    const signature = host("objects").signature(className, name) ?? host("objects").signature(className, kebab(name));
+    const signature =
+      host("objects").signature(className, name) ??
+      host("objects").signature(className, kebab(name));
     const declared = declaredName(className);
     const exported = own(project.classes, declared)?.methods;
     // The host would accept a message or timer, and fail only when it is due.
     if (!signature && exported && !own(exported, name)) {
-      throw new TypeError(`${className}.${name} cannot be called: it must be a public method, and be listed in wit/world.wit if that exists`);
+      throw new TypeError(
+        `${className}.${name} cannot be called: it must be a public method, and be listed in wit/world.wit if that exists`,
+      );
     }
-    return send(new Call(project, declared, name, signature, args));
+    return deliver(new Call(project, declared, name, signature, args));
   });
 }
 
-function result(target, call, invoke) {
+function result(target: string, call: Call, invoke: Invoke): unknown {
   saveBeforeEffect();
   let bytes;
   try {
     bytes = invoke(call.method, call.payload);
   } catch (thrown) {
-    const error = thrown?.payload ?? thrown;
+    const error = ((thrown as Members | undefined)?.payload ?? thrown) as InvokeError | undefined;
     const callee = `${target}.${call.method}`;
     if (error?.tag === "problem") throw new CallError(callee, error.val.code, error.val.detail);
     if (error?.tag !== "failed") throw thrown;
-    throw new CallError(callee, "function-error", `the method returned ${error.val}`, call.error(parse(error.val)));
+    throw new CallError(
+      callee,
+      "function-error",
+      `the method returned ${error.val}`,
+      call.error(parse(error.val)),
+    );
   }
   return call.returnsBytes ? bytes : call.result(toText(bytes));
 }
 
-export function remote(className, id) {
-  const invoke = (method, payload) => host("objects").invoke({ class: className, id }, method, payload);
+/**
+ * An object of another class. Its methods wait for the result and throw a {@link CallError}. `T` is
+ * the class, or an interface with the methods that you call:
+ * `remote<Stock>("Stock", "apple").reserve(3)`.
+ *
+ * The call is committed when its result arrives, also if this method fails later. So make calls
+ * last.
+ */
+export function remote<T>(className: string, id: string): Remote<T> {
+  const invoke: Invoke = (method, payload) =>
+    host("objects").invoke({ class: className, id }, method, payload);
   return methodsOf(className, (call) => result(`${className}/${id}`, call, invoke));
 }
 
-export function functions(className) {
-  const invoke = (name, payload) => host("objects").call(className, name, payload);
+/** The functions of a class, which run without an object. */
+export function functions<T>(className: string): Remote<T> {
+  const invoke: Invoke = (name, payload) => host("objects").call(className, name, payload);
   return methodsOf(className, (call) => result(className, call, invoke));
 }
 
 /** The object of the running method, which needs one for `what`. */
-function ownObject(what) {
+function ownObject(what: string): ObjectRef {
   const self = host("context").self();
   if (!self) throw new Error(`a function without an object has no ${what}`);
   return self;
 }
 
-export function message(className, id, due) {
-  return send(arguments.length === 0 ? ownObject("messages") : { class: className, id }, due);
+/**
+ * Sends a durable message: the method runs later, exactly once, if this method succeeds. For
+ * example `message<Stock>("Stock", "apple", { delay: 60_000 }).release(3)`.
+ */
+export function message<T>(className: string, id: string, due?: Due): Later<T>;
+
+/**
+ * Sends a message to this object. That is how a method starts a workflow:
+ * `message<Order>().checkout(items)`.
+ */
+export function message<T>(): Later<T>;
+export function message<T>(...args: [] | [string, string, Due?]): Later<T> {
+  if (args.length === 0) return send(ownObject("messages"));
+  const [className, id, due] = args;
+  return send({ class: className, id }, due);
 }
 
-export function request(className, id, { reply, key }) {
+/**
+ * Sends a message that gets exactly one reply:
+ * `request<Stock>("Stock", "apple", { reply: "reserved" }).reserve(3)`. The public method `reply`
+ * of this object gets the {@link Outcome} with this `key`, which by default is the exported name of
+ * the called method.
+ */
+export function request<T>(
+  className: string,
+  id: string,
+  { reply, key }: { reply: string; key?: string },
+): Later<T> {
   const to = { class: className, id };
-  return methodsOf(className, (call) => host("messages").request(to, call.method, call.payload, replyName(reply), key ?? call.method));
+  return methodsOf(className, (call) =>
+    host("messages").request(to, call.method, call.payload, replyName(reply), key ?? call.method),
+  );
 }
 
-/** The exported name of this object's method for a reply. With another parameter, it would fail only when the reply arrives. */
-function replyName(name) {
+/**
+ * The exported name of this object's method for a reply. With another parameter, it would fail only
+ * when the reply arrives.
+ */
+function replyName(name: string): string {
   const className = declaredName(ownObject("replies").class);
   const exported = own(project.classes, className)?.methods;
   const method = own(exported, name);
@@ -134,25 +233,46 @@ function replyName(name) {
   const params = method?.types?.params;
   const takesReply = params ? params.length === 1 && params[0].outcome : method;
   if (exported && !takesReply) {
-    throw new TypeError(`${className}.${name} cannot get a reply: it must be a public method whose only parameter is an Outcome`);
+    throw new TypeError(
+      `${className}.${name} cannot get a reply: it must be a public method whose only parameter is an Outcome`,
+    );
   }
   return kebab(name);
 }
 
 /** The {@link Call} of a static method of this object's class. */
-export function taskCall(method, args) {
+export function taskCall(method: TaskMethod, args: unknown[]): Call {
   const self = ownObject("tasks");
   const className = declaredName(self.class);
   const exported = own(project.classes, className)?.methods;
-  const name = exported ? Object.keys(exported).find((name) => exported[name].task && constructors[className][name] === method) : method.name;
+  const name = exported
+    ? Object.keys(exported).find(
+        (key) => exported[key].task && Reflect.get(constructors[className], key) === method,
+      )
+    : method.name;
   if (name === undefined) {
-    const remedy = "it must be a static method of that class; if it is one, mark it with /** @task */";
+    const remedy =
+      "it must be a static method of that class; if it is one, mark it with /** @task */";
     throw new TypeError(`${method?.name || "the function"} is no task of ${className}: ${remedy}`);
   }
-  return new Call(project, className, name, exported?.[name].signature ? undefined : host("objects").signature(self.class, name), args);
+  return new Call(
+    project,
+    className,
+    name,
+    exported?.[name].signature ? undefined : host("objects").signature(self.class, name),
+    args,
+  );
 }
 
-export function task(method, { key, reply } = {}) {
+/**
+ * Starts a static method of this class as a task, if this method succeeds:
+ * `task(Chat.generate, { reply: "answered" })(messages)`. It can run for minutes, while the object
+ * answers other calls. After any exception but a {@link MethodError}, it runs again.
+ */
+export function task<A extends unknown[]>(
+  method: (...args: A) => unknown,
+  { key, reply }: TaskOptions = {},
+): (...args: A) => void {
   return (...args) => {
     const call = taskCall(method, args);
     noteWrite();
@@ -160,34 +280,56 @@ export function task(method, { key, reply } = {}) {
   };
 }
 
-export function cancelTask(key) {
+/**
+ * Cancels a task of this object, if it is unfinished when this method commits. Its reply tells
+ * whether it was.
+ */
+export function cancelTask(key: string): void {
   host("tasks").cancel(key);
 }
 
-export function timer(key, due) {
+/**
+ * Sets a timer, a message to this object: `timer<Order>("expiry", { delay: 60_000 }).expire()`. It
+ * replaces the timer with the same key, if that is not due yet.
+ */
+export function timer<T>(key: string, due: Due): Later<T> {
   const self = ownObject("timers");
   noteWrite();
   return send(self, due, key);
 }
 
-export function cancelTimer(key) {
+/** Cancels a timer of this object. Returns whether there was one that was not due yet. */
+export function cancelTimer(key: string): boolean {
   return host("messages").cancel(key);
 }
 
-export function expire(field, delay) {
+/**
+ * Sets the time after which a field is deleted, in milliseconds; undefined if it is to remain. The
+ * field of a property has its name, and that of the entry `apple` of a {@link FieldMap} `stock` is
+ * `stock/apple`.
+ *
+ * The property then has its initial value again. The time stays if the field is written, or deleted
+ * and created again.
+ */
+export function expire(field: string, delay: number | undefined): void {
   noteWrite();
   host("fields").expire(field, delay == null ? undefined : milliseconds(delay));
 }
 
 /** QuickJS would wrap a negative number to a time in the far future. NaN throws. */
-export const milliseconds = (time) => BigInt(Math.ceil(Math.min(Math.max(time, 0), Number.MAX_SAFE_INTEGER)));
+export const milliseconds = (time: number): bigint =>
+  BigInt(Math.ceil(Math.min(Math.max(time, 0), Number.MAX_SAFE_INTEGER)));
 
-export function dueOf({ delay, at } = {}) {
+export function dueOf({ delay, at }: Due = {}): DueTime {
   if (at) return { tag: "at", val: milliseconds(at.getTime()) };
-  return delay === undefined || delay <= 0 ? { tag: "now" } : { tag: "delay", val: milliseconds(delay) };
+  return delay === undefined || delay <= 0
+    ? { tag: "now" }
+    : { tag: "delay", val: milliseconds(delay) };
 }
 
-function send(to, when, key) {
+function send<T>(to: ObjectRef, when?: Due, key?: string): Later<T> {
   const due = dueOf(when);
-  return methodsOf(to.class, (call) => host("messages").send(to, call.method, call.payload, { due, key }));
+  return methodsOf(to.class, (call) =>
+    host("messages").send(to, call.method, call.payload, { due, key }),
+  );
 }

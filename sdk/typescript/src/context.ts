@@ -2,7 +2,23 @@ import { named } from "./errors.js";
 import { host } from "./host.js";
 import { plain, stringify, toBytes } from "./json.js";
 
-export const context = {
+/** The current call. */
+export const context: {
+  /** The class and the id of this object; undefined in a function or task. */
+  readonly self: { class: string; id: string } | undefined;
+  /** In a task: the object that has started it, its key, and the number of this attempt, from 1. */
+  readonly task: { owner: { class: string; id: string }; key: string; attempt: number } | undefined;
+  /** The id of the call, which is the same in each retry. */
+  readonly invocationId: string;
+  /** The authenticated caller, such as `key:shop`. */
+  readonly caller: string | undefined;
+  /** The class that made this call, if a class did. */
+  readonly callingClass: string | undefined;
+  /** The remaining time, in milliseconds. */
+  readonly deadline: number;
+  /** The request headers that the gateway passes on, with names in lower case. */
+  readonly headers: ReadonlyMap<string, string>;
+} = {
   get self() {
     return host("context").self() ?? undefined;
   },
@@ -26,32 +42,61 @@ export const context = {
   },
 };
 
-export function config(name) {
+/**
+ * Returns a value or secret of the class's configuration; undefined if there is none with this
+ * name. Call it in a method, not at the top of a module. A unit test gets the environment variable
+ * with this name.
+ */
+export function config(name: string): string | undefined {
   return host("config").get(name) ?? undefined;
 }
 
 /** The topic and the payload of an event. */
-function eventOf(topic, value) {
-  if (!(value instanceof Uint8Array)) return [topic, toBytes(stringify(named(`the event ${topic}`, () => plain(value))))];
+function eventOf(topic: string, value: unknown): [topic: string, payload: Uint8Array] {
+  if (!(value instanceof Uint8Array)) {
+    return [topic, toBytes(stringify(named(`the event ${topic}`, () => plain(value))))];
+  }
   // Bytes that happen to be UTF-8 would reach a WebSocket as a text.
   return [topic.replace(/^socket(?=\/|$)/, "socket-binary"), value];
 }
 
-export function emit(topic, value) {
+/**
+ * Publishes an event with this method's changes. A `Uint8Array` is sent as it is, any other value
+ * as JSON.
+ */
+export function emit(topic: string, value: unknown): void {
   host("events").emit(...eventOf(topic, value));
 }
 
-export function publish(topic, value) {
+/**
+ * In a task: sends a value to the event streams and WebSockets of its object at once. It is encoded
+ * as by {@link emit}.
+ */
+export function publish(topic: string, value: unknown): void {
   host("tasks").publish(...eventOf(topic, value));
 }
 
-function sendMessage(topic, data) {
+function sendMessage(topic: string, data: string | Uint8Array): void {
   if (typeof data === "string") host("events").emit(topic, toBytes(data));
   else if (data instanceof Uint8Array) emit(topic, data);
-  else throw new TypeError("a message to a WebSocket is a string or a Uint8Array; `emit` sends other values as JSON");
+  else {
+    throw new TypeError(
+      "a message to a WebSocket is a string or a Uint8Array; `emit` sends other values as JSON",
+    );
+  }
 }
 
-export const socket = {
+/**
+ * The WebSockets of this object. Messages are sent when the method has committed: a string as text,
+ * bytes as a binary message.
+ */
+export const socket: {
+  send(connection: string, data: string | Uint8Array): void;
+  /** Sends to all connections. */
+  broadcast(data: string | Uint8Array): void;
+  /** Closes a connection with the code 1008. */
+  close(connection: string, reason?: string): void;
+} = {
   send: (connection, data) => sendMessage(`socket/${connection}`, data),
   broadcast: (data) => sendMessage("socket", data),
   close: (connection, reason = "") => emit(`socket-close/${connection}`, reason),

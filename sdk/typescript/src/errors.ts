@@ -1,15 +1,37 @@
-/** The error that a method returns to its caller. */
-export class MethodError extends Error {
-  constructor(payload) {
+import type { FailureCode } from "./error_codes.js";
+
+/**
+ * The error that a method returns to its caller, with any value as its payload. Any other exception
+ * is a bug: the caller gets the problem `trap`.
+ */
+export class MethodError<E = string> extends Error {
+  /** The error. With a hand-written world, it has the error type of the function's `result`. */
+  declare readonly payload: E;
+
+  constructor(payload: E) {
     super(typeof payload === "string" ? payload : JSON.stringify(payload, exact));
     this.name = "MethodError";
     this.payload = payload;
   }
 }
 
-/** Why a call of another class has no result. */
+/** Why a call of another class has no result. The called method has stored nothing. */
 export class CallError extends Error {
-  constructor(target, code, detail, payload, backtrace) {
+  /**
+   * `function-error` if the method returned an error, otherwise a code such as `not-found` or
+   * `denied`.
+   */
+  declare readonly code: FailureCode;
+  /** The error that the method returned. */
+  declare readonly payload: unknown;
+
+  constructor(
+    target: string,
+    code: FailureCode,
+    detail: string,
+    payload?: unknown,
+    backtrace?: string,
+  ) {
     super(`${target}: ${detail} (${code})${backtrace ? `\n${backtrace}` : ""}`);
     this.name = "CallError";
     this.code = code;
@@ -17,9 +39,15 @@ export class CallError extends Error {
   }
 }
 
-/** Why a step of a workflow has no result. */
+/**
+ * Why a step has no result. Its `code` can also be `cancelled`, or `timeout` for a signal. If it is
+ * not caught, the workflow fails.
+ */
 export class StepError extends CallError {
-  constructor(step, code, detail, payload) {
+  /** The name of the step. */
+  declare readonly step: string;
+
+  constructor(step: string, code: FailureCode, detail: string, payload?: unknown) {
     super(`the step ${step}`, code, detail, payload);
     this.name = "StepError";
     this.step = step;
@@ -28,30 +56,33 @@ export class StepError extends CallError {
 
 /** A value cannot be stored, read or passed as it is. The message begins with the path to it. */
 export class ValueError extends TypeError {
-  #reason;
+  #reason: string;
   #path = "";
 
-  constructor(reason) {
+  constructor(reason: string) {
     super(reason);
     this.name = "ValueError";
     this.#reason = reason;
   }
 
   /** Puts a step before the path. */
-  static prepend(error, step) {
+  static prepend(error: ValueError, step: string): void {
     error.#path = step + error.#path;
     error.message = `${error.#path}: ${error.#reason}`;
   }
 }
 
-/** Returns `error`. If it is a {@link ValueError}, its path now begins with `step`, such as `.name` or `[2]`. */
-export function within(step, error) {
+/**
+ * Returns `error`. If it is a {@link ValueError}, its path now begins with `step`, such as `.name`
+ * or `[2]`.
+ */
+export function within(step: string, error: unknown): unknown {
   if (error instanceof ValueError) ValueError.prepend(error, step);
   return error;
 }
 
 /** Returns the result of `convert`. The path of its {@link ValueError} begins with `name`. */
-export function named(name, convert) {
+export function named<T>(name: string, convert: () => T): T {
   try {
     return convert();
   } catch (error) {
@@ -60,7 +91,7 @@ export function named(name, convert) {
 }
 
 /** Describes a value in an error. */
-export function shown(value) {
+export function shown(value: unknown): string {
   if (typeof value === "string") return JSON.stringify(value.slice(0, 60));
   if (typeof value === "bigint") return `${value}n`;
   if (typeof value === "function") return "a function";
@@ -71,4 +102,5 @@ export function shown(value) {
 }
 
 /** `JSON.stringify` rejects a bigint. */
-const exact = (_key, value) => (typeof value === "bigint" ? value.toString() : value);
+const exact = (_key: string, value: unknown) =>
+  typeof value === "bigint" ? value.toString() : value;

@@ -1,93 +1,119 @@
 import { FieldMap } from "./field_map.js";
 
-/** Key of `[start, end]`: the position of the first element, and that after the last one. An empty list has no such entry. */
+type Bounds = [start: number, end: number];
+
+/**
+ * Key of `[start, end]`: the position of the first element, and that after the last one. An empty
+ * list has no such entry.
+ */
 const BOUNDS = "bounds";
 
-/** A list with one field for each element. The key of an element is its position, which never changes and can be negative. */
-export class FieldList {
-  #entries = new FieldMap();
+/**
+ * A list with one field for each element, for state that is too large to read in every call.
+ * Elements are anything that a property can be, and a change inside one is stored. Adding or
+ * removing one at either end writes two fields, whatever the length.
+ *
+ * In a unit test, the elements are in memory.
+ */
+export class FieldList<V> implements Iterable<V> {
+  /** The key of an element is its position, which never changes and can be negative. */
+  #entries = new FieldMap<V>();
 
-  /** The map with the fields of a list. */
-  static entriesOf(list) {
+  /**
+   * The map with the fields of a list.
+   * @internal
+   */
+  static entriesOf<V>(list: FieldList<V>): FieldMap<V> {
     return list.#entries;
   }
 
-  get length() {
+  get length(): number {
     const [start, end] = this.#bounds();
     return end - start;
   }
 
-  at(index) {
+  /** Returns an element. A negative index counts from the end. */
+  at(index: number): V | undefined {
     const position = this.#position(index);
-    return position === undefined ? undefined : this.#entries.get(position);
+    return position === undefined ? undefined : this.#entries.get(String(position));
   }
 
-  set(index, value) {
+  /** Replaces an element. Throws a `RangeError` if there is none with this index. */
+  set(index: number, value: V): this {
     const position = this.#position(index);
-    if (position === undefined) throw new RangeError(`cannot set the element ${index} of a list with the length ${this.length}`);
-    this.#entries.set(position, value);
+    if (position === undefined) {
+      throw new RangeError(
+        `cannot set the element ${index} of a list with the length ${this.length}`,
+      );
+    }
+    this.#entries.set(String(position), value);
     return this;
   }
 
-  push(value) {
+  /** Adds a last element, and returns the new length. */
+  push(value: V): number {
     const [start, end] = this.#bounds();
-    this.#entries.set(end, value);
+    this.#entries.set(String(end), value);
     return this.#setBounds(start, end + 1);
   }
 
-  unshift(value) {
+  /** Adds a first element, and returns the new length. */
+  unshift(value: V): number {
     const [start, end] = this.#bounds();
-    this.#entries.set(start - 1, value);
+    this.#entries.set(String(start - 1), value);
     return this.#setBounds(start - 1, end);
   }
 
-  pop() {
+  /** Removes and returns the last element. */
+  pop(): V | undefined {
     const [start, end] = this.#bounds();
     if (start === end) return undefined;
     this.#setBounds(start, end - 1);
     return this.#take(end - 1);
   }
 
-  shift() {
+  /** Removes and returns the first element. */
+  shift(): V | undefined {
     const [start, end] = this.#bounds();
     if (start === end) return undefined;
     this.#setBounds(start + 1, end);
     return this.#take(start);
   }
 
-  clear() {
+  /** Removes all elements. */
+  clear(): void {
     this.#entries.clear();
   }
 
-  *[Symbol.iterator]() {
+  *[Symbol.iterator](): IterableIterator<V> {
     const [start, end] = this.#bounds();
     for (let position = start; position < end; position++) {
-      const value = this.#entries.get(position);
+      const value = this.#entries.get(String(position));
       // the loop of the caller may have removed it
-      if (value !== undefined || this.#entries.has(position)) yield value;
+      if (value !== undefined || this.#entries.has(String(position))) yield value as V;
     }
   }
 
-  #bounds() {
-    return FieldMap.readJson(this.#entries, BOUNDS) ?? [0, 0];
+  #bounds(): Bounds {
+    return (FieldMap.readJson(this.#entries, BOUNDS) as Bounds | undefined) ?? [0, 0];
   }
 
   /** Returns the new length. */
-  #setBounds(start, end) {
+  #setBounds(start: number, end: number): number {
     if (start === end) this.#entries.delete(BOUNDS);
     else FieldMap.writeJson(this.#entries, BOUNDS, [start, end]);
     return end - start;
   }
 
-  #position(index) {
+  #position(index: number): number | undefined {
     const [start, end] = this.#bounds();
     const position = (index < 0 ? end : start) + index;
     return Number.isInteger(index) && position >= start && position < end ? position : undefined;
   }
 
-  #take(position) {
-    const value = this.#entries.get(position);
-    this.#entries.delete(position);
+  #take(position: number): V | undefined {
+    const value = this.#entries.get(String(position));
+    this.#entries.delete(String(position));
     return value;
   }
 }

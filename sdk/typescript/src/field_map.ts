@@ -1,39 +1,74 @@
 import { named, ValueError } from "./errors.js";
-import { parse, stringify, toBytes, toText } from "./json.js";
+import type { FieldStore } from "./imports.js";
+import { parse, stringify, toBytes, toText, type Json } from "./json.js";
+import type { Converter } from "./values.js";
+
+/** The fields of an object, with the number of `writes` so far. */
+export interface CountedFields extends Omit<FieldStore, "getMany"> {
+  writes: number;
+}
+
+/** The fields that hold the entries of a map. */
+interface Place {
+  fields: CountedFields;
+  prefix: string;
+  type: Converter;
+}
+
+/**
+ * `text` is the JSON that the field has for the value. An entry in memory can have only one of the
+ * two.
+ */
+type Entry<V> = { value: V; text?: string } | { text: string };
 
 const PAGE = 100;
 /** The characters of a stored value that an error shows. */
 const SHOWN_MAX = 200;
 
-/** The JSON text of a field's value. `type` has the functions `encode` and `decode`. */
-export const textOf = (field, type, value) => stringify(named(`cannot store the field ${field}`, () => type.encode(value)));
+/** The JSON text of a field's value. */
+export const textOf = (field: string, type: Converter, value: unknown): string =>
+  stringify(named(`cannot store the field ${field}`, () => type.encode(value)));
 
 /** The value of a field's JSON text. */
-export function valueOf(field, type, text, initial) {
+export function valueOf(field: string, type: Converter, text: string, initial?: unknown): unknown {
   try {
     return type.decode(parse(text), initial);
   } catch (error) {
-    const path = error.message.match(/^[.[]/) ? error.message : `: ${error.message}`;
-    throw new ValueError(`cannot read the field ${field}${path}; it has ${text.slice(0, SHOWN_MAX)}`);
+    const { message } = error as Error;
+    const path = message.match(/^[.[]/) ? message : `: ${message}`;
+    throw new ValueError(
+      `cannot read the field ${field}${path}; it has ${text.slice(0, SHOWN_MAX)}`,
+    );
   }
 }
 
 /**
- * A map with one field for each entry.
+ * A map with one field for each entry, for state that is too large to read in every call. Keys are
+ * strings, values are anything that a property can be. Entries are ordered by key. A change inside
+ * a value is stored, as in `map.get(key).count++`.
  *
- * It begins in memory, and is attached to the fields of an object when it is the value of a property. It keeps each object that it has
- * handed out, so that `get` returns the same one again, and a change inside it is stored by {@link FieldMap.flush}.
+ * In a unit test, the entries are in memory.
  */
-export class FieldMap {
-  /** By key: `{ value, text }`, where `text` is the JSON that the field has for the value. In memory, only `value` or only `text`. */
-  #known = new Map();
-  /** `{ fields, prefix, type }`; undefined in memory. */
-  #place;
+export class FieldMap<V> implements Iterable<[string, V]> {
+  /**
+   * The map keeps each object that it has handed out, so that `get` returns the same one again, and
+   * `flush` stores a change inside it.
+   */
+  #known = new Map<string, Entry<V>>();
+  /**
+   * A map begins in memory, and is attached to the fields of an object when it is the value of a
+   * property.
+   */
+  #place: Place | undefined;
   /** Reads the texts of entries in memory, which are from an earlier place. */
-  #earlierType;
+  #earlierType: Converter | undefined;
 
-  /** Moves the entries to the fields whose keys begin with `prefix`, and uses these fields from now on. */
-  static attach(map, fields, prefix, type) {
+  /**
+   * Moves the entries to the fields whose keys begin with `prefix`, and uses these fields from now
+   * on.
+   * @internal
+   */
+  static attach<V>(map: FieldMap<V>, fields: CountedFields, prefix: string, type: Converter): void {
     const entries = map.#known;
     map.#known = new Map();
     map.#place = { fields, prefix, type };
@@ -43,37 +78,52 @@ export class FieldMap {
     }
   }
 
-  /** Moves the entries from their fields into memory. */
-  static detach(map) {
-    const entries = [...map.#stored("")].map(([key, text]) => [key, map.#known.get(key) ?? { text }]);
+  /**
+   * Moves the entries from their fields into memory.
+   * @internal
+   */
+  static detach<V>(map: FieldMap<V>): void {
+    const entries = [...map.#stored("")].map(
+      ([key, text]) => [key, map.#known.get(key) ?? { text: text! }] as const,
+    );
     map.clear();
     map.#known = new Map(entries);
-    map.#earlierType = map.#place.type;
+    map.#earlierType = map.#place!.type;
     map.#place = undefined;
   }
 
-  /** Stores the changes inside the values that were handed out. */
-  static flush(map) {
-    const { fields, prefix, type } = map.#place;
+  /**
+   * Stores the changes inside the values that were handed out.
+   * @internal
+   */
+  static flush<V>(map: FieldMap<V>): void {
+    const { fields, prefix, type } = map.#place!;
     for (const [key, entry] of map.#known) {
-      const text = textOf(prefix + key, type, entry.value);
+      const text = textOf(prefix + key, type, (entry as { value: V }).value);
       if (text !== entry.text) fields.set(prefix + key, toBytes((entry.text = text)));
     }
   }
 
-  /** Reads an entry that does not have the type of the others. */
-  static readJson(map, key) {
+  /**
+   * Reads an entry that does not have the type of the others.
+   * @internal
+   */
+  static readJson<V>(map: FieldMap<V>, key: string): Json | undefined {
     const text = map.#text(key);
     return text && JSON.parse(text);
   }
 
-  static writeJson(map, key, json) {
+  /**
+   * Writes such an entry.
+   * @internal
+   */
+  static writeJson<V>(map: FieldMap<V>, key: string, json: Json): void {
     const text = JSON.stringify(json);
     if (map.#place) map.#place.fields.set(map.#field(key), toBytes(text));
     else map.#known.set(key, { text });
   }
 
-  get(key) {
+  get(key: string): V | undefined {
     key = String(key);
     const known = this.#known.get(key);
     if (known && "value" in known) return known.value;
@@ -81,7 +131,7 @@ export class FieldMap {
     return text === undefined ? undefined : this.#read(key, text);
   }
 
-  set(key, value) {
+  set(key: string, value: V): this {
     key = String(key);
     if (!this.#place) {
       this.#known.set(key, { value });
@@ -93,70 +143,84 @@ export class FieldMap {
     return this;
   }
 
-  has(key) {
+  has(key: string): boolean {
     key = String(key);
     return this.#place ? this.#place.fields.get(this.#field(key)) != null : this.#known.has(key);
   }
 
-  delete(key) {
+  /** Returns whether the entry existed. */
+  delete(key: string): boolean {
     key = String(key);
     const wasKnown = this.#known.delete(key);
     return this.#place ? this.#place.fields.delete(this.#field(key)) : wasKnown;
   }
 
-  clear() {
+  /** Deletes all entries. */
+  clear(): void {
     for (const key of this.keys()) this.delete(key);
   }
 
-  *entries(prefix = "") {
+  /** The entries whose keys begin with `prefix`. */
+  *entries(prefix = ""): IterableIterator<[string, V]> {
     for (const [key, text] of this.#stored(prefix)) {
       const known = this.#known.get(key);
-      yield [key, known && "value" in known ? known.value : this.#read(key, text)];
+      yield [key, known && "value" in known ? known.value : this.#read(key, text!)];
     }
   }
 
-  *keys(prefix = "") {
+  *keys(prefix = ""): IterableIterator<string> {
     for (const [key] of this.#stored(prefix)) yield key;
   }
 
-  *values(prefix) {
+  *values(prefix?: string): IterableIterator<V> {
     for (const [, value] of this.entries(prefix)) yield value;
   }
 
-  [Symbol.iterator]() {
+  [Symbol.iterator](): IterableIterator<[string, V]> {
     return this.entries();
   }
 
-  #field(key) {
-    if (!key.isWellFormed()) throw new ValueError(`the key ${JSON.stringify(key)} has a lone surrogate`);
+  #field(key: string): string {
+    if (!key.isWellFormed()) {
+      throw new ValueError(`the key ${JSON.stringify(key)} has a lone surrogate`);
+    }
     return (this.#place?.prefix ?? "") + key;
   }
 
-  #text(key) {
+  #text(key: string): string | undefined {
     if (!this.#place) return this.#known.get(key)?.text;
     const bytes = this.#place.fields.get(this.#field(key));
     return bytes ? toText(bytes) : undefined;
   }
 
-  #read(key, text) {
-    const type = this.#place?.type ?? this.#earlierType;
-    const value = valueOf(this.#field(key), type, text);
-    // Compared with its own text, so that reading alone writes nothing, whatever the stored text looks like.
-    this.#keep(key, value, typeof value === "object" ? textOf(this.#field(key), type, value) : text);
+  #read(key: string, text: string): V {
+    const type = this.#place?.type ?? this.#earlierType!;
+    const value = valueOf(this.#field(key), type, text) as V;
+    // Compared with its own text, so that reading alone writes nothing, whatever the stored text
+    // looks like.
+    this.#keep(
+      key,
+      value,
+      typeof value === "object" ? textOf(this.#field(key), type, value) : text,
+    );
     return value;
   }
 
   /** Only objects can change without `set`, so the fields are enough for other values. */
-  #keep(key, value, text) {
-    if (!this.#place || (typeof value === "object" && value !== null)) this.#known.set(key, { value, text });
-    else this.#known.delete(key);
+  #keep(key: string, value: V, text: string): void {
+    if (!this.#place || (typeof value === "object" && value !== null)) {
+      this.#known.set(key, { value, text });
+    } else this.#known.delete(key);
   }
 
-  /** The keys that begin with `prefix` in their order, each with its text. It sees what the loop of the caller writes. */
-  *#stored(prefix) {
+  /**
+   * The keys that begin with `prefix` in their order, each with its text. It sees what the loop of
+   * the caller writes.
+   */
+  *#stored(prefix: string): Generator<[key: string, text: string | undefined]> {
     if (!this.#place) {
       const keys = [...this.#known.keys()].filter((key) => key.startsWith(prefix)).sort();
-      for (const key of keys) if (this.#known.has(key)) yield [key, this.#known.get(key).text];
+      for (const key of keys) if (this.#known.has(key)) yield [key, this.#known.get(key)!.text];
       return;
     }
     const { fields, prefix: start } = this.#place;
@@ -169,7 +233,7 @@ export class FieldMap {
         const bytes = fields.writes === writes ? value : fields.get(key);
         if (bytes) yield [key.slice(start.length), toText(bytes)];
       }
-      after = page.items.at(-1)?.key;
+      after = page.items.at(-1)?.key ?? after;
     } while (page.more);
   }
 }

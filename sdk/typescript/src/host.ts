@@ -1,8 +1,14 @@
+import type { Imports } from "./imports.js";
+
+/** A test provides only the functions that it reaches. */
+type ProvidedImports = { [Name in keyof Imports]?: Partial<Imports[Name]> };
+
 /**
- * The interfaces of the package `oprc:odgm`, and those of WASI. In a unit test, messages, events, tasks, signals and the expiry of fields
- * have no effect, calls of other objects fail, and the configuration is the environment of the process.
+ * The interfaces of the package `oprc:odgm`, and those of WASI. In a unit test, messages, events,
+ * tasks, signals and the expiry of fields have no effect, calls of other objects fail, and the
+ * configuration is the environment of the process.
  */
-let imports = {
+let imports: ProvidedImports = {
   config: { get: (name) => globalThis.process?.env[name] },
   context: {
     self: () => ({ class: "UnitTest", id: "test" }),
@@ -15,34 +21,55 @@ let imports = {
   events: { emit() {} },
   fields: { expire() {} },
   messages: { send() {}, request() {}, cancel: () => false },
-  objects: { invoke: unavailable, call: unavailable, find: unavailable, signature: () => undefined },
+  objects: {
+    invoke: unavailable,
+    call: unavailable,
+    find: unavailable,
+    signature: () => undefined,
+  },
   tasks: { start() {}, cancel() {}, current: () => undefined, publish() {} },
   workflows: { signal() {}, cancel() {} },
 };
 
-function unavailable() {
+function unavailable(): never {
   throw new Error("a unit test cannot call other objects; replace the method that makes the call");
 }
 
-export function setHost(interfaces) {
+export function setHost(interfaces: ProvidedImports): void {
   imports = interfaces;
 }
 
-/** The build runs the top level of all modules, and each instance starts from a snapshot of the result. */
+/**
+ * The build runs the top level of all modules, and each instance starts from a snapshot of the
+ * result.
+ */
 export const phase = { isBuild: false, isWorkflow: false };
 
 /** Throws during the build, because `what` needs a call. */
-export function requireCall(what) {
-  if (phase.isBuild) throw new Error(`use ${what} in a method: the top level of a module runs only once, during the build`);
+export function requireCall(what: string): void {
+  if (phase.isBuild) {
+    throw new Error(
+      `use ${what} in a method: the top level of a module runs only once, during the build`,
+    );
+  }
 }
 
-/** Ends the turn of a workflow that uses `what`. It does not throw, because the workflow could take that for the failure of a step. */
-export function forbidInWorkflow(what, remedy) {
-  if (phase.isWorkflow) imports.runtime.fail(new Error(`a workflow cannot use ${what}, which each of its turns would repeat; use ${remedy}`));
+/**
+ * Ends the turn of a workflow that uses `what`. It does not throw, because the workflow could take
+ * that for the failure of a step.
+ */
+export function forbidInWorkflow(what: string, remedy: string): void {
+  if (phase.isWorkflow) {
+    host("runtime").fail(
+      new Error(
+        `a workflow cannot use ${what}, which each of its turns would repeat; use ${remedy}`,
+      ),
+    );
+  }
 }
 
 /** Returns an interface, such as `fields`. */
-export function host(name) {
+export function host<Name extends keyof Imports>(name: Name): Imports[Name] {
   if (phase.isBuild) requireCall(name === "config" ? "config()" : name);
-  return imports[name];
+  return imports[name] as Imports[Name];
 }

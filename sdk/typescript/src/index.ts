@@ -1,7 +1,65 @@
+/**
+ * The SDK for classes in TypeScript.
+ *
+ * A class of oprc is a plain class. Its properties are the state of one object: each is stored in
+ * the field with its name, as JSON, and comes back with its declared type. A method reads and
+ * changes them like any other properties. The changes are stored together when the method returns.
+ * If it throws, nothing is stored. An `async` method ends when all its promises are settled.
+ *
+ * Its public methods can be called. The doc comment of a method describes it to callers. There, the
+ * tag `@readonly` marks a method that only reads, and `@atomic` one that commits together with the
+ * objects that it calls.
+ *
+ * Work that takes long is a {@link task}, or a workflow: a method whose first parameter is a
+ * {@link Flow}.
+ *
+ * To change the stored shape, declare `static stateVersion = 2` and
+ * `static upgradeState(from: number, state: StoredState)`.
+ *
+ * A unit test creates the class with `new` and calls its methods. Messages, timers, tasks, signals
+ * and events then have no effect, and calls of other objects throw. `oprc-sdk/testing` runs tests
+ * with a server.
+ *
+ * @module oprc-sdk
+ */
+
+// The globals of a component besides those of ECMAScript are those of a worker.
+// docs/reference/javascript.md lists the missing ones.
+/// <reference lib="webworker" preserve="true" />
+/// <reference lib="webworker.iterable" preserve="true" />
+/// <reference lib="webworker.asynciterable" preserve="true" />
+
 export { CallError, MethodError, StepError } from "./errors.js";
-export { cancelTask, cancelTimer, expire, functions, message, remote, request, task, timer } from "./calls.js";
+export {
+  cancelTask,
+  cancelTimer,
+  expire,
+  functions,
+  message,
+  remote,
+  request,
+  task,
+  timer,
+} from "./calls.js";
 export { config, context, emit, publish, socket } from "./context.js";
 export { FieldList } from "./field_list.js";
 export { FieldMap } from "./field_map.js";
 export { find } from "./query.js";
 export { cancelWorkflow, cancelWorkflows, signal } from "./workflow.js";
+
+export type { Due, TaskOptions } from "./calls.js";
+export type { ErrorCode, FailureCode } from "./error_codes.js";
+export type {
+  Change,
+  Exports,
+  Flow,
+  IsWorkflow,
+  Later,
+  Passed,
+  Remote,
+  Step,
+  Steps,
+} from "./method_types.js";
+export type { Failure, Outcome, Success } from "./outcome.js";
+export type { Page, Query, Stored } from "./query.js";
+export type { StoredState } from "./state.js";

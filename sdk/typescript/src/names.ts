@@ -1,10 +1,15 @@
-// The names of the source as names of WIT, which are words of ASCII letters and digits with hyphens between them.
+// The names of the source as names of WIT, which are words of ASCII letters and digits with hyphens
+// between them.
 
 /** `unit-price` as `unitPrice`. QuickJS gives exports and members these names. */
-export const camel = (name) => name.toLowerCase().replace(/-(.)/g, (_, letter) => letter.toUpperCase());
+export const camel = (name: string): string =>
+  name.toLowerCase().replace(/-(.)/g, (_, letter: string) => letter.toUpperCase());
 
-/** `sendMessage` and `send_message` as `send-message`. A letter beyond ASCII becomes its code, as in `gr-uf6-udf-e` for `größe`. */
-export function kebab(name) {
+/**
+ * `sendMessage` and `send_message` as `send-message`. A letter beyond ASCII becomes its code, as in
+ * `gr-uf6-udf-e` for `größe`.
+ */
+export function kebab(name: string): string {
   const words = name
     .replace(/([a-z\d])([A-Z])/g, "$1-$2")
     .replace(/([A-Z])([A-Z][a-z]{2})/g, "$1-$2")
@@ -17,4 +22,4 @@ export function kebab(name) {
 }
 
 /** What the server compares if no name matches exactly. Names with the same letters clash. */
-export const letters = (name) => kebab(name).replaceAll("-", "");
+export const letters = (name: string): string => kebab(name).replaceAll("-", "");

@@ -1,23 +1,49 @@
+import type { MethodMarks } from "./declaration.js";
 import { MethodError, named, shown, ValueError } from "./errors.js";
 import { host, phase } from "./host.js";
-import { ObjectState, setRunning } from "./state.js";
-import { argumentsFromEngine, parseSignature, toEngine } from "./wit.js";
+import { ObjectState, setRunning, type GuestClass, type StateModel } from "./state.js";
+import {
+  argumentsFromEngine,
+  parseSignature,
+  toEngine,
+  type Signature,
+  type WitType,
+} from "./wit.js";
 import { runWorkflow } from "./workflow.js";
 
-/** Runs a method on the state of the current object, and stores what it has changed. Returns a promise if the exports are `async`. */
-export function run(model, name, args, signature = parseSignature(host("context").signature()), { task, workflow } = {}) {
+/**
+ * A class or an instance. The build has checked that it has the methods that the component exports.
+ */
+type Receiver = Record<string, (...args: unknown[]) => unknown>;
+
+/**
+ * Runs a method on the state of the current object, and stores what it has changed. Returns a
+ * promise if the exports are `async`.
+ */
+export function run(
+  model: StateModel,
+  name: string,
+  args: unknown[],
+  signature: Signature = parseSignature(host("context").signature()),
+  { task, workflow }: MethodMarks = {},
+): unknown {
   const { ok, err, canFail } = signature;
-  const checked = (what, type, value) => type && named(`the ${what} of ${name}`, () => toEngine(type, value));
-  let state;
+  const checked = (what: string, type: WitType | undefined, value: unknown) =>
+    type && named(`the ${what} of ${name}`, () => toEngine(type, value));
+  let state: ObjectState | undefined;
   const method = () => {
     phase.isWorkflow = Boolean(workflow);
-    if (task) return model.Class[name](...checkedArguments(signature, args));
+    if (task) {
+      return (model.Class as GuestClass & Receiver)[name](...checkedArguments(signature, args));
+    }
     // a function runs without an object
     state = host("context").self() ? new ObjectState(model, host("fields")) : undefined;
-    const instance = state?.instance ?? model.withoutObject();
+    const instance = (state?.instance ?? model.withoutObject()) as Receiver;
     setRunning(state);
     const values = checkedArguments(signature, args);
-    return workflow ? runWorkflow((flow) => instance[name](flow, ...values)) : instance[name](...values);
+    return workflow
+      ? runWorkflow((flow) => instance[name](flow, ...values))
+      : instance[name](...values);
   };
   const onResult = ending((value) => {
     const result = checked("result", ok, value);
@@ -26,7 +52,11 @@ export function run(model, name, args, signature = parseSignature(host("context"
   });
   const payloadOf = ending((error) => {
     if (!(error instanceof MethodError)) throw error;
-    if (!canFail) throw new ValueError(`${name} threw the error ${shown(error.message)}, but it has no \`result\` type in WIT`);
+    if (!canFail) {
+      throw new ValueError(
+        `${name} threw the error ${shown(error.message)}, but it has no \`result\` type in WIT`,
+      );
+    }
     return checked("error", err, error.payload);
   });
   return host("runtime").complete(method, onResult, (error) => {
@@ -35,7 +65,7 @@ export function run(model, name, args, signature = parseSignature(host("context"
 }
 
 /** A wrong argument is the caller's mistake, and no exception of the method. */
-function checkedArguments(signature, args) {
+function checkedArguments(signature: Signature, args: unknown[]): unknown[] {
   try {
     return argumentsFromEngine(signature, args);
   } catch (error) {
@@ -44,18 +74,21 @@ function checkedArguments(signature, args) {
   }
 }
 
-/** Wraps the last step of a call. QuickJS would take its exception for the `err` of the method, so that ends the turn instead. */
-const ending = (step) => (value) => {
+/**
+ * Wraps the last step of a call. QuickJS would take its exception for the `err` of the method, so
+ * that ends the turn instead.
+ */
+const ending = (step: (value: unknown) => unknown) => (value: unknown) => {
   setRunning(undefined);
   try {
     return step(value);
   } catch (error) {
-    host("runtime").fail(error);
+    return host("runtime").fail(error);
   }
 };
 
 /** The export `oprc:odgm/stored-state.upgrade`. */
-export function upgrade(model, from) {
+export function upgrade(model: StateModel, from: number): void {
   try {
     model.upgrade(from, host("fields"));
   } catch (error) {

@@ -1,96 +1,192 @@
 // The properties of a class as the fields of its objects.
 import { ValueError } from "./errors.js";
 import { FieldList } from "./field_list.js";
-import { FieldMap, textOf, valueOf } from "./field_map.js";
-import { plain, stringify, toBytes, toText } from "./json.js";
-import { ANY, Codec } from "./values.js";
+import { FieldMap, textOf, valueOf, type CountedFields } from "./field_map.js";
+import type { FieldStore } from "./imports.js";
+import {
+  plain,
+  stringify,
+  toBytes,
+  toText,
+  type Json,
+  type JsonObject,
+  type Members,
+} from "./json.js";
+import {
+  ANY,
+  Codec,
+  isThenable,
+  type Converter,
+  type Schema,
+  type ValueClasses,
+} from "./values.js";
+
+/**
+ * The fields of an object as they are stored, for `static upgradeState`. A key is the name of a
+ * property, or `stock/apple` for an entry of a map. Values are read as plain JSON, so a `Date` is
+ * its text. They can be written in either form.
+ */
+// oxlint-disable-next-line typescript/no-explicit-any -- the source no longer has the old types
+export type StoredState = FieldMap<any>;
+
+/** A class of the project. */
+export interface GuestClass {
+  new (): object;
+  stateVersion?: number;
+  upgradeState?(from: number, state: StoredState): unknown;
+}
+
+/** The name of a `FieldMap` in `properties` ends in `/*`, and that of a `FieldList` in `/#`. */
+export type StateSchema = Schema & { properties: Record<string, Schema> };
+
+/** A property with one field. */
+interface ValueSlot {
+  name: string;
+  type: Converter;
+  /** The JSON of the value when it was loaded or saved last. */
+  text?: string;
+  isStored?: boolean;
+}
+
+type Collection = FieldMap<unknown> | FieldList<unknown>;
+
+/** A property with one field for each entry. */
+interface CollectionSlot {
+  name: string;
+  type: Converter;
+  attached: Collection;
+}
 
 /** The host keeps the state version of an object in this field. */
 const VERSION_FIELD = "$state-version";
-/** The entries of each map and list that are read after an upgrade. All of them could exceed the limits of a turn. */
+/**
+ * The entries of each map and list that are read after an upgrade. All of them could exceed the
+ * limits of a turn.
+ */
 const CHECKED_ENTRIES = 100;
 const LAST_CHARACTER = "\u{10ffff}";
 
 /** The state of the running method. */
-let running;
+let running: ObjectState | undefined;
 
 /** `state` is undefined in a function, and after the method. */
-export function setRunning(state) {
+export function setRunning(state: ObjectState | undefined): void {
   running = state;
 }
 
-/** A write that exceeds a limit must fail before a call or request, because their effects stand if the method fails. */
-export const saveBeforeEffect = () => running?.save();
+/**
+ * A write that exceeds a limit must fail before a call or request, because their effects stand if
+ * the method fails.
+ */
+export const saveBeforeEffect = (): void => running?.save();
 
 /** The method does something that makes its object exist, such as setting a timer. */
-export const noteWrite = () => running?.noteWrite();
+export const noteWrite = (): void => running?.noteWrite();
 
 /** Whether a value has a scalar type, and so is its own JSON. */
-const IS_SCALAR = { number: Number.isFinite, string: (value) => typeof value === "string", boolean: (value) => typeof value === "boolean" };
+const IS_SCALAR: Partial<Record<string, (value: unknown) => boolean>> = {
+  number: Number.isFinite,
+  string: (value) => typeof value === "string",
+  boolean: (value) => typeof value === "boolean",
+};
 
-/** Returns `encode` and `decode` for a type. Most properties are scalars, which need the codec only to report a wrong value. */
-function converter(codec, schema) {
-  const isScalar = Object.keys(schema).length === 1 ? IS_SCALAR[schema.type] : undefined;
+/**
+ * Returns `encode` and `decode` for a type. Most properties are scalars, which need the codec only
+ * to report a wrong value.
+ */
+function converter(codec: Codec, schema: Schema): Converter {
+  const isScalar =
+    Object.keys(schema).length === 1 && schema.type ? IS_SCALAR[schema.type] : undefined;
   return {
-    encode: (value) => (isScalar?.(value) ? value : codec.encode(schema, value)),
+    encode: (value) => (isScalar?.(value) ? (value as Json) : codec.encode(schema, value)),
     decode: (json, initial) => (isScalar?.(json) ? json : codec.decode(schema, json, initial)),
   };
 }
 
 /** A class with the schema of its state. */
 export class StateModel {
-  #types;
+  readonly Class: GuestClass;
+  readonly schema: StateSchema;
+  readonly version: number;
+  readonly codec: Codec;
+  /** The properties that have one field each. */
+  readonly valueNames: string[];
+  #types: Map<string, Converter>;
 
-  constructor(Class, schema, classes) {
+  constructor(Class: GuestClass, schema: StateSchema, classes?: ValueClasses) {
     this.Class = Class;
     this.schema = schema;
     this.version = Class.stateVersion ?? 1;
     this.codec = new Codec(schema.$defs, classes);
     // Computed here, during the build, because a fresh instance would do it for each call.
-    this.#types = new Map(Object.entries(schema.properties).map(([name, type]) => [name, converter(this.codec, type)]));
-    /** The properties that have one field each. */
+    this.#types = new Map(
+      Object.entries(schema.properties).map(([name, type]) => [name, converter(this.codec, type)]),
+    );
     this.valueNames = Object.keys(schema.properties).filter((name) => !name.includes("/"));
-    if (!Number.isInteger(this.version) || this.version < 1) throw new TypeError("static stateVersion must be a whole number from 1");
+    if (!Number.isInteger(this.version) || this.version < 1) {
+      throw new TypeError("static stateVersion must be a whole number from 1");
+    }
     if (this.version > 1 && typeof Class.upgradeState !== "function") {
-      throw new TypeError(`the class has the state version ${this.version}, so it needs static upgradeState(from, state)`);
+      throw new TypeError(
+        `the class has the state version ${this.version}, so it needs static upgradeState(from, state)`,
+      );
     }
   }
 
   /** Converts the values of the entry of the schema with this name. */
-  typeOf(name) {
+  typeOf(name: string): Converter {
     return this.#types.get(name) ?? converter(this.codec, ANY);
   }
 
-  /** The instance on which a function runs. Its stored properties throw: a read would give initial values, and a write would be lost. */
-  withoutObject() {
+  /**
+   * The instance on which a function runs. Its stored properties throw: a read would give initial
+   * values, and a write would be lost.
+   */
+  withoutObject(): object {
     const instance = new this.Class();
     for (const entry of Object.keys(this.schema.properties)) {
       const [name] = entry.split("/");
       const fail = () => {
-        throw new ValueError(`the method uses the stored property ${name}, but the call names no object; call it on CLASS/ID`);
+        throw new ValueError(
+          `the method uses the stored property ${name}, but the call names no object; call it on CLASS/ID`,
+        );
       };
       Object.defineProperty(instance, name, { get: fail, set: fail });
     }
     return instance;
   }
 
-  /** The answer of `oprc:odgm/stored-state.describe`. With the initial values, a deployment sees which new members have one. */
-  describe() {
-    const instance = orUndefined(() => new this.Class());
-    const tagged = this.codec.withTags(this.schema);
+  /**
+   * The answer of `oprc:odgm/stored-state.describe`. With the initial values, a deployment sees
+   * which new members have one.
+   */
+  describe(): { version: number; schema: string } {
+    const instance = orUndefined(() => new this.Class() as Members);
+    const tagged = this.codec.withTags(this.schema) as { properties: Record<string, JsonObject> };
     const properties = Object.entries(tagged.properties).map(([name, schema]) => {
-      const initial = orUndefined(() => this.typeOf(name).encode(instance[name]));
-      return [name, typeof initial === "object" && initial !== null ? { ...schema, default: initial } : schema];
+      const initial = instance && orUndefined(() => this.typeOf(name).encode(instance[name]));
+      return [
+        name,
+        typeof initial === "object" && initial !== null ? { ...schema, default: initial } : schema,
+      ];
     });
-    return { version: this.version, schema: stringify({ ...tagged, properties: Object.fromEntries(properties) }) };
+    return {
+      version: this.version,
+      schema: stringify({ ...tagged, properties: Object.fromEntries(properties) }),
+    };
   }
 
-  /** Runs the upgrade hook if it is due, checks that the class can read the result, and stores the initial values of new properties. */
-  upgrade(from, fields) {
+  /**
+   * Runs the upgrade hook if it is due, checks that the class can read the result, and stores the
+   * initial values of new properties.
+   */
+  upgrade(from: number, fields: FieldStore): void {
     if (from < this.version) {
-      const stored = new StoredState();
+      const stored = new UpgradedFields();
       FieldMap.attach(stored, counting(fields), "", { encode: plain, decode: (json) => json });
-      if (typeof this.Class.upgradeState(from, stored)?.then === "function") throw new ValueError("upgradeState cannot be async");
+      if (isThenable(this.Class.upgradeState!(from, stored))) {
+        throw new ValueError("upgradeState cannot be async");
+      }
       FieldMap.flush(stored);
       this.#checkUpgraded(fields);
     }
@@ -99,18 +195,27 @@ export class StateModel {
     state.save();
   }
 
-  /** The hook runs only once, so what it has forgotten must fail now: a field that nothing reads, or entries of the old type. */
-  #checkUpgraded(fields) {
-    const declares = (name) => Object.hasOwn(this.schema.properties, name);
+  /**
+   * The hook runs only once, so what it has forgotten must fail now: a field that nothing reads, or
+   * entries of the old type.
+   */
+  #checkUpgraded(fields: FieldStore): void {
+    const declares = (name: string) => Object.hasOwn(this.schema.properties, name);
     let after = "";
-    for (let first; (first = fields.list("", after, 1).items[0]); ) {
+    for (let first; (first = fields.list("", after, 1).items[0]);) {
       after = first.key;
       if (declares(after) || after === VERSION_FIELD) continue;
       const prefix = after.slice(0, after.indexOf("/") + 1);
       const name = [`${prefix}*`, `${prefix}#`].find(declares);
-      if (!name) throw new ValueError(`the class does not declare the field ${after}; convert or delete it in upgradeState`);
+      if (!name) {
+        throw new ValueError(
+          `the class does not declare the field ${after}; convert or delete it in upgradeState`,
+        );
+      }
       for (const { key, value } of fields.list(prefix, "", CHECKED_ENTRIES).items) {
-        if (name.endsWith("*") || key !== `${prefix}bounds`) valueOf(key, this.typeOf(name), toText(value));
+        if (name.endsWith("*") || key !== `${prefix}bounds`) {
+          valueOf(key, this.typeOf(name), toText(value));
+        }
       }
       if (!after.startsWith(prefix + LAST_CHARACTER)) after = prefix + LAST_CHARACTER;
     }
@@ -118,8 +223,8 @@ export class StateModel {
 }
 
 /** The fields in the upgrade hook. A field that was missing remains so if the hook copies it. */
-class StoredState extends FieldMap {
-  set(key, value) {
+class UpgradedFields extends FieldMap<unknown> {
+  override set(key: string, value: unknown): this {
     if (value !== undefined) return super.set(key, value);
     this.delete(key);
     return this;
@@ -127,7 +232,7 @@ class StoredState extends FieldMap {
 }
 
 /** An initial value can need an object, as `context.self` does. A deployment has none. */
-function orUndefined(compute) {
+function orUndefined<T>(compute: () => T): T | undefined {
   try {
     return compute();
   } catch {
@@ -136,8 +241,8 @@ function orUndefined(compute) {
 }
 
 /** The interface `fields`, with the number of its `writes`. */
-function counting(fields) {
-  const counted = {
+function counting(fields: FieldStore): CountedFields {
+  const counted: CountedFields = {
     writes: 0,
     get: fields.get,
     list: fields.list,
@@ -154,47 +259,57 @@ function counting(fields) {
   return counted;
 }
 
-const entriesOf = (collection) => (collection instanceof FieldList ? FieldList.entriesOf(collection) : collection);
+const entriesOf = (collection: Collection) =>
+  collection instanceof FieldList ? FieldList.entriesOf(collection) : collection;
 
 /** An instance of a class with the stored values of an object. */
 export class ObjectState {
-  #fields;
-  /** `{ name, type, text, isStored }`: `text` is the JSON of the value when it was loaded or saved last. */
-  #values = [];
-  /** `{ name, type, attached }` for each `FieldMap` and `FieldList`. */
-  #collections = [];
+  readonly instance: Members;
+  #fields: CountedFields;
+  #values: ValueSlot[] = [];
+  #collections: CollectionSlot[] = [];
   #isWritten = false;
 
-  constructor(model, fields) {
-    const instance = new model.Class();
+  constructor(model: StateModel, fields: FieldStore) {
+    const instance = new model.Class() as Members;
     this.instance = instance;
     this.#fields = counting(fields);
     const { valueNames } = model;
-    for (const name of valueNames.concat(Object.keys(instance).filter((name) => !valueNames.includes(name)))) {
+    for (const name of valueNames.concat(
+      Object.keys(instance).filter((key) => !valueNames.includes(key)),
+    )) {
       const value = instance[name];
       if (value instanceof FieldMap) this.#addCollection(name, model.typeOf(`${name}/*`));
       else if (value instanceof FieldList) this.#addCollection(name, model.typeOf(`${name}/#`));
-      // A method that is written as an arrow function. Another one would not be stored.
-      else if (typeof value === "function") Object.defineProperty(instance, name, { writable: false });
-      else this.#values.push({ name, type: model.typeOf(name) });
+      else if (typeof value === "function") {
+        // A method that is written as an arrow function. Another one would not be stored.
+        Object.defineProperty(instance, name, { writable: false });
+      } else this.#values.push({ name, type: model.typeOf(name) });
     }
-    const stored = this.#values.length > 0 ? fields.getMany(this.#values.map(({ name }) => name)) : [];
-    this.#values.forEach((slot, index) => (stored[index] ? this.#load(slot, toText(stored[index])) : this.#watch(slot)));
+    const stored =
+      this.#values.length > 0 ? fields.getMany(this.#values.map(({ name }) => name)) : [];
+    this.#values.forEach((slot, index) =>
+      stored[index] ? this.#load(slot, toText(stored[index])) : this.#watch(slot),
+    );
     // a misspelled property would not be stored
     Object.preventExtensions(instance);
   }
 
-  noteWrite() {
+  noteWrite(): void {
     this.#isWritten = true;
   }
 
-  /** Stores what has changed. Once the method has written anything, it also stores the initial values, so that queries find them. */
-  save() {
+  /**
+   * Stores what has changed. Once the method has written anything, it also stores the initial
+   * values, so that queries find them.
+   */
+  save(): void {
     if (this.#collections.length > 0) this.#saveCollections();
     const texts = this.#values.map((slot) => this.#text(slot));
-    this.#isWritten ||= this.#fields.writes > 0 || this.#values.some((slot, index) => texts[index] !== slot.text);
+    this.#isWritten ||=
+      this.#fields.writes > 0 || this.#values.some((slot, index) => texts[index] !== slot.text);
     if (!this.#isWritten) return;
-    const write = (slot, text) => {
+    const write = (slot: ValueSlot, text: string | undefined) => {
       if (text === undefined) return;
       this.#fields.set(slot.name, toBytes(text));
       slot.text = text;
@@ -205,7 +320,7 @@ export class ObjectState {
     this.#values.forEach((slot, index) => !slot.isStored && write(slot, texts[index]));
   }
 
-  #load(slot, text) {
+  #load(slot: ValueSlot, text: string): void {
     const value = valueOf(slot.name, slot.type, text, this.instance[slot.name]);
     this.instance[slot.name] = value;
     slot.text = textOf(slot.name, slot.type, value);
@@ -214,41 +329,59 @@ export class ObjectState {
   }
 
   /** Notices an assignment to a property without a field, also one of its initial value. */
-  #watch(slot) {
+  #watch(slot: ValueSlot): void {
     let value = this.instance[slot.name];
-    const set = (assigned) => {
+    const set = (assigned: unknown) => {
       value = assigned;
       this.noteWrite();
     };
-    Object.defineProperty(this.instance, slot.name, { get: () => value, set, enumerable: true, configurable: true });
+    Object.defineProperty(this.instance, slot.name, {
+      get: () => value,
+      set,
+      enumerable: true,
+      configurable: true,
+    });
     slot.text = this.#text(slot);
   }
 
   /** Undefined for a property that has never had a value. */
-  #text({ name, type, text }) {
+  #text({ name, type, text }: ValueSlot): string | undefined {
     const value = this.instance[name];
     return value === undefined && text === undefined ? undefined : textOf(name, type, value);
   }
 
-  #addCollection(name, type) {
-    const attached = this.instance[name];
-    if (!entriesOf(attached).keys().next().done) throw new ValueError(`${name} must begin empty; add its entries in a method`);
+  #addCollection(name: string, type: Converter): void {
+    const attached = this.instance[name] as Collection;
+    if (!entriesOf(attached).keys().next().done) {
+      throw new ValueError(`${name} must begin empty; add its entries in a method`);
+    }
     FieldMap.attach(entriesOf(attached), this.#fields, `${name}/`, type);
     this.#collections.push({ name, type, attached });
   }
 
-  #saveCollections() {
-    const replaced = this.#collections.filter(({ name, attached }) => this.instance[name] !== attached);
+  #saveCollections(): void {
+    const replaced = this.#collections.filter(
+      ({ name, attached }) => this.instance[name] !== attached,
+    );
     for (const { name, attached } of replaced) {
       const assigned = this.instance[name];
-      if (assigned?.constructor !== attached.constructor) throw new ValueError(`cannot store ${name}: it must remain a map or list of fields`);
-      const twin = this.#collections.find((other) => other.name !== name && this.instance[other.name] === assigned);
-      if (twin) throw new ValueError(`cannot store ${name}: it is the same collection as ${twin.name}; copy the entries`);
+      if (assigned?.constructor !== attached.constructor) {
+        throw new ValueError(`cannot store ${name}: it must remain a map or list of fields`);
+      }
+      const twin = this.#collections.find(
+        (other) => other.name !== name && this.instance[other.name] === assigned,
+      );
+      if (twin) {
+        throw new ValueError(
+          `cannot store ${name}: it is the same collection as ${twin.name}; copy the entries`,
+        );
+      }
     }
-    // All leave their fields first, because one may move to those of another: `this.archive = this.basket`.
+    // All leave their fields first, because one may move to those of another:
+    // `this.archive = this.basket`.
     for (const { attached } of replaced) FieldMap.detach(entriesOf(attached));
     for (const slot of replaced) {
-      slot.attached = this.instance[slot.name];
+      slot.attached = this.instance[slot.name] as Collection;
       FieldMap.attach(entriesOf(slot.attached), this.#fields, `${slot.name}/`, slot.type);
     }
     for (const { attached } of this.#collections) FieldMap.flush(entriesOf(attached));

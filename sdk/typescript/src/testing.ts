@@ -1,16 +1,80 @@
-import { spawn } from "node:child_process";
+/**
+ * Tests of classes with a real server.
+ *
+ * @module oprc-sdk/testing
+ */
+
+import { spawn, type ChildProcessByStdio } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
+import type { Socket } from "node:net";
 import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
+import type { ReadableStream } from "node:stream/web";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Call, methods } from "./calls.js";
 import { Declaration } from "./declaration.js";
+import type { ErrorCode } from "./error_codes.js";
 import { CallError } from "./errors.js";
-import { parse, stringify } from "./json.js";
+import type { IsWorkflow, Passed } from "./index.js";
+import { parse, stringify, type Json, type JsonObject } from "./json.js";
 import { letters } from "./names.js";
+
+/** The methods of `T` on a test server. A workflow returns as soon as it is accepted. */
+export type Tested<T> = {
+  [K in keyof T as T[K] extends (...args: never) => unknown ? K : never]: T[K] extends (
+    ...args: infer A
+  ) => infer R
+    ? (
+        ...args: Passed<A>
+      ) => Promise<IsWorkflow<A> extends true ? WorkflowHandle<Awaited<R>> : Awaited<R>>
+    : never;
+};
+
+/** A workflow that a test has started. */
+export interface WorkflowHandle<R> {
+  /** The id of its asynchronous call. */
+  readonly id: string;
+  /** Waits for its end, for up to 30 seconds. Throws a `CallError` if it has failed. */
+  result(): Promise<R>;
+  /** A workflow that waits is `running`. */
+  state(): Promise<"pending" | "running" | "done" | "failed">;
+  /** Lets the steps that it waits for fail with `cancelled`. */
+  cancel(): Promise<void>;
+}
+
+/** What a method has emitted, or a `task` has published. */
+export type Emitted = { topic: string; payload: unknown; task?: { key: string; attempt: number } };
+
+/** Where a test can let the server crash. */
+export type CrashPoint =
+  | "before-turn"
+  | "before-commit"
+  | "after-turn"
+  | "after-call"
+  | "after-request"
+  | "after-prepare"
+  | "after-decision";
+
+/** The pipes of a child process are sockets. */
+type ServerProcess = ChildProcessByStdio<Socket, Socket, null>;
+type RequestOptions = RequestInit & { headers?: Record<string, string> };
+type Answer = { isOk: boolean; text: string };
+/** Sends a request to the REST API, and returns the text of the response. */
+type Send = (path: string, options?: RequestOptions) => Promise<string>;
+
+// What the test kit reads of the documents of the REST API.
+type Problem = { code: ErrorCode; detail: string; error?: Json; backtrace?: string };
+type Invocation = {
+  id: string;
+  state: "pending" | "running" | "done" | "failed";
+  result?: Json;
+  problem?: Problem;
+};
+type EventBatch = { emitted?: Emitted[]; task?: Emitted["task"] };
+type MethodDescription = { name: string; signature?: string; workflow?: boolean };
 
 /** Time for which a call is repeated while the server starts again. */
 const RETRY_MS = 30_000;
@@ -20,87 +84,164 @@ const UNAVAILABLE = 503;
 /** Time for which a test waits for the end of a workflow. */
 const RESULT_WAIT = "30s";
 
-let shared;
+let shared: Promise<TestServer> | undefined;
 
 /** The classes of those projects that are in TypeScript, as their last build has declared them. */
-function declarationOf(projects) {
-  const files = projects.map((project) => join(project.endsWith(".toml") ? dirname(project) : project, "target/oprc-sdk/declaration.json"));
-  const classes = files.filter((file) => existsSync(file)).map((file) => JSON.parse(readFileSync(file, "utf8")).classes);
+function declarationOf(projects: string[]): Declaration {
+  const files = projects.map((project) =>
+    join(
+      project.endsWith(".toml") ? dirname(project) : project,
+      "target/oprc-sdk/declaration.json",
+    ),
+  );
+  const classes = files
+    .filter((file) => existsSync(file))
+    .map((file) => JSON.parse(readFileSync(file, "utf8")).classes);
   return new Declaration({ classes: Object.assign({}, ...classes) });
 }
 
-/** The exception for a problem. Its message has the error of the method, or the exception in the class with its stack. */
-function failure(callee, call, { code, detail, error, backtrace }) {
+/**
+ * The exception for a problem. Its message has the error of the method, or the exception in the
+ * class with its stack.
+ */
+function failure(
+  callee: string,
+  call: Call,
+  { code, detail, error, backtrace }: Problem,
+): CallError {
   if (code === "function-error" && error !== undefined) {
-    return new CallError(callee, code, typeof error === "string" ? error : stringify(error), call.error(error));
+    return new CallError(
+      callee,
+      code,
+      typeof error === "string" ? error : stringify(error),
+      call.error(error),
+    );
   }
   return new CallError(callee, code, detail, undefined, backtrace);
 }
 
-/** `id` is that of the asynchronous call. `send` returns the text of a response. */
-function workflowHandle(callee, call, id, send) {
+/** `id` is that of the asynchronous call. */
+function workflowHandle(
+  callee: string,
+  call: Call,
+  id: string,
+  send: Send,
+): WorkflowHandle<unknown> {
   const path = `invocations/${id}`;
   return {
     id,
-    state: async () => parse(await send(path)).state,
+    state: async () => (parse(await send(path)) as Invocation).state,
     cancel: async () => void (await send(`${path}/cancel`, { method: "POST" })),
     async result() {
-      const { state, result, problem } = parse(await send(`${path}?wait=${RESULT_WAIT}`));
+      const { state, result, problem } = parse(
+        await send(`${path}?wait=${RESULT_WAIT}`),
+      ) as Invocation;
       if (problem) throw failure(callee, call, problem);
-      if (state !== "done") throw new Error(`${callee} has not ended in ${RESULT_WAIT}: advance the clock, or send the signal that it waits for`);
-      return result === undefined ? undefined : call.result(stringify(call.returnsBytes ? (result.$base64 ?? result) : result));
+      if (state !== "done") {
+        throw new Error(
+          `${callee} has not ended in ${RESULT_WAIT}: advance the clock, or send the signal that it waits for`,
+        );
+      }
+      return result === undefined
+        ? undefined
+        : call.result(
+            stringify(call.returnsBytes ? ((result as JsonObject).$base64 ?? result) : result),
+          );
     },
   };
 }
 
+/**
+ * A real server for tests. Its data is in memory, and tests move its clock. The program `oprc` must
+ * be in the `PATH`, or the environment variable `OPRC_BINARY` names it. The server ends with the
+ * tests.
+ */
 export class TestServer {
-  #process;
-  #control;
-  #declaration;
-  #described = new Map();
+  /** The URL of the server, for other clients. */
+  readonly url: string;
+  #process: ServerProcess;
+  #control: string;
+  #declaration: Declaration;
+  #described = new Map<string, Promise<Answer>>();
 
-  static shared() {
+  /**
+   * The server that all tests of this process share. It has the classes of the project in the
+   * current directory, which is built first if it has changed. Tests also share the clock: one that
+   * advances it can make the timers of others run.
+   */
+  static shared(): Promise<TestServer> {
     shared ??= TestServer.start(".");
     return shared;
   }
 
-  static async start(...projects) {
+  /** Starts a server with the classes of these projects: directories with an `oprc.toml`. */
+  static async start(...projects: string[]): Promise<TestServer> {
     const program = process.env.OPRC_BINARY ?? "oprc";
-    const child = spawn(program, ["test-server", ...projects], { stdio: ["pipe", "pipe", "inherit"] });
-    const line = await new Promise((resolve, reject) => {
+    const child = spawn(program, ["test-server", ...projects], {
+      stdio: ["pipe", "pipe", "inherit"],
+    }) as ServerProcess;
+    const line = await new Promise<string>((resolve, reject) => {
       const missing = `cannot start ${program}: add oprc to the PATH, or set OPRC_BINARY`;
       child.once("error", (cause) => reject(new Error(missing, { cause })));
-      child.once("exit", () => reject(new Error("oprc test-server did not start; its messages say why")));
+      child.once("exit", () =>
+        reject(new Error("oprc test-server did not start; its messages say why")),
+      );
       createInterface({ input: child.stdout }).once("line", resolve);
     });
-    // Node.js can end while the server runs. This closes the server's standard input, which ends it.
+    // Node.js can end while the server runs. This closes the server's standard input, which ends
+    // it.
     for (const handle of [child, child.stdin, child.stdout]) handle.unref();
-    return new TestServer(child, JSON.parse(line), declarationOf(projects.length > 0 ? projects : ["."]));
+    return new TestServer(
+      child,
+      JSON.parse(line),
+      declarationOf(projects.length > 0 ? projects : ["."]),
+    );
   }
 
-  constructor(child, { url, control }, declaration) {
+  private constructor(
+    child: ServerProcess,
+    { url, control }: { url: string; control: string },
+    declaration: Declaration,
+  ) {
     this.#declaration = declaration;
     this.#process = child;
     this.#control = control;
     this.url = url;
   }
 
-  object(className, id = randomUUID()) {
-    return this.#methods(className, `${className}/${id}`, `${className}/objects/${encodeURIComponent(id)}/invoke`);
+  /**
+   * An object of a class; by default a new one with an id of its own. Its methods throw a
+   * `CallError` if they fail: with the code `function-error` and the error in `payload` if the
+   * method has thrown a `MethodError`. For any other exception, the message has its text and its
+   * stack.
+   */
+  object<T>(className: string, id: string = randomUUID()): Tested<T> {
+    return this.#methods(
+      className,
+      `${className}/${id}`,
+      `${className}/objects/${encodeURIComponent(id)}/invoke`,
+    );
   }
 
-  functions(className) {
+  /** The functions of a class, which run without an object. */
+  functions<T>(className: string): Tested<T> {
     return this.#methods(className, className, `${className}/functions`);
   }
 
-  async *events(className, id) {
-    const response = await fetch(`${this.url}/api/v1/classes/${className}/objects/${encodeURIComponent(id)}/events?since=oldest`);
+  /**
+   * What an object has emitted and published, from the beginning. It waits for more until the loop
+   * is left.
+   */
+  async *events(className: string, id: string): AsyncGenerator<Emitted, void> {
+    const response = await fetch(
+      `${this.url}/api/v1/classes/${className}/objects/${encodeURIComponent(id)}/events?since=oldest`,
+    );
     if (!response.ok) throw new Error(`the events of ${className}/${id}: ${await response.text()}`);
-    const input = Readable.fromWeb(response.body);
+    const input = Readable.fromWeb(response.body as ReadableStream);
     try {
       for await (const line of createInterface({ input })) {
         if (!line.startsWith("data:")) continue;
-        const { emitted, task } = parse(line.slice("data:".length));
+        const { emitted, task } = parse(line.slice("data:".length)) as EventBatch;
         if (!emitted) throw new Error(`the events of ${className}/${id} are incomplete: ${line}`);
         yield* emitted.map((event) => (task ? { ...event, task } : event));
       }
@@ -109,27 +250,44 @@ export class TestServer {
     }
   }
 
-  useClasses(classes) {
+  /**
+   * Names your own classes whose instances are arguments or results:
+   * `server.useClasses({ Money })`.
+   */
+  useClasses(classes: Record<string, { prototype: object }>): void {
     Object.assign(this.#declaration.constructors, classes);
   }
 
-  advance(ms) {
+  /**
+   * Advances the clock by some milliseconds, and waits until the messages, timers and schedules
+   * that are due have run.
+   */
+  advance(ms: number): Promise<void> {
     return this.#request("advance", { ms: Math.ceil(ms) });
   }
 
-  waitUntilIdle() {
+  /**
+   * Waits until no message, timer or schedule is due, and no task runs. A workflow that waits does
+   * not count.
+   */
+  waitUntilIdle(): Promise<void> {
     return this.#request("wait-until-idle", {});
   }
 
-  restart() {
+  /** Kills the server and starts it again. The objects keep their state. */
+  restart(): Promise<void> {
     return this.#request("restart", {});
   }
 
-  crashAt(point) {
+  /**
+   * Lets the server crash when it reaches this point for the next time. It starts again by itself.
+   */
+  crashAt(point: CrashPoint): Promise<void> {
     return this.#request("crash", { at: point });
   }
 
-  async stop() {
+  /** Ends the server. */
+  async stop(): Promise<void> {
     if (this.#process.exitCode !== null) return;
     const ended = new Promise((resolve) => this.#process.once("exit", resolve));
     this.#process.ref();
@@ -137,48 +295,73 @@ export class TestServer {
     await ended;
   }
 
-  async #request(path, body) {
+  async #request(path: string, body: JsonObject): Promise<void> {
     const headers = { "Content-Type": "application/json" };
-    const response = await fetch(`${this.#control}/${path}`, { method: "POST", headers, body: JSON.stringify(body) });
+    const response = await fetch(`${this.#control}/${path}`, {
+      method: "POST",
+      headers,
+      body: JSON.stringify(body),
+    });
     if (!response.ok) throw new Error(`${path}: ${await response.text()}`);
     await response.arrayBuffer();
   }
 
-  #methods(className, target, path) {
+  #methods<T>(className: string, target: string, path: string): Tested<T> {
     return methods(async (name, args) => {
       const { signature, workflow } = (await this.#describe(className, name)) ?? {};
       const call = new Call(this.#declaration, className, name, signature, args);
       const callee = `${target}.${call.method}`;
-      const send = async (path, options) => {
-        const { isOk, text } = await this.#send(callee, path, options);
-        if (!isOk) throw failure(callee, call, parse(text));
+      const send: Send = async (route, options) => {
+        const { isOk, text } = await this.#send(callee, route, options);
+        if (!isOk) throw failure(callee, call, parse(text) as Problem);
         return text;
       };
-      const headers = workflow ? { Prefer: "respond-async" } : {};
-      const text = await send(`classes/${path}/${call.method}`, { method: "POST", headers, body: call.payload });
-      return workflow ? workflowHandle(callee, call, parse(text).id, send) : call.result(text);
+      const headers: Record<string, string> = workflow ? { Prefer: "respond-async" } : {};
+      const text = await send(`classes/${path}/${call.method}`, {
+        method: "POST",
+        headers,
+        body: call.payload,
+      });
+      return workflow
+        ? workflowHandle(callee, call, (parse(text) as Invocation).id, send)
+        : call.result(text);
     });
   }
 
   /** The server's description of a method; undefined if the class has none of this name. */
-  async #describe(className, name) {
+  async #describe(className: string, name: string): Promise<MethodDescription | undefined> {
     // one request for each class, so that calls leave in the order in which they were made
-    if (!this.#described.has(className)) this.#described.set(className, this.#send(className, `classes/${className}`));
-    const { methods = [] } = JSON.parse((await this.#described.get(className)).text);
-    return methods.find((method) => letters(method.name) === letters(name));
+    if (!this.#described.has(className)) {
+      this.#described.set(className, this.#send(className, `classes/${className}`));
+    }
+    const { text } = await this.#described.get(className)!;
+    const described: { methods?: MethodDescription[] } = JSON.parse(text);
+    return described.methods?.find((method) => letters(method.name) === letters(name));
   }
 
-  /** Sends a request until the server can answer it. The idempotency key makes a call take effect once. */
-  async #send(target, path, options = {}) {
-    const headers = { Accept: "application/json", "Content-Type": "application/json", "Idempotency-Key": randomUUID(), ...options.headers };
+  /**
+   * Sends a request until the server can answer it. The idempotency key makes a call take effect
+   * once.
+   */
+  async #send(target: string, path: string, options: RequestOptions = {}): Promise<Answer> {
+    const headers = {
+      Accept: "application/json",
+      "Content-Type": "application/json",
+      "Idempotency-Key": randomUUID(),
+      ...options.headers,
+    };
     const end = Date.now() + RETRY_MS;
     for (;;) {
       try {
         const response = await fetch(`${this.url}/api/v1/${path}`, { ...options, headers });
         const text = await response.text();
-        if (response.status !== UNAVAILABLE || Date.now() >= end) return { isOk: response.ok, text };
+        if (response.status !== UNAVAILABLE || Date.now() >= end) {
+          return { isOk: response.ok, text };
+        }
       } catch (error) {
-        if (Date.now() >= end) throw new Error(`${target}: the test server does not respond`, { cause: error });
+        if (Date.now() >= end) {
+          throw new Error(`${target}: the test server does not respond`, { cause: error });
+        }
       }
       await sleep(RETRY_PAUSE_MS);
     }

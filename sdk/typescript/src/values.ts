@@ -1,14 +1,72 @@
-// Stored values: converts them to JSON and back by their declared types, as docs/reference/values.md specifies.
+// Stored values: converts them to JSON and back by their declared types, as
+// docs/reference/values.md specifies.
 //
-// A type is a JSON Schema, which bin/schema.js derives from the source. Where the type does not tell what a JSON value stands
-// for, in a union and in `any`, the value is tagged: `{"$type": "date-time", "$value": "2026-12-24T18:00:00.000Z"}`.
+// A type is a JSON Schema, which bin/schema.ts derives from the source. Where the type does not
+// tell what a JSON value stands for, in a union and in `any`, the value is tagged:
+// `{"$type": "date-time", "$value": "2026-12-24T18:00:00.000Z"}`.
 import { shown, ValueError } from "./errors.js";
-import { ABSENT, DEPTH_MAX, fromBase64, isPlainObject, mapItems, mapMembers, parse, stringify, toBase64, toNumber } from "./json.js";
+import {
+  ABSENT,
+  DEPTH_MAX,
+  fromBase64,
+  isPlainObject,
+  mapItems,
+  mapMembers,
+  parse,
+  stringify,
+  toBase64,
+  toNumber,
+  type Json,
+  type JsonObject,
+  type Members,
+} from "./json.js";
 import { camel } from "./names.js";
 
-export const ANY = {};
+/**
+ * The part of JSON Schema that describes the types of TypeScript. Without `type`, `anyOf` and
+ * `$ref`, it is `any`.
+ */
+export type Schema = {
+  type?: "null" | "boolean" | "number" | "integer" | "string" | "array" | "object";
+  /** The type of the value, if JSON lacks it. */
+  format?: "undefined" | "bigint" | "date-time" | "bytes" | "set" | "map";
+  const?: boolean | number | string;
+  /** The name of a member of an enum. */
+  title?: string;
+  default?: Json;
+  anyOf?: Schema[];
+  $ref?: string;
+  $defs?: Definitions;
+  items?: Schema;
+  prefixItems?: Schema[];
+  minItems?: number;
+  maxItems?: number;
+  properties?: Record<string, Schema>;
+  /** The schema of a value has it whenever it has `properties`. */
+  required?: string[];
+  propertyNames?: Schema;
+  additionalProperties?: Schema;
+  /** The name of the project's class that the value is an instance of. */
+  class?: string;
+};
+
+export type Definitions = Record<string, Schema>;
+/** The classes of values, by their names in the schemas. */
+export type ValueClasses = Record<string, { prototype: object }>;
+
+/**
+ * Converts the values of one type. Both functions throw a `ValueError` for a value of another type.
+ */
+export interface Converter {
+  encode(value: unknown): Json;
+  decode(json: Json, initial?: unknown): unknown;
+}
+
+type Tagged = { $type: string; $value: Json };
+
+export const ANY: Schema = {};
 /** The types that a value of the type `any` can have in a tag. */
-const TAGGED = {
+const TAGGED: Record<string, Schema> = {
   null: { type: "null" },
   undefined: { type: "null", format: "undefined" },
   bigint: { type: "integer", format: "bigint" },
@@ -18,90 +76,148 @@ const TAGGED = {
   map: { type: "object", format: "map" },
   object: { type: "object" },
 };
-const ARRAY = { type: "array" };
+const ARRAY: Schema = { type: "array" };
 const TIME = /^(\d{4}|[+-]\d{6})-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/;
 const BASE64 = /^[A-Za-z0-9+/]*={0,2}$/;
 
 /** The name of a type in a tag, and in errors. */
-const nameOf = (schema) => ("const" in schema ? schema.type : (schema.class ?? schema.format ?? schema.type ?? "any"));
-const isTag = (json) => isPlainObject(json) && typeof json.$type === "string" && "$value" in json;
-export const own = (object, name) => (object && Object.hasOwn(object, name) ? object[name] : undefined);
-const isExactly = (value, Class) => typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Class.prototype;
+const nameOf = (schema: Schema): string =>
+  "const" in schema ? schema.type! : (schema.class ?? schema.format ?? schema.type ?? "any");
+
+const isTag = (json: Json): json is Tagged =>
+  isPlainObject(json) && typeof json.$type === "string" && "$value" in json;
+
+/** A member of an object, unless it is inherited, as `constructor` is. */
+export const own = <T>(object: Record<string, T> | undefined, name: string): T | undefined =>
+  object && Object.hasOwn(object, name) ? object[name] : undefined;
+
+export const isThenable = (value: unknown): boolean =>
+  typeof (value as Members | undefined)?.then === "function";
+
+const isExactly = <T>(value: unknown, Class: { prototype: T }): value is T =>
+  typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Class.prototype;
 
 /** The schema that `schema` refers to, or itself. */
-export const resolved = (schema, definitions) => (schema.$ref ? definitions[schema.$ref.slice("#/$defs/".length)] : schema);
+export const resolved = (schema: Schema, definitions: Definitions): Schema =>
+  schema.$ref ? definitions[schema.$ref.slice("#/$defs/".length)] : schema;
 
 /** Converts the values of one class's state, or of one method. */
 export class Codec {
-  #definitions;
-  #classes;
+  #definitions: Definitions;
+  #classes: ValueClasses;
   #omitsUndefined = false;
   #readsRecords = false;
 
-  /** A codec for arguments and results. Like `JSON.stringify`, it leaves out an undeclared member that is undefined. */
-  static forPassing(definitions, classes) {
+  /**
+   * A codec for arguments and results. Like `JSON.stringify`, it leaves out an undeclared member
+   * that is undefined.
+   */
+  static forPassing(definitions?: Definitions, classes?: ValueClasses): Codec {
     const codec = new Codec(definitions, classes);
     codec.#omitsUndefined = true;
     return codec;
   }
 
-  /** A codec for the results in replies, whose signatures are not known. It also reads the JSON of a record of WIT. */
-  static forReplies(definitions, classes) {
+  /**
+   * A codec for the results in replies, whose signatures are not known. It also reads the JSON of a
+   * record of WIT.
+   */
+  static forReplies(definitions?: Definitions, classes?: ValueClasses): Codec {
     const codec = Codec.forPassing(definitions, classes);
     codec.#readsRecords = true;
     return codec;
   }
 
-  /** `definitions` are the types that others refer to, and `classes` the constructors that they name. */
-  constructor(definitions = {}, classes = {}) {
+  /**
+   * `definitions` are the types that others refer to, and `classes` the constructors that they
+   * name.
+   */
+  constructor(definitions: Definitions = {}, classes: ValueClasses = {}) {
     this.#definitions = definitions;
     this.#classes = classes;
   }
 
-  /** Returns the JSON of a value. Throws a `ValueError` if it does not have the type, or would come back as something else. */
-  encode(schema, value, depth = 0) {
-    if (depth > DEPTH_MAX) throw new ValueError("the value contains itself, or is nested too deeply");
+  /**
+   * Returns the JSON of a value. Throws a `ValueError` if it does not have the type, or would come
+   * back as something else.
+   */
+  encode(schema: Schema, value: unknown, depth = 0): Json {
+    if (depth > DEPTH_MAX) {
+      throw new ValueError("the value contains itself, or is nested too deeply");
+    }
     schema = this.#resolve(schema);
     if (schema.anyOf) return this.#encodeUnion(schema, value, depth);
     if (!schema.type) return this.#encodeAny(value, depth);
-    if (!this.#fits(schema, value)) throw new ValueError(`expected ${this.#text(schema)}, found ${shown(value)}`);
-    const inner = (part, value) => this.encode(part ?? ANY, value, depth + 1);
+    if (!this.#fits(schema, value)) {
+      throw new ValueError(`expected ${this.#text(schema)}, found ${shown(value)}`);
+    }
+
+    // `#fits` has checked the type that each case assumes.
+    const inner = (part: Schema | undefined, item: unknown) =>
+      this.encode(part ?? ANY, item, depth + 1);
     switch (schema.format ?? schema.type) {
       case "undefined":
         return null;
       case "date-time":
-        return value.toISOString();
+        return (value as Date).toISOString();
       case "bytes":
-        return toBase64(value);
+        return toBase64(value as Uint8Array);
       case "set":
-        return mapItems([...value], (item) => inner(schema.items, item));
+        return mapItems([...(value as Set<unknown>)], (item) => inner(schema.items, item));
       case "array":
-        return mapItems(value, (item, index) => inner(schema.prefixItems?.[index] ?? schema.items, item));
+        return mapItems(value as unknown[], (item, index) =>
+          inner(schema.prefixItems?.[index] ?? schema.items, item),
+        );
       case "map": {
-        const entry = ([key, item]) => [inner(schema.propertyNames, key), inner(schema.additionalProperties, item)];
-        const entries = mapItems([...value], entry);
-        // The members of an object keep their order only if their names are no integers. Two dates can have the same name.
-        const names = new Set(entries.map(([key]) => key).filter((key) => typeof key === "string" && !/^\d+$/.test(key)));
+        const entry = ([key, item]: [unknown, unknown]) => [
+          inner(schema.propertyNames, key),
+          inner(schema.additionalProperties, item),
+        ];
+        const entries = mapItems([...(value as Map<unknown, unknown>)], entry);
+        // The members of an object keep their order only if their names are no integers. Two dates
+        // can have the same name.
+        const names = new Set(
+          entries
+            .map(([key]) => key)
+            .filter((key) => typeof key === "string" && !/^\d+$/.test(key)),
+        );
         return names.size === entries.length ? Object.fromEntries(entries) : entries;
       }
-      case "object":
-        return mapMembers(new Set([...Object.keys(value), ...(schema.required ?? [])]), (name) => {
-          const member = own(schema.properties, name);
-          if (value[name] === undefined && (member ? !schema.required.includes(name) : this.#omitsUndefined)) return ABSENT;
-          return inner(member ?? schema.additionalProperties, value[name]);
-        });
+      case "object": {
+        const members = value as Members;
+        return mapMembers(
+          new Set([...Object.keys(members), ...(schema.required ?? [])]),
+          (name) => {
+            const member = own(schema.properties, name);
+            if (
+              members[name] === undefined &&
+              (member ? !schema.required!.includes(name) : this.#omitsUndefined)
+            ) {
+              return ABSENT;
+            }
+            return inner(member ?? schema.additionalProperties, members[name]);
+          },
+        );
+      }
       default:
-        return value;
+        return value as Json;
     }
   }
 
-  /** Returns the value of JSON. A member that it lacks is taken from `initial`. Throws a `ValueError` if it does not have the type. */
-  decode(schema, json, initial) {
+  /**
+   * Returns the value of JSON. A member that it lacks is taken from `initial`. Throws a
+   * `ValueError` if it does not have the type.
+   */
+  decode(schema: Schema, json: Json, initial?: unknown): unknown {
     schema = this.#resolve(schema);
     if (schema.anyOf) return this.#decodeUnion(schema, json, initial);
     if (!schema.type) return this.#decodeAny(json);
-    if (!this.#accepts(schema, json)) throw new ValueError(`expected ${this.#text(schema)}, found ${shown(json)}`);
-    const inner = (part, json) => this.decode(part ?? ANY, json);
+    if (!this.#accepts(schema, json)) {
+      throw new ValueError(`expected ${this.#text(schema)}, found ${shown(json)}`);
+    }
+
+    // `#accepts` has checked the type that each case assumes.
+    const inner = (part: Schema | undefined, item: Json) => this.decode(part ?? ANY, item);
     switch (schema.format ?? schema.type) {
       case "undefined":
         return undefined;
@@ -109,64 +225,102 @@ export class Codec {
       case "integer":
         return Number(json);
       case "bigint":
-        return BigInt(json);
+        return BigInt(json as number | bigint);
       case "date-time":
-        return new Date(json);
+        return new Date(json as string);
       case "bytes":
-        return fromBase64(json);
+        return fromBase64(json as string);
       case "set":
-        return new Set(mapItems(json, (item) => inner(schema.items, item)));
+        return new Set(mapItems(json as Json[], (item) => inner(schema.items, item)));
       case "array":
-        return mapItems(json, (item, index) => inner(schema.prefixItems?.[index] ?? schema.items, item));
+        return mapItems(json as Json[], (item, index) =>
+          inner(schema.prefixItems?.[index] ?? schema.items, item),
+        );
       case "map": {
-        const entry = ([key, item]) => [inner(schema.propertyNames, key), inner(schema.additionalProperties, item)];
-        return new Map(mapItems(Array.isArray(json) ? json : Object.entries(json), entry));
+        const entry = ([key, item]: [Json, Json]): [unknown, unknown] => [
+          inner(schema.propertyNames, key),
+          inner(schema.additionalProperties, item),
+        ];
+        const entries = Array.isArray(json)
+          ? (json as [Json, Json][])
+          : Object.entries(json as JsonObject);
+        return new Map(mapItems(entries, entry));
       }
-      case "object":
-        return this.#decodeObject(schema, this.#readsRecords ? this.#fromRecord(schema, json) : json, initial);
+      case "object": {
+        const object = json as JsonObject;
+        const members = this.#readsRecords ? this.#fromRecord(schema, object) : object;
+        return this.#decodeObject(schema, members, initial as Members | undefined);
+      }
       default:
         return json;
     }
   }
 
-  /** A record has `unit-price` for the member `unitPrice`, and `null` for an optional member that is absent. */
-  #fromRecord({ properties, required }, json) {
-    const isRenamed = (name) => name.includes("-") && !own(properties, name) && own(properties, camel(name));
-    const isOptional = (name) => own(properties, name) && !required.includes(name);
-    const isAbsent = ([name, member]) => member === null && isOptional(name) && this.decode(properties[name], null) === undefined;
-    const members = Object.entries(json).map(([name, member]) => [isRenamed(name) ? camel(name) : name, member]);
+  /**
+   * A record has `unit-price` for the member `unitPrice`, and `null` for an optional member that is
+   * absent.
+   */
+  #fromRecord({ properties, required }: Schema, json: JsonObject): JsonObject {
+    const isRenamed = (name: string) =>
+      name.includes("-") && !own(properties, name) && own(properties, camel(name));
+    const isOptional = (name: string) => own(properties, name) && !required!.includes(name);
+    const isAbsent = ([name, member]: [string, Json]) =>
+      member === null && isOptional(name) && this.decode(properties![name], null) === undefined;
+    const members = Object.entries(json).map(([name, member]): [string, Json] => [
+      isRenamed(name) ? camel(name) : name,
+      member,
+    ]);
     return Object.fromEntries(members.filter((member) => !isAbsent(member)));
   }
 
-  #decodeObject(schema, json, initial) {
-    const members = mapMembers(new Set([...Object.keys(json), ...(schema.required ?? [])]), (name) => {
-      const member = own(schema.properties, name) ?? schema.additionalProperties ?? ANY;
-      if (Object.hasOwn(json, name)) return this.decode(member, json[name], own(initial, name));
-      if (initial && Object.hasOwn(initial, name)) return initial[name];
-      if ("default" in member) return this.decode(member, member.default);
-      throw new ValueError("it is missing, and has no initial value");
-    });
+  #decodeObject(schema: Schema, json: JsonObject, initial?: Members): object {
+    const members = mapMembers(
+      new Set([...Object.keys(json), ...(schema.required ?? [])]),
+      (name) => {
+        const member = own(schema.properties, name) ?? schema.additionalProperties ?? ANY;
+        if (Object.hasOwn(json, name)) return this.decode(member, json[name], own(initial, name));
+        if (initial && Object.hasOwn(initial, name)) return initial[name];
+        if (member.default !== undefined) return this.decode(member, member.default);
+        throw new ValueError("it is missing, and has no initial value");
+      },
+    );
     // The constructor does not run again: its arguments are not known.
-    return schema.class ? Object.setPrototypeOf(members, this.#constructorOf(schema).prototype) : members;
+    return schema.class
+      ? Object.setPrototypeOf(members, this.#constructorOf(schema.class).prototype)
+      : members;
   }
 
-  #encodeUnion(union, value, depth) {
+  #encodeUnion(union: Schema, value: unknown, depth: number): Json {
     const branches = this.#branches(union);
-    const candidates = preferComplete(branches.filter((branch) => this.#fits(branch, value)), value);
-    if (candidates.length === 0) throw new ValueError(`expected ${this.#text(union)}, found ${shown(value)}`);
-    const [branch, json] = firstResult(candidates, (branch) => this.encode(branch, value, depth));
+    const candidates = preferComplete(
+      branches.filter((branch) => this.#fits(branch, value)),
+      value,
+    );
+    if (candidates.length === 0) {
+      throw new ValueError(`expected ${this.#text(union)}, found ${shown(value)}`);
+    }
+    const [branch, json] = firstResult(candidates, (candidate) =>
+      this.encode(candidate, value, depth),
+    );
     const tag = tagOf(branch, branches);
-    const rivals = this.#readers(branches.filter((other) => tagOf(other, branches) === tag), json);
+    const rivals = this.#readers(
+      branches.filter((other) => tagOf(other, branches) === tag),
+      json,
+    );
     if (rivals.length > 1 && !this.#isReadBack(rivals, branch, json)) {
-      throw new ValueError("it would come back as another type of the union; give each type a member that tells them apart");
+      throw new ValueError(
+        "it would come back as another type of the union; give each type a member that tells them apart",
+      );
     }
     return tag || isTag(json) ? { $type: nameOf(branch), $value: json } : json;
   }
 
   /** Whether the first of `readers` that reads `json` gives the same value as `branch`. */
-  #isReadBack(readers, branch, json) {
+  #isReadBack(readers: Schema[], branch: Schema, json: Json): boolean {
     const text = stringify(json);
-    const [reader, value] = firstResult(readers, (reader) => this.decode(reader, parse(text)));
+    const [reader, value] = firstResult(readers, (candidate) =>
+      this.decode(candidate, parse(text)),
+    );
     try {
       return reader === branch || stringify(this.encode(branch, value)) === text;
     } catch {
@@ -174,52 +328,81 @@ export class Codec {
     }
   }
 
-  #decodeUnion(union, json, initial) {
+  #decodeUnion(union: Schema, json: Json, initial: unknown): unknown {
     const value = isTag(json) ? json.$value : json;
     const branches = this.#branches(union);
-    const meant = branches.filter((branch) => (isTag(json) ? nameOf(branch) === json.$type : !tagOf(branch, branches)));
+    const meant = branches.filter((branch) =>
+      isTag(json) ? nameOf(branch) === json.$type : !tagOf(branch, branches),
+    );
     const readers = this.#readers(meant, value);
-    if (readers.length === 0) throw new ValueError(`expected ${this.#text(union)}, found ${shown(value)}`);
-    // The initial value can be of another branch, so it only helps if no branch reads the value as it is.
-    const attempts = [undefined, initial].flatMap((defaults) => readers.map((reader) => () => this.decode(reader, value, defaults)));
+    if (readers.length === 0) {
+      throw new ValueError(`expected ${this.#text(union)}, found ${shown(value)}`);
+    }
+    // The initial value can be of another branch, so it only helps if no branch reads the value as
+    // it is.
+    const attempts = [undefined, initial].flatMap((defaults) =>
+      readers.map((reader) => () => this.decode(reader, value, defaults)),
+    );
     return firstResult(attempts, (attempt) => attempt())[1];
   }
 
-  /** Returns a schema, or a part of one, in which the branches of unions have their `tag`. A deployment compares the tags too. */
-  withTags(node) {
+  /**
+   * Returns a schema, or a part of one, in which the branches of unions have their `tag`. A
+   * deployment compares the tags too.
+   */
+  withTags(node: Schema | Json): Json {
     if (typeof node !== "object" || node === null) return node;
     if (Array.isArray(node)) return node.map((part) => this.withTags(part));
-    const copy = mapMembers(Object.keys(node), (name) => (node[name] === undefined ? ABSENT : this.withTags(node[name])));
+    const parts: Partial<Record<string, Schema | Json>> = node;
+    const copy = mapMembers(Object.keys(parts), (name) =>
+      parts[name] === undefined ? ABSENT : this.withTags(parts[name]),
+    );
     const branches = Array.isArray(node.anyOf) ? this.#branches(node) : [];
-    branches.forEach((branch, index) => tagOf(branch, branches) && (copy.anyOf[index].tag = nameOf(branch)));
+    branches.forEach((branch, index) => {
+      if (tagOf(branch, branches)) (copy.anyOf as JsonObject[])[index].tag = nameOf(branch);
+    });
     return copy;
   }
 
   /** The branches that can read `json`. */
-  #readers(branches, json) {
-    return preferComplete(branches.filter((branch) => this.#accepts(branch, json)), json);
+  #readers(branches: Schema[], json: Json): Schema[] {
+    return preferComplete(
+      branches.filter((branch) => this.#accepts(branch, json)),
+      json,
+    );
   }
 
-  #encodeAny(value, depth) {
-    if (value === null || typeof value === "string" || typeof value === "boolean" || Number.isFinite(value)) return value;
+  #encodeAny(value: unknown, depth: number): Json {
+    if (
+      value === null ||
+      typeof value === "string" ||
+      typeof value === "boolean" ||
+      Number.isFinite(value)
+    ) {
+      return value as Json;
+    }
     if (this.#fits(ARRAY, value)) return this.encode(ARRAY, value, depth);
-    const schema = Object.values(TAGGED).find((schema) => this.#fits(schema, value));
+    const schema = Object.values(TAGGED).find((tagged) => this.#fits(tagged, value));
     if (!schema) throw new ValueError(`${shown(value)} needs a declared type that allows it`);
     const json = this.encode(schema, value, depth);
-    return schema === TAGGED.object && !isTag(json) ? json : { $type: nameOf(schema), $value: json };
+    return schema === TAGGED.object && !isTag(json)
+      ? json
+      : { $type: nameOf(schema), $value: json };
   }
 
-  #decodeAny(json) {
+  #decodeAny(json: Json): unknown {
     if (typeof json === "bigint") return toNumber(json);
     if (typeof json !== "object" || json === null) return json;
     if (!isTag(json)) return this.decode(Array.isArray(json) ? ARRAY : TAGGED.object, json);
     const schema = own(TAGGED, json.$type);
-    if (!schema) throw new ValueError(`a value with the tag ${shown(json.$type)} needs a declared type`);
+    if (!schema) {
+      throw new ValueError(`a value with the tag ${shown(json.$type)} needs a declared type`);
+    }
     return this.decode(schema, json.$value);
   }
 
   /** Whether a value has a type that is no union, without looking at what it contains. */
-  #fits(schema, value) {
+  #fits(schema: Schema, value: unknown): boolean {
     if ("const" in schema) return value === schema.const;
     switch (schema.format ?? schema.type) {
       case "null":
@@ -237,21 +420,28 @@ export class Codec {
       case "array":
         return isExactly(value, Array) && hasLength(schema, value);
       case "object":
-        return (schema.class ? isExactly(value, this.#constructorOf(schema)) : isPlainObject(value)) && hasConstants(schema, value);
+        return (
+          (schema.class
+            ? isExactly(value, this.#constructorOf(schema.class))
+            : isPlainObject(value)) && hasConstants(schema, value as Members)
+        );
       default:
         return typeof value === nameOf(schema);
     }
   }
 
   /** The same for JSON. */
-  #accepts(schema, json) {
+  #accepts(schema: Schema, json: Json): boolean {
     if ("const" in schema) return json === schema.const;
     switch (schema.format ?? schema.type) {
       case "null":
       case "undefined":
         return json === null;
       case "number":
-        return typeof json === "number" || (typeof json === "bigint" && typeof toNumber(json) === "number");
+        return (
+          typeof json === "number" ||
+          (typeof json === "bigint" && typeof toNumber(json) === "number")
+        );
       case "bigint":
         return typeof json === "bigint" || Number.isSafeInteger(json);
       case "date-time":
@@ -262,7 +452,10 @@ export class Codec {
       case "array":
         return Array.isArray(json) && hasLength(schema, json);
       case "map":
-        return isPlainObject(json) || (Array.isArray(json) && json.every((entry) => Array.isArray(entry) && entry.length === 2));
+        return (
+          isPlainObject(json) ||
+          (Array.isArray(json) && json.every((entry) => Array.isArray(entry) && entry.length === 2))
+        );
       case "object":
         return isPlainObject(json) && hasConstants(schema, json);
       default:
@@ -270,62 +463,83 @@ export class Codec {
     }
   }
 
-  #resolve(schema) {
+  #resolve(schema: Schema): Schema {
     return resolved(schema, this.#definitions);
   }
 
   /** A caller lacks the class if it imports only types from its module. */
-  #constructorOf({ class: name }) {
+  #constructorOf(name: string) {
     if (Object.hasOwn(this.#classes, name)) return this.#classes[name];
-    throw new ValueError(`the class ${name} is not loaded; import its module, or in a test call server.useClasses({ ${name} })`);
+    throw new ValueError(
+      `the class ${name} is not loaded; import its module, or in a test call server.useClasses({ ${name} })`,
+    );
   }
 
-  #branches(union) {
-    return union.anyOf.map((branch) => this.#resolve(branch));
+  #branches(union: Schema): Schema[] {
+    return union.anyOf!.map((branch) => this.#resolve(branch));
   }
 
-  #text(schema) {
-    if (schema.anyOf) return [...new Set(this.#branches(schema).map((branch) => this.#text(branch)))].join(" or ");
+  #text(schema: Schema): string {
+    if (schema.anyOf) {
+      return [...new Set(this.#branches(schema).map((branch) => this.#text(branch)))].join(" or ");
+    }
     return "const" in schema ? JSON.stringify(schema.const) : nameOf(schema);
   }
 }
 
 /** The types of JSON that a schema can be stored as. */
-const formsOf = ({ type, format }) => (format === "map" ? ["object", "array"] : [type === "integer" ? "number" : type]);
+const formsOf = ({ type, format }: Schema): Schema["type"][] =>
+  format === "map" ? ["object", "array"] : [type === "integer" ? "number" : type];
 
 /**
- * The tag of a branch of a union. It has one if JSON lacks its type, and another type of the union is stored in the same form. This
- * depends only on the types, so a deployment can tell whether the stored values remain readable.
+ * The tag of a branch of a union. It has one if JSON lacks its type, and another type of the union
+ * is stored in the same form. This depends only on the types, so a deployment can tell whether the
+ * stored values remain readable.
  */
-function tagOf(branch, branches) {
+function tagOf(branch: Schema, branches: Schema[]): string | undefined {
   const name = nameOf(branch);
   if (name === branch.type) return undefined;
-  const isRival = (other) => nameOf(other) !== name && formsOf(other).some((form) => formsOf(branch).includes(form));
+  const isRival = (other: Schema) =>
+    nameOf(other) !== name && formsOf(other).some((form) => formsOf(branch).includes(form));
   return branches.some(isRival) ? name : undefined;
 }
 
-const hasLength = ({ minItems = 0, maxItems = Infinity }, { length }) => length >= minItems && length <= maxItems;
+const hasLength = ({ minItems = 0, maxItems = Infinity }: Schema, { length }: unknown[]) =>
+  length >= minItems && length <= maxItems;
 
-/** Whether an object has the constant members of its type, which tell the types of a union apart. One that is new may be missing. */
-function hasConstants({ properties = {} }, object) {
+/**
+ * Whether an object has the constant members of its type, which tell the types of a union apart.
+ * One that is new may be missing.
+ */
+function hasConstants({ properties = {} }: Schema, object: Members): boolean {
   for (const name in properties) {
-    if ("const" in properties[name] && name in object && object[name] !== properties[name].const) return false;
+    if ("const" in properties[name] && name in object && object[name] !== properties[name].const) {
+      return false;
+    }
   }
   return true;
 }
 
-/** Of the types that an object can have, those that declare all its members and require no others; all if there are none. */
-function preferComplete(schemas, object) {
+/**
+ * Of the types that an object can have, those that declare all its members and require no others;
+ * all if there are none.
+ */
+function preferComplete(schemas: Schema[], object: unknown): Schema[] {
   if (schemas.length < 2 || !isPlainObject(object)) return schemas;
   const names = Object.keys(object);
-  const isComplete = ({ properties, required }) =>
-    !properties || (names.every((name) => own(properties, name)) && required.every((name) => names.includes(name)));
+  const isComplete = ({ properties, required }: Schema) =>
+    !properties ||
+    (names.every((name) => own(properties, name)) &&
+      required!.every((name) => names.includes(name)));
   return schemas.some(isComplete) ? schemas.filter(isComplete) : schemas;
 }
 
-/** Returns the first candidate that `convert` succeeds with, and its result. Throws the first error if there is none. */
-function firstResult(candidates, convert) {
-  let firstError;
+/**
+ * Returns the first candidate that `convert` succeeds with, and its result. Throws the first error
+ * if there is none.
+ */
+function firstResult<T, R>(candidates: T[], convert: (candidate: T) => R): [T, R] {
+  let firstError: unknown;
   for (const candidate of candidates) {
     try {
       return [candidate, convert(candidate)];

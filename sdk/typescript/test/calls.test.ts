@@ -1,20 +1,35 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
-import { CallError, MethodError, cancelTimer, emit, expire, find, functions, message, remote, timer } from "../src/index.js";
+import type { InvokeError } from "../src/imports.js";
+import {
+  CallError,
+  MethodError,
+  cancelTimer,
+  emit,
+  expire,
+  find,
+  functions,
+  message,
+  remote,
+  timer,
+} from "../src/index.js";
 import { setHost } from "../src/host.js";
-import { toBytes, toText } from "../src/json.js";
+import { toBytes, toText, type Members } from "../src/json.js";
+import type { Untyped } from "./untyped.js";
 
-let calls;
-let answer;
-let signature;
+let calls: unknown[][];
+let answer: () => unknown;
+let signature: string | undefined;
 
 beforeEach(() => {
   calls = [];
-  const record = (name) => (...args) => {
-    calls.push([name, ...args.map((arg) => (arg instanceof Uint8Array ? toText(arg) : arg))]);
-    return answer();
-  };
+  const record =
+    <Result>(name: string) =>
+    (...args: unknown[]) => {
+      calls.push([name, ...args.map((arg) => (arg instanceof Uint8Array ? toText(arg) : arg))]);
+      return answer() as Result;
+    };
   answer = () => toBytes("");
   signature = undefined;
   setHost({
@@ -22,44 +37,74 @@ beforeEach(() => {
     events: { emit: record("emit") },
     fields: { expire: record("expire") },
     messages: { send: record("send"), cancel: record("cancel") },
-    objects: { invoke: record("invoke"), call: record("call"), find: record("find"), signature: () => signature },
+    objects: {
+      invoke: record("invoke"),
+      call: record("call"),
+      find: record("find"),
+      signature: () => signature,
+    },
   });
 });
 
 test("arguments and results are converted by the signature", () => {
-  signature = "take-all: func(line: record { unit-price: u64, note: option<string> }, data: list<u8>) -> tuple<u64, variant { gone, left(u64) }>";
+  signature =
+    "take-all: func(line: record { unit-price: u64, note: option<string> }, data: list<u8>) -> tuple<u64, variant { gone, left(u64) }>";
   answer = () => toBytes('[12345678901234567890,{"left":3}]');
-  const result = remote("Stock", "apple").takeAll({ unitPrice: 5n, note: undefined }, new Uint8Array([1]));
+  const result = remote<Untyped>("Stock", "apple").takeAll(
+    { unitPrice: 5n, note: undefined },
+    new Uint8Array([1]),
+  );
   assert.deepEqual(result, [12345678901234567890n, { tag: "left", val: 3n }]);
-  assert.deepEqual(calls, [["invoke", { class: "Stock", id: "apple" }, "take-all", '[{"unit-price":5,"note":null},"AQ=="]']]);
+  assert.deepEqual(calls, [
+    [
+      "invoke",
+      { class: "Stock", id: "apple" },
+      "take-all",
+      '[{"unit-price":5,"note":null},"AQ=="]',
+    ],
+  ]);
 });
 
 test("each integer type ends at its range", () => {
   for (const bits of [8n, 16n, 32n, 64n]) {
-    for (const [kind, min] of [["u", 0n], ["s", -(2n ** (bits - 1n))]]) {
+    for (const [kind, min] of [
+      ["u", 0n],
+      ["s", -(2n ** (bits - 1n))],
+    ] as const) {
       signature = `put: func(count: ${kind}${bits})`;
       const max = min + 2n ** bits - 1n;
       for (const count of [min, max]) {
-        remote("Stock", "apple").put(count);
-        assert.equal(calls.pop()[3], `[${count}]`);
+        remote<Untyped>("Stock", "apple").put(count);
+        assert.equal(calls.pop()![3], `[${count}]`);
       }
-      for (const count of [min - 1n, max + 1n, 0.5, "1"]) assert.throws(() => remote("Stock", "apple").put(count), /put\(count\): expected/);
+      for (const count of [min - 1n, max + 1n, 0.5, "1"]) {
+        assert.throws(() => remote<Untyped>("Stock", "apple").put(count), /put\(count\): expected/);
+      }
     }
   }
   assert.deepEqual(calls, []);
 });
 
 test("without a signature, values are plain JSON", () => {
-  answer = () => toBytes('{"unit-price":12345678901234567890,"name":"1234567890123456789","ratio":0.12345678901234567}');
-  const result = remote("Stock", "apple").takeAll({ unitPrice: 5n, note: undefined });
-  assert.deepEqual(result, { "unit-price": 12345678901234567890n, name: "1234567890123456789", ratio: 0.12345678901234567 });
-  assert.deepEqual(calls, [["invoke", { class: "Stock", id: "apple" }, "take-all", '[{"unitPrice":5}]']]);
+  answer = () =>
+    toBytes(
+      '{"unit-price":12345678901234567890,"name":"1234567890123456789","ratio":0.12345678901234567}',
+    );
+  const result = remote<Untyped>("Stock", "apple").takeAll({ unitPrice: 5n, note: undefined });
+  assert.deepEqual(result, {
+    "unit-price": 12345678901234567890n,
+    name: "1234567890123456789",
+    ratio: Number("0.12345678901234567"),
+  });
+  assert.deepEqual(calls, [
+    ["invoke", { class: "Stock", id: "apple" }, "take-all", '[{"unitPrice":5}]'],
+  ]);
 });
 
 test("strings in results are unchanged", () => {
   for (const text of ["\0", "\0\0", "\x001", 'a "12345678901234567890" b', "\\"]) {
     answer = () => toBytes(JSON.stringify(text));
-    assert.equal(functions("Texts").get(), text);
+    assert.equal(functions<Untyped>("Texts").get(), text);
   }
 });
 
@@ -73,48 +118,73 @@ test("the time of a field is in whole milliseconds", () => {
 });
 
 test("a method without a result returns undefined", () => {
-  assert.equal(remote("Stock", "apple").clear(), undefined);
+  assert.equal(remote<Untyped>("Stock", "apple").clear(), undefined);
 });
 
 test("errors of a call have a code", () => {
-  const thrown = (payload) => () => {
+  const thrown = (payload: InvokeError) => () => {
     throw Object.assign(new Error("host"), { payload });
   };
   signature = "take: func(count: u32) -> result<_, record { too-many: u32 }>";
   answer = thrown({ tag: "failed", val: '{"too-many":3}' });
   assert.throws(
-    () => remote("Stock", "apple").take(3),
-    (error) => error instanceof CallError && error.code === "function-error" && error.payload.tooMany === 3,
+    () => remote<Untyped>("Stock", "apple").take(3),
+    (error) =>
+      error instanceof CallError &&
+      error.code === "function-error" &&
+      (error.payload as Members).tooMany === 3,
   );
   answer = thrown({ tag: "problem", val: { code: "not-found", detail: "no such class" } });
   signature = undefined;
-  assert.throws(() => functions("Prices").get(), /Prices.get: no such class \(not-found\)/);
+  assert.throws(
+    () => functions<Untyped>("Prices").get(),
+    /Prices.get: no such class \(not-found\)/,
+  );
 });
 
 test("messages and timers have a due time", () => {
-  message("Stock", "apple").release(3);
-  message("Stock", "apple", { at: new Date(5) }).release();
-  timer("expiry", { delay: 1.5 }).expire();
+  message<Untyped>("Stock", "apple").release(3);
+  message<Untyped>("Stock", "apple", { at: new Date(5) }).release();
+  timer<Untyped>("expiry", { delay: 1.5 }).expire();
   answer = () => true;
   assert.equal(cancelTimer("expiry"), true);
   const stock = { class: "Stock", id: "apple" };
   assert.deepEqual(calls, [
     ["send", stock, "release", "[3]", { due: { tag: "now" }, key: undefined }],
     ["send", stock, "release", "[]", { due: { tag: "at", val: 5n }, key: undefined }],
-    ["send", { class: "Order", id: "7" }, "expire", "[]", { due: { tag: "delay", val: 2n }, key: "expiry" }],
+    [
+      "send",
+      { class: "Order", id: "7" },
+      "expire",
+      "[]",
+      { due: { tag: "delay", val: 2n }, key: "expiry" },
+    ],
     ["cancel", "expiry"],
   ]);
 });
 
 test("found objects have their fields", () => {
   const next = new Uint8Array([7]);
-  answer = () => ({ items: [{ id: "o", version: 3n, fields: [["due", toBytes("5")]], omitted: [] }], next });
-  const page = find("Order", { where: ["status=open"], order: "-due", fields: ["due"], limit: 9 });
+  answer = () => ({
+    items: [{ id: "o", version: 3n, fields: [["due", toBytes("5")]], omitted: [] }],
+    next,
+  });
+  const page = find<{ due: number }>("Order", {
+    where: ["status=open"],
+    order: "-due",
+    fields: ["due"],
+    limit: 9,
+  });
   assert.deepEqual(page, { items: [{ id: "o", version: 3, fields: { due: 5 } }], next });
   answer = () => ({ items: [], next: undefined });
   assert.deepEqual(find("Order"), { items: [], next: undefined });
   assert.deepEqual(calls, [
-    ["find", "Order", { conditions: ["status=open"], order: "-due", fields: ["due"], after: undefined }, 9],
+    [
+      "find",
+      "Order",
+      { conditions: ["status=open"], order: "-due", fields: ["due"], after: undefined },
+      9,
+    ],
     ["find", "Order", { conditions: [], order: "", fields: [], after: undefined }, 100],
   ]);
 });
@@ -126,5 +196,8 @@ test("events are JSON", () => {
 
 test("an error shows its payload", () => {
   assert.equal(new MethodError("closed").message, "closed");
-  assert.equal(new MethodError({ tag: "too-many", val: 3n }).message, '{"tag":"too-many","val":"3"}');
+  assert.equal(
+    new MethodError({ tag: "too-many", val: 3n }).message,
+    '{"tag":"too-many","val":"3"}',
+  );
 });

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import type { FieldStore } from "../src/imports.js";
 import { FieldList } from "../src/index.js";
 import { ObjectState, StateModel } from "../src/state.js";
 import { memoryFields } from "./memory_fields.js";
@@ -9,7 +10,9 @@ class Worker {
   queue = new FieldList();
 }
 
-const storedList = (fields) => new ObjectState(new StateModel(Worker, { properties: { "queue/#": { type: "string" } } }), fields).instance.queue;
+const storedList = (fields: FieldStore) =>
+  new ObjectState(new StateModel(Worker, { properties: { "queue/#": { type: "string" } } }), fields)
+    .instance.queue as FieldList<unknown>;
 
 // The SDKs for Rust and Python have the same test.
 test("a list has the layout of all languages", () => {
@@ -18,7 +21,10 @@ test("a list has the layout of all languages", () => {
   const queue = storedList(fields);
   assert.deepEqual([queue.push("b"), queue.unshift("a")], [1, 2]);
   assert.deepEqual(stored(), ['queue/-1="a"', 'queue/0="b"', "queue/bounds=[-1,1]"]);
-  assert.deepEqual([queue.pop(), queue.shift(), queue.pop(), queue.shift()], ["b", "a", undefined, undefined]);
+  assert.deepEqual(
+    [queue.pop(), queue.shift(), queue.pop(), queue.shift()],
+    ["b", "a", undefined, undefined],
+  );
   assert.deepEqual([queue.length, stored()], [0, []]);
 });
 
@@ -27,7 +33,10 @@ test("indexes begin at the first element, and negative ones at the end", () => {
   for (const letter of "lkjihgfedcba") list.unshift(letter);
   list.set(11, "z");
   assert.equal([...list].join(""), "abcdefghijkz");
-  assert.deepEqual([0, 11, 12, -12, -13].map((index) => list.at(index)), ["a", "z", undefined, "a", undefined]);
+  assert.deepEqual(
+    [0, 11, 12, -12, -13].map((index) => list.at(index)),
+    ["a", "z", undefined, "a", undefined],
+  );
   for (const index of [12, -13, 0.5]) assert.throws(() => list.set(index, "x"), RangeError);
 });
 
@@ -41,5 +50,11 @@ test("a value that cannot be stored leaves the list unchanged", () => {
 test("a loop skips the elements that it has removed", () => {
   const list = new FieldList();
   for (const value of [null, 2, 3]) list.push(value);
-  assert.deepEqual(Array.from(list, (value) => [value, list.pop()]), [[null, 3], [2, 2]]);
+  assert.deepEqual(
+    Array.from(list, (value) => [value, list.pop()]),
+    [
+      [null, 3],
+      [2, 2],
+    ],
+  );
 });

@@ -2,31 +2,38 @@ import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
 import { setHost } from "../src/host.js";
+import type { ObjectRef } from "../src/imports.js";
 import { FieldList, FieldMap, MethodError, remote } from "../src/index.js";
 import { toBytes } from "../src/json.js";
 import { run } from "../src/run.js";
 import { complete } from "../src/runtime/without_promises.js";
-import { StateModel } from "../src/state.js";
-import { memoryFields } from "./memory_fields.js";
+import { StateModel, type StateSchema, type StoredState } from "../src/state.js";
+import type { Schema } from "../src/values.js";
+import { memoryFields, type MemoryFields } from "./memory_fields.js";
+import type { Untyped } from "./untyped.js";
 
 class Cart {
   owner = "";
-  voucher = "WELCOME";
+  voucher: string | undefined = "WELCOME";
   options = { volume: 5 };
-  stock = new FieldMap();
-  basket = new FieldList();
-  archive = new FieldList();
+  stock = new FieldMap<{ count: number }>();
+  basket = new FieldList<string>();
+  archive = new FieldList<string>();
 
   /** Runs the code of a test as a method. */
-  method() {
+  method(): unknown {
     return body(this);
   }
 }
 
-const TEXT = { type: "string" };
-const NUMBER = { type: "number" };
-const record = (properties) => ({ type: "object", properties, required: Object.keys(properties) });
-const SCHEMA = {
+const TEXT: Schema = { type: "string" };
+const NUMBER: Schema = { type: "number" };
+const record = (properties: Record<string, Schema>): Schema => ({
+  type: "object",
+  properties,
+  required: Object.keys(properties),
+});
+const SCHEMA: StateSchema = {
   properties: {
     owner: TEXT,
     voucher: { anyOf: [TEXT, { type: "null", format: "undefined" }] },
@@ -38,20 +45,24 @@ const SCHEMA = {
 };
 const INITIAL = { options: '{"volume":5}', owner: '""', voucher: '"WELCOME"' };
 
-let fields;
-let self;
-let body;
+let fields: MemoryFields;
+let self: ObjectRef | undefined;
+let body: (cart: Cart) => unknown;
 
-function call(code, result = "") {
-  const runtime = { complete, fail: (error) => assert.fail(error) };
+function call(code: (cart: Cart) => unknown, result = ""): unknown {
+  const runtime = { complete, fail: (error: Error) => assert.fail(error) };
   const invoke = () => (fields.written.push("call"), new Uint8Array());
-  setHost({ fields, context: { self: () => self, signature: () => `method: func()${result}` }, runtime, objects: { invoke, signature() {} } });
+  setHost({
+    fields,
+    context: { self: () => self, signature: () => `method: func()${result}` },
+    runtime,
+    objects: { invoke, signature: () => undefined },
+  });
   let returned;
   body = (cart) => (returned = code(cart));
   const checked = run(new StateModel(Cart, SCHEMA), "method", []);
   return result ? checked : returned;
 }
-
 
 beforeEach(() => {
   fields = memoryFields();
@@ -59,7 +70,10 @@ beforeEach(() => {
 });
 
 test("the first write stores the initial values, and reading stores nothing", () => {
-  assert.equal(call((cart) => cart.voucher), "WELCOME");
+  assert.equal(
+    call((cart) => cart.voucher),
+    "WELCOME",
+  );
   assert.deepEqual(fields.texts(), {});
   call((cart) => (cart.owner = ""));
   assert.deepEqual(fields.texts(), INITIAL);
@@ -81,7 +95,7 @@ test("changed properties are stored before a call, and again after it", () => {
   fields.written.length = 0;
   call((cart) => {
     cart.owner = "bob";
-    remote("Wallet", "bob").deposit();
+    remote<Untyped>("Wallet", "bob").deposit();
     cart.owner = "";
   });
   assert.deepEqual([fields.written, fields.texts().owner], [["owner", "call", "owner"], '""']);
@@ -89,35 +103,53 @@ test("changed properties are stored before a call, and again after it", () => {
 
 test("undefined does not bring the initial value back", () => {
   call((cart) => (cart.voucher = undefined));
-  assert.equal(call((cart) => cart.voucher), undefined);
+  assert.equal(
+    call((cart) => cart.voucher),
+    undefined,
+  );
 });
 
 test("a member that a stored value lacks has its initial value", () => {
   fields.set("options", toBytes("{}"));
-  assert.equal(call((cart) => cart.options.volume), 5);
+  assert.equal(
+    call((cart) => cart.options.volume),
+    5,
+  );
 });
 
 test("a method that throws stores nothing", () => {
-  const fail = (cart) => {
+  const fail = (cart: Cart) => {
     cart.owner = "bob";
     throw new MethodError("closed");
   };
-  assert.throws(() => call(fail, " -> result<_, string>"), (thrown) => thrown === "closed");
+  assert.throws(
+    () => call(fail, " -> result<_, string>"),
+    (thrown) => thrown === "closed",
+  );
   assert.deepEqual(fields.written, []);
 });
 
 test("a value of another type is rejected with its path", () => {
   for (const value of [new Map(), new Date(), NaN, 1n, "1", undefined]) {
-    assert.throws(() => call((cart) => (cart.options.volume = value)), /cannot store the field options.volume: expected number/);
+    assert.throws(
+      () => call((cart) => Object.assign(cart.options, { volume: value })),
+      /cannot store the field options.volume: expected number/,
+    );
   }
-  assert.throws(() => call((cart) => (cart.ownr = "ann")), /ownr/);
+  assert.throws(() => call((cart) => Object.assign(cart, { ownr: "ann" })), /ownr/);
   assert.deepEqual(fields.written, []);
   fields.set("options", toBytes('{"volume":"loud"}'));
-  assert.throws(() => call(() => {}), /cannot read the field options.volume: .*it has {"volume":"loud"}/);
+  assert.throws(
+    () => call(() => {}),
+    /cannot read the field options.volume: .*it has {"volume":"loud"}/,
+  );
 });
 
 test("a result out of range is rejected before anything is stored", () => {
-  assert.throws(() => call((cart) => ((cart.owner = "ann"), 2 ** 32), " -> u32"), /the result of method: expected u32, found 4294967296/);
+  assert.throws(
+    () => call((cart) => ((cart.owner = "ann"), 2 ** 32), " -> u32"),
+    /the result of method: expected u32, found 4294967296/,
+  );
   assert.deepEqual(fields.written, []);
 });
 
@@ -128,8 +160,14 @@ test("a promise in a component without jobs fails the call", () => {
 test("a function runs without fields", () => {
   self = undefined;
   fields.getMany = () => assert.fail("a function has no fields");
-  assert.equal(call(() => "result"), "result");
-  assert.throws(() => call((cart) => cart.owner), /stored property owner, but the call names no object/);
+  assert.equal(
+    call(() => "result"),
+    "result",
+  );
+  assert.throws(
+    () => call((cart) => cart.owner),
+    /stored property owner, but the call names no object/,
+  );
   assert.throws(() => call((cart) => (cart.owner = "ann")), /stored property owner/);
   assert.throws(() => call((cart) => cart.stock.get("a")), /stored property stock/);
 });
@@ -137,30 +175,41 @@ test("a function runs without fields", () => {
 test("a change inside an entry is stored, unless the entry is deleted", () => {
   call((cart) => cart.stock.set("apple", { count: 1 }).set("pear", { count: 1 }));
   call((cart) => {
-    cart.stock.get("apple").count++;
+    cart.stock.get("apple")!.count++;
     for (const line of cart.stock.values()) line.count *= 10;
     cart.stock.delete("pear");
   });
-  assert.deepEqual(call((cart) => [...cart.stock]), [["apple", { count: 20 }]]);
+  assert.deepEqual(
+    call((cart) => [...cart.stock]),
+    [["apple", { count: 20 }]],
+  );
 });
 
 test("an assigned collection replaces the stored one", () => {
   call((cart) => (cart.basket.push("tea"), cart.archive.push("old"), cart.archive.push("older")));
   call((cart) => {
     cart.archive = cart.basket;
-    cart.basket = new FieldList();
+    cart.basket = new FieldList<string>();
   });
   assert.deepEqual(fields.texts(), { ...INITIAL, "archive/0": '"tea"', "archive/bounds": "[0,1]" });
-  assert.throws(() => call((cart) => (cart.basket = cart.archive)), /cannot store basket: it is the same collection as archive/);
+  assert.throws(
+    () => call((cart) => (cart.basket = cart.archive)),
+    /cannot store basket: it is the same collection as archive/,
+  );
 });
 
 test("a map lists its entries over several pages", () => {
   call(({ stock }) => {
-    for (let count = 0; count < 250; count++) stock.set(`k${String(count).padStart(3, "0")}`, { count });
+    for (let count = 0; count < 250; count++) {
+      stock.set(`k${String(count).padStart(3, "0")}`, { count });
+    }
     assert.equal([...stock].length, 250);
     assert.deepEqual([...stock.keys("k24")].length, 10);
     assert.deepEqual([...stock.values("k249")], [{ count: 249 }]);
-    assert.deepEqual([stock.delete("k000"), stock.delete("k000"), stock.has("k000"), stock.get("k000")], [true, false, false, undefined]);
+    assert.deepEqual(
+      [stock.delete("k000"), stock.delete("k000"), stock.has("k000"), stock.get("k000")],
+      [true, false, false, undefined],
+    );
     stock.clear();
   });
   assert.deepEqual(fields.texts(), INITIAL);
@@ -170,19 +219,26 @@ test("a map has only the fields with its name", () => {
   fields.set("stock2", toBytes("1"));
   fields.set("stocks/apple", toBytes("1"));
   call((cart) => cart.stock.set("pear", { count: 1 }));
-  assert.deepEqual(call((cart) => [...cart.stock.keys()]), ["pear"]);
+  assert.deepEqual(
+    call((cart) => [...cart.stock.keys()]),
+    ["pear"],
+  );
 });
 
 test("an upgrade fails if its hook has forgotten something", () => {
   class Cart2 extends Cart {
     static stateVersion = 2;
-    static upgradeState = (_from, state) => state.set("owner", state.get("neverStored"));
+    static upgradeState = (_from: number, state: StoredState) =>
+      state.set("owner", state.get("neverStored"));
   }
   const upgrade = () => new StateModel(Cart2, SCHEMA).upgrade(1, fields);
   call((cart) => (cart.basket.push("tea"), cart.stock.set("apple", { count: 1 })));
   upgrade();
   assert.equal(fields.texts().owner, '""');
-  for (const [key, error] of [["total", /does not declare the field total/], ["stock/pear", /cannot read the field stock.pear/]]) {
+  for (const [key, error] of [
+    ["total", /does not declare the field total/],
+    ["stock/pear", /cannot read the field stock.pear/],
+  ] as const) {
     fields.set(key, toBytes("9"));
     assert.throws(upgrade, error);
     fields.delete(key);
@@ -193,5 +249,8 @@ test("an error of a method that cannot fail is explained", () => {
   const fail = () => {
     throw new MethodError("closed");
   };
-  assert.throws(() => call(fail), /method threw the error "closed", but it has no `result` type in WIT/);
+  assert.throws(
+    () => call(fail),
+    /method threw the error "closed", but it has no `result` type in WIT/,
+  );
 });

@@ -1,20 +1,37 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { cancelTask, cancelWorkflows, config, context, emit, message, publish, remote, request, signal, task, timer } from "../src/index.js";
+import {
+  cancelTask,
+  cancelWorkflows,
+  config,
+  context,
+  emit,
+  message,
+  publish,
+  remote,
+  request,
+  signal,
+  task,
+  timer,
+} from "../src/index.js";
+import type { Untyped } from "./untyped.js";
 
 test("messages, events, tasks and signals have no effect, and calls fail", () => {
-  message("Stock", "apple").release(3);
-  timer("expiry", { delay: 1000 }).expire();
+  message<Untyped>("Stock", "apple").release(3);
+  timer<Untyped>("expiry", { delay: 1000 }).expire();
   emit("paid", 5);
-  request("Stock", "apple", { reply: "taken" }).take(3);
-  task(assert.fail, { key: "job", reply: "done" })("the task has run");
+  request<Untyped>("Stock", "apple", { reply: "taken" }).take(3);
+  task((text: string) => assert.fail(text), { key: "job", reply: "done" })("the task has run");
   cancelTask("job");
   publish("token", "a");
   signal("shipped");
   cancelWorkflows();
   assert.equal(context.caller, undefined);
-  assert.throws(() => remote("Stock", "apple").take(3), /a unit test cannot call other objects/);
+  assert.throws(
+    () => remote<Untyped>("Stock", "apple").take(3),
+    /a unit test cannot call other objects/,
+  );
 });
 
 test("the configuration is the environment", () => {

@@ -1,52 +1,116 @@
-// Generates types and values of them. Each value must come back as it was, or be rejected when it is stored.
+// Generates types and values of them. Each value must come back as it was, or be rejected when it
+// is stored.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { parse, stringify } from "../src/json.js";
-import { Codec } from "../src/values.js";
+import { Codec, type Schema } from "../src/values.js";
 
 const seed = Number(BigInt(process.env.OPRC_TEST_SEED ?? 1) % (2n ** 31n - 2n));
 let state = seed + 1;
 /** A number from 0 to `bound - 1`, by Lehmer's generator. */
-const below = (bound) => (state = (state * 48271) % (2 ** 31 - 1)) % bound;
-const pick = (choices) => choices[below(choices.length)];
-const some = (make) => Array.from({ length: below(4) }, make);
+const below = (bound: number) => (state = (state * 48271) % (2 ** 31 - 1)) % bound;
+const pick = <T>(choices: T[]) => choices[below(choices.length)];
+const some = <T>(make: () => T) => Array.from({ length: below(4) }, make);
 
-class Money {}
+class Money {
+  a: unknown;
+  b: unknown;
+}
 
 const TIME = "2026-12-24T18:00:00.000Z";
-const text = () => pick(["", "a", "1", "01", "AQ==", TIME, "\0", "\x001234567890123456789", "\ud800", '"\\', "ä😀", "__proto__", "$type", "$value"]);
+const text = () =>
+  pick([
+    "",
+    "a",
+    "1",
+    "01",
+    "AQ==",
+    TIME,
+    "\0",
+    "\x001234567890123456789",
+    "\ud800",
+    '"\\',
+    "ä😀",
+    "__proto__",
+    "$type",
+    "$value",
+  ]);
 /** A type is its schema, and a function that returns a value. */
-const SCALARS = [
+type Generated = [schema: Schema, make: () => unknown];
+
+const SCALARS: Generated[] = [
   [{ type: "null" }, () => null],
   [{ type: "null", format: "undefined" }, () => undefined],
   [{ type: "boolean" }, () => pick([true, false])],
-  [{ type: "number" }, () => pick([0, -0, 1, 0.1 + 0.2, 2 ** 53, 2 ** 63, -1e21, 5e-324, Number.MAX_VALUE, 100 / (1 + below(100))])],
-  [{ type: "integer", format: "bigint" }, () => pick([0n, 1n, 2n ** 53n + 1n, -(2n ** 63n), 10n ** 30n])],
+  [
+    { type: "number" },
+    () =>
+      pick([
+        0,
+        -0,
+        1,
+        0.1 + 0.2,
+        2 ** 53,
+        2 ** 63,
+        -1e21,
+        5e-324,
+        Number.MAX_VALUE,
+        100 / (1 + below(100)),
+      ]),
+  ],
+  [
+    { type: "integer", format: "bigint" },
+    () => pick([0n, 1n, 2n ** 53n + 1n, -(2n ** 63n), 10n ** 30n]),
+  ],
   [{ type: "string" }, text],
   [{ type: "string", const: "a" }, () => "a"],
   [{ type: "string", format: "date-time" }, () => new Date(pick([0, TIME, 8.64e15, -8.64e15]))],
   [{ type: "string", format: "bytes" }, () => Uint8Array.from(some(() => below(256)))],
 ];
 
-function type(depth, isDeclared = true) {
+function type(depth: number, isDeclared = true): Generated {
   if (depth === 0) return pick(SCALARS);
-  const [[first, one], [second, other]] = [type(depth - 1, isDeclared), type(below(depth), isDeclared)];
-  const members = { type: "object", properties: { a: first, b: second }, required: ["a", "b"] };
-  const untyped = [
+  const [[first, one], [second, other]] = [
+    type(depth - 1, isDeclared),
+    type(below(depth), isDeclared),
+  ];
+  const members: Schema = {
+    type: "object",
+    properties: { a: first, b: second },
+    required: ["a", "b"],
+  };
+  const untyped: Generated[] = [
     [{ type: "array", items: first }, () => some(one)],
     [{ type: "array", format: "set", items: first }, () => new Set(some(one))],
-    [{ type: "array", prefixItems: [first, second], minItems: 2, maxItems: 2 }, () => [one(), other()]],
-    [{ type: "object", format: "map", propertyNames: second, additionalProperties: first }, () => new Map(some(() => [other(), one()]))],
-    [{ type: "object", additionalProperties: first }, () => Object.fromEntries(some(() => [text(), one()]))],
+    [
+      { type: "array", prefixItems: [first, second], minItems: 2, maxItems: 2 },
+      () => [one(), other()],
+    ],
+    [
+      { type: "object", format: "map", propertyNames: second, additionalProperties: first },
+      () => new Map(some(() => [other(), one()])),
+    ],
+    [
+      { type: "object", additionalProperties: first },
+      () => Object.fromEntries(some(() => [text(), one()])),
+    ],
     [members, () => ({ a: one(), b: other() })],
   ];
   if (!isDeclared) return pick(untyped);
   // The compiler flattens unions, and one with `any` is `any`.
   const branches = [first, second].flatMap((schema) => schema.anyOf ?? [schema]);
-  const union = branches.every((branch) => branch.type) ? [{ anyOf: branches }, () => pick([one, other])()] : [first, one];
+  const union: Generated = branches.every((branch) => branch.type)
+    ? [{ anyOf: branches }, () => pick([one, other])()]
+    : [first, one];
   const instance = () => Object.assign(new Money(), { a: one(), b: other() });
-  return pick([...untyped, union, union, [{ ...members, class: "Money" }, instance], [{}, type(depth - 1, false)[1]]]);
+  return pick<Generated>([
+    ...untyped,
+    union,
+    union,
+    [{ ...members, class: "Money" }, instance],
+    [{}, type(depth - 1, false)[1]],
+  ]);
 }
 
 test(`generated values come back as they were (OPRC_TEST_SEED=${seed})`, () => {
@@ -56,11 +120,15 @@ test(`generated values come back as they were (OPRC_TEST_SEED=${seed})`, () => {
   for (let round = 0; round < ROUNDS; round++) {
     const [schema, make] = type(below(4));
     const value = make();
-    let stored;
+    let stored: string;
     try {
       stored = stringify(codec.encode(schema, value));
     } catch (error) {
-      assert.match(error.message, /it would come back as another type of the union/, JSON.stringify(schema));
+      assert.match(
+        (error as Error).message,
+        /it would come back as another type of the union/,
+        JSON.stringify(schema),
+      );
       rejected++;
       continue;
     }
@@ -72,24 +140,48 @@ test(`generated values come back as they were (OPRC_TEST_SEED=${seed})`, () => {
 });
 
 test("values that cannot come back are rejected", () => {
-  const cycle = [];
+  const cycle: unknown[] = [];
   cycle.push(cycle);
-  for (const value of [NaN, Infinity, new Date(NaN), () => 1, Symbol(), new Money(), /a/, new Float64Array(1), cycle]) {
+  for (const value of [
+    NaN,
+    Infinity,
+    new Date(NaN),
+    () => 1,
+    Symbol(),
+    new Money(),
+    /a/,
+    new Float64Array(1),
+    cycle,
+  ]) {
     assert.throws(() => new Codec().encode({}, { part: value }), /^ValueError: \.part/);
   }
 });
 
 test("only a type that JSON lacks is tagged, and only beside one of the same form", () => {
-  const [text, time, none] = [{ type: "string" }, { type: "string", format: "date-time" }, { type: "null" }];
+  const string: Schema = { type: "string" };
+  const time: Schema = { type: "string", format: "date-time" };
+  const none: Schema = { type: "null" };
   const codec = new Codec();
   assert.equal(codec.encode({ anyOf: [time, none] }, new Date(TIME)), TIME);
-  assert.equal(codec.encode({ anyOf: [time, text] }, TIME), TIME);
-  assert.deepEqual(codec.encode({ anyOf: [time, text] }, new Date(TIME)), { $type: "date-time", $value: TIME });
-  assert.deepEqual(codec.withTags({ items: { anyOf: [time, text] } }), { items: { anyOf: [{ ...time, tag: "date-time" }, text] } });
+  assert.equal(codec.encode({ anyOf: [time, string] }, TIME), TIME);
+  assert.deepEqual(codec.encode({ anyOf: [time, string] }, new Date(TIME)), {
+    $type: "date-time",
+    $value: TIME,
+  });
+  assert.deepEqual(codec.withTags({ items: { anyOf: [time, string] } }), {
+    items: { anyOf: [{ ...time, tag: "date-time" }, string] },
+  });
 });
 
 test("a value of a union gets no members from the initial value of another branch", () => {
-  const record = (...required) => ({ type: "object", required, properties: Object.fromEntries(required.map((name) => [name, {}])) });
+  const record = (...required: string[]): Schema => ({
+    type: "object",
+    required,
+    properties: Object.fromEntries(required.map((name) => [name, {}])),
+  });
   const stored = { id: 1, note: "x" };
-  assert.deepEqual(new Codec().decode({ anyOf: [record("id", "paid"), record("id")] }, stored, { id: 0, paid: 7 }), stored);
+  assert.deepEqual(
+    new Codec().decode({ anyOf: [record("id", "paid"), record("id")] }, stored, { id: 0, paid: 7 }),
+    stored,
+  );
 });

@@ -5,39 +5,52 @@ import { hmac } from "@noble/hashes/hmac.js";
 import { md5, sha1 } from "@noble/hashes/legacy.js";
 import { pbkdf2 } from "@noble/hashes/pbkdf2.js";
 import { sha224, sha256, sha384, sha512 } from "@noble/hashes/sha2.js";
+import type { CHash } from "@noble/hashes/utils.js";
 
 import { notAvailable } from "../runtime/missing.js";
 import { crypto } from "../web/crypto.js";
-import { bytesOf } from "../web/encoding.js";
+import { bytesOf, type ByteSource } from "../runtime/encoding.js";
 import { Buffer } from "./buffer.js";
 import { callBack } from "./callback.js";
 
-const HASHES = { md5, sha1, sha224, sha256, sha384, sha512 };
+type Input = string | ByteSource | KeyObject;
+
+/** What the hashes and the HMAC of the library have in common. */
+interface HashState {
+  update(bytes: Uint8Array): unknown;
+  clone(): HashState;
+  digest(): Uint8Array;
+}
+
+const HASHES: Record<string, CHash> = { md5, sha1, sha224, sha256, sha384, sha512 };
 const RANDOM_PART_BYTES = 65_536;
 const RANDOM_INT_RANGE = 2 ** 48;
 
-function hashOf(name) {
+function hashOf(name: string) {
   const hash = HASHES[name.toLowerCase().replace("-", "")];
   if (!hash) throw notAvailable(`the hash ${name} of node:crypto`);
   return hash;
 }
 
-function input(data, encoding) {
-  if (data instanceof KeyObject) return data.export();
+function input(data: Input, encoding?: string): Uint8Array {
+  if (data instanceof KeyObject) return data.export() as Buffer;
   return bytesOf(typeof data === "string" ? Buffer.from(data, encoding) : data);
 }
 
 class KeyObject {
-  #secret;
+  #secret: Buffer;
   type = "secret";
+  readonly symmetricKeySize: number;
 
-  constructor(secret) {
+  constructor(secret: Uint8Array) {
     this.#secret = Buffer.from(secret);
     this.symmetricKeySize = secret.length;
   }
 
-  export({ format } = {}) {
-    return format === "jwk" ? { kty: "oct", k: this.#secret.toString("base64url") } : Buffer.from(this.#secret);
+  export({ format }: { format?: "buffer" | "jwk" } = {}) {
+    return format === "jwk"
+      ? { kty: "oct", k: this.#secret.toString("base64url") }
+      : Buffer.from(this.#secret);
   }
 
   get [Symbol.toStringTag]() {
@@ -45,22 +58,22 @@ class KeyObject {
   }
 }
 
-function createSecretKey(key, encoding) {
+function createSecretKey(key: Input, encoding?: string) {
   const secret = Buffer.from(input(key, encoding));
-  // Libraries for tokens take a key for a secret if `createPublicKey` throws, which it always does here. Everyone who knows a
-  // public key could then sign with it.
+  // Libraries for tokens take a key for a secret if `createPublicKey` throws, which it always does
+  // here. Everyone who knows a public key could then sign with it.
   if (secret.includes("-----BEGIN ")) throw notAvailable("a public or private key in node:crypto");
   return new KeyObject(secret);
 }
 
 class Hash {
-  #state;
+  #state: HashState;
 
-  constructor(state) {
+  constructor(state: HashState) {
     this.#state = state;
   }
 
-  update(data, encoding) {
+  update(data: Input, encoding?: string) {
     this.#state.update(input(data, encoding));
     return this;
   }
@@ -75,7 +88,11 @@ class Hash {
   }
 }
 
-function randomFillSync(target, offset = 0, size = Infinity) {
+function randomFillSync<T extends ByteSource & { BYTES_PER_ELEMENT?: number }>(
+  target: T,
+  offset = 0,
+  size = Infinity,
+): T {
   const unit = target.BYTES_PER_ELEMENT ?? 1;
   const bytes = bytesOf(target).subarray(offset * unit, (offset + size) * unit);
   for (let start = 0; start < bytes.length; start += RANDOM_PART_BYTES) {
@@ -84,12 +101,14 @@ function randomFillSync(target, offset = 0, size = Infinity) {
   return target;
 }
 
-const randomBytes = (size) => randomFillSync(Buffer.alloc(size));
+const randomBytes = (size: number) => randomFillSync(Buffer.alloc(size));
 
-function randomInt(...limits) {
+function randomInt(...limits: number[]): number {
   const [min, max] = limits.length === 1 ? [0, ...limits] : limits;
   const range = max - min;
-  if (!limits.every(Number.isSafeInteger) || !(range > 0 && range < RANDOM_INT_RANGE)) throw new RangeError("randomInt: invalid range");
+  if (!limits.every(Number.isSafeInteger) || !(range > 0 && range < RANDOM_INT_RANGE)) {
+    throw new RangeError("randomInt: invalid range");
+  }
   for (;;) {
     // values in the last, incomplete multiple of the range would favour low results
     const value = randomBytes(6).readUIntBE(0, 6);
@@ -97,28 +116,36 @@ function randomInt(...limits) {
   }
 }
 
-const createHash = (name) => new Hash(hashOf(name).create());
-const pbkdf2Sync = (password, salt, c, dkLen, name) => Buffer.from(pbkdf2(hashOf(name), input(password), input(salt), { c, dkLen }));
-const withOptionalCallback = (run) => (...args) => (typeof args.at(-1) === "function" ? callBack(run, args) : run(...args));
+const createHash = (name: string) => new Hash(hashOf(name).create());
+const pbkdf2Sync = (password: Input, salt: Input, c: number, dkLen: number, name: string) =>
+  Buffer.from(pbkdf2(hashOf(name), input(password), input(salt), { c, dkLen }));
+const withOptionalCallback =
+  <Args extends unknown[]>(run: (...args: Args) => unknown) =>
+  (...args: unknown[]) =>
+    typeof args.at(-1) === "function" ? callBack(run, args) : run(...(args as Args));
 
 export default {
   KeyObject,
   createHash,
-  createHmac: (name, key) => new Hash(hmac.create(hashOf(name), input(key))),
+  createHmac: (name: string, key: Input) => new Hash(hmac.create(hashOf(name), input(key))),
   createSecretKey,
   getHashes: () => Object.keys(HASHES),
   getRandomValues: crypto.getRandomValues,
-  hash: (name, data, encoding = "hex") => createHash(name).update(data).digest(encoding),
-  hkdfSync: (name, key, salt, info, size) => hkdf(hashOf(name), input(key), input(salt), input(info), size).slice().buffer,
-  pbkdf2: (...args) => callBack(pbkdf2Sync, args),
+  hash: (name: string, data: Input, encoding = "hex") =>
+    createHash(name).update(data).digest(encoding),
+  hkdfSync: (name: string, key: Input, salt: Input, info: Input, size: number) =>
+    hkdf(hashOf(name), input(key), input(salt), input(info), size).slice().buffer,
+  pbkdf2: (...args: unknown[]) => callBack(pbkdf2Sync, args),
   pbkdf2Sync,
   randomBytes: withOptionalCallback(randomBytes),
   randomFillSync,
   randomInt: withOptionalCallback(randomInt),
   randomUUID: crypto.randomUUID,
   subtle: crypto.subtle,
-  timingSafeEqual(a, b) {
-    if (a.byteLength !== b.byteLength) throw new RangeError("timingSafeEqual: the buffers have different lengths");
+  timingSafeEqual(a: ByteSource, b: ByteSource) {
+    if (a.byteLength !== b.byteLength) {
+      throw new RangeError("timingSafeEqual: the buffers have different lengths");
+    }
     return equalBytes(bytesOf(a), bytesOf(b));
   },
   webcrypto: crypto,

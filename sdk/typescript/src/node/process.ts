@@ -1,28 +1,38 @@
-// The parts of `process` that packages use in all runtimes. It has no `versions.node`, so they do not take it for that of Node.js.
+// The parts of `process` that packages use in all runtimes. It has no `versions.node`, so they do
+// not take it for that of Node.js.
 import { host, phase, requireCall } from "../host.js";
+import type { Members } from "../json.js";
 import { stderr, stdout } from "../runtime/console.js";
 import { missing } from "../runtime/missing.js";
 import { currentFrames } from "../runtime/stack.js";
 
-/** The configuration of the class. Packages that look for their options while they load find none. */
-function configuration() {
+/**
+ * The configuration of the class. Packages that look for their options while they load find none.
+ */
+function configuration(): Map<string, string> {
   if (!phase.isBuild) return new Map(host("config").getAll());
   if (currentFrames().some(({ isOwn }) => isOwn)) requireCall("process.env");
   return new Map();
 }
 
-const valueOf = (assigned, name) => (name in assigned ? assigned[name] : configuration().get(name));
+const valueOf = (assigned: Members, name: string) =>
+  name in assigned ? assigned[name] : configuration().get(name);
 
-const env = new Proxy({}, {
-  get: valueOf,
-  has: (assigned, name) => valueOf(assigned, name) !== undefined,
-  ownKeys: (assigned) => [...new Set([...Object.keys(assigned), ...configuration().keys()])],
-  set: (assigned, name, value) => Reflect.set(assigned, name, String(value)),
-  getOwnPropertyDescriptor(assigned, name) {
-    const value = valueOf(assigned, name);
-    return typeof value === "string" ? { value, writable: true, enumerable: true, configurable: true } : undefined;
+const env = new Proxy<Members>(
+  {},
+  {
+    get: valueOf,
+    has: (assigned, name: string) => valueOf(assigned, name) !== undefined,
+    ownKeys: (assigned) => [...new Set([...Object.keys(assigned), ...configuration().keys()])],
+    set: (assigned, name, value) => Reflect.set(assigned, name, String(value)),
+    getOwnPropertyDescriptor(assigned, name: string) {
+      const value = valueOf(assigned, name);
+      return typeof value === "string"
+        ? { value, writable: true, enumerable: true, configurable: true }
+        : undefined;
+    },
   },
-});
+);
 
 function hrtime([seconds, nanoseconds] = [0, 0]) {
   const elapsed = Number(hrtime.bigint()) - seconds * 1e9 - nanoseconds;
@@ -30,7 +40,7 @@ function hrtime([seconds, nanoseconds] = [0, 0]) {
 }
 hrtime.bigint = () => BigInt(Math.round(performance.now() * 1e6));
 
-export const process = {
+export const process: Members = {
   env,
   hrtime,
   stderr,
@@ -40,9 +50,12 @@ export const process = {
   version: "",
   versions: {},
   cwd: () => "/",
-  emitWarning: (warning) => console.warn(warning),
+  emitWarning: (warning: unknown) => console.warn(warning),
   exit: missing("process.exit"),
-  nextTick: (callback, ...args) => queueMicrotask(() => callback(...args)),
+  nextTick: (callback: (...args: unknown[]) => void, ...args: unknown[]) =>
+    queueMicrotask(() => callback(...args)),
   // a component gets no signals or other events of a process
-  ...Object.fromEntries(["on", "once", "off", "removeListener"].map((name) => [name, () => process])),
+  ...Object.fromEntries(
+    ["on", "once", "off", "removeListener"].map((name) => [name, () => process]),
+  ),
 };

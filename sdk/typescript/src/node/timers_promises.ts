@@ -1,15 +1,29 @@
 import * as timers from "../web/timers.js";
 
-export function setTimeout(delay, value, { signal } = {}) {
+interface TimerOptions {
+  signal?: AbortSignal;
+}
+
+export function setTimeout(
+  delay?: number,
+  value?: unknown,
+  { signal }: TimerOptions = {},
+): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const timer = timers.setTimeout(resolve, delay, value);
     const abort = () => {
       timers.clearTimeout(timer);
-      reject(Object.assign(new Error("The operation was aborted", { cause: signal.reason }), { name: "AbortError", code: "ABORT_ERR" }));
+      reject(
+        Object.assign(new Error("The operation was aborted", { cause: signal?.reason }), {
+          name: "AbortError",
+          code: "ABORT_ERR",
+        }),
+      );
     };
     if (signal?.aborted) abort();
     else signal?.addEventListener("abort", abort);
   });
 }
 
-export const setImmediate = (value, options) => setTimeout(0, value, options);
+export const setImmediate = (value?: unknown, options?: TimerOptions) =>
+  setTimeout(0, value, options);

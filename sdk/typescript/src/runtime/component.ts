@@ -8,38 +8,61 @@ import * as tasks from "oprc:odgm/tasks@0.1.0";
 import * as workflows from "oprc:odgm/workflows@0.1.0";
 import * as config from "wasi:config/store@0.2.0-rc.1";
 
-import { setDeclaration } from "./calls.js";
-import { Declaration } from "./declaration.js";
-import { phase, setHost } from "./host.js";
-import { run, upgrade } from "./run.js";
-import { fail } from "./runtime/failure.js";
-import { StateModel } from "./state.js";
+import { setDeclaration } from "../calls.js";
+import { Declaration, type Declared } from "../declaration.js";
+import { phase, setHost } from "../host.js";
+import { run, upgrade } from "../run.js";
+import type { ValueClasses } from "../values.js";
+import { fail } from "./failure.js";
+import { StateModel, type GuestClass } from "../state.js";
 
-setHost({ config, context, events, fields, messages, objects, tasks, workflows, runtime: { complete, fail, whenIdle } });
-
-/** The classes of stored values, by their names in the schema. The build adds each one where it is declared. */
-export const classes = {};
+setHost({
+  config,
+  context,
+  events,
+  fields,
+  messages,
+  objects,
+  tasks,
+  workflows,
+  runtime: { complete, fail, whenIdle },
+});
 
 /**
- * Returns the exports of the component: `method` makes that of a method, and `state` is `oprc:odgm/stored-state`. `constructors` has the
- * classes by their names, and `declared` is what the build has read from their source.
+ * The classes of stored values, by their names in the schema. The build adds each one where it is
+ * declared.
  */
-export function connect(constructors, declared) {
+export const classes: ValueClasses = {};
+
+/**
+ * Returns the exports of the component: `method` makes that of a method, and `state` is
+ * `oprc:odgm/stored-state`. `constructors` has the classes by their names, and `declared` is what
+ * the build has read from their source.
+ */
+export function connect(constructors: Record<string, GuestClass>, declared: Declared) {
   const declaration = new Declaration(declared, classes);
   setDeclaration(declaration, constructors);
   const names = Object.keys(constructors);
-  const models = new Map(names.map((name) => [name, new StateModel(constructors[name], declared.classes[name].state, classes)]));
+  const models = new Map(
+    names.map((name) => [
+      name,
+      new StateModel(constructors[name], declared.classes[name].state, classes),
+    ]),
+  );
   // the only class of a component can be deployed under any name
-  const modelOf = (name) => models.get(names.length === 1 ? names[0] : name);
+  const modelOf = (name: string) => models.get(names.length === 1 ? names[0] : name)!;
   // all modules have loaded, so whatever runs from now on is a part of a call
   phase.isBuild = false;
   return {
-    method(className, name) {
-      const model = models.get(className);
+    method(className: string, name: string) {
+      const model = models.get(className)!;
       const signature = declaration.exported(className, name);
       const marks = declared.classes[className].methods[name];
-      return (...args) => run(model, name, args, signature, marks);
+      return (...args: unknown[]) => run(model, name, args, signature, marks);
     },
-    state: { describe: (name) => modelOf(name).describe(), upgrade: (from) => upgrade(modelOf(context.self().class), from) },
+    state: {
+      describe: (name: string) => modelOf(name).describe(),
+      upgrade: (from: number) => upgrade(modelOf(context.self()!.class), from),
+    },
   };
 }

@@ -8,7 +8,7 @@ import { traceOf } from "./stack.js";
 /** WASI accepts 4,096 bytes in one write. */
 const WRITE_BYTES = 4096;
 
-const writer = (open) => (text) => {
+const writer = (open: () => wit.OutputStream) => (text: string | Uint8Array) => {
   // a snapshot cannot contain the handle of a stream
   if (phase.isBuild) return true;
   const stream = open();
@@ -23,11 +23,11 @@ const writer = (open) => (text) => {
 export const stdout = { write: writer(getStdout) };
 export const stderr = { write: writer(getStderr) };
 
-export function inspect(value) {
+export function inspect(value: unknown): string {
   if (typeof value !== "object") return typeof value === "bigint" ? `${value}n` : String(value);
   if (value instanceof Error) return `${value}\n${traceOf(value)}`;
-  const parents = [];
-  return JSON.stringify(value, function (_key, member) {
+  const parents: { member: object; shown: object }[] = [];
+  return JSON.stringify(value, function (this: unknown, _key, member: unknown) {
     if (typeof member === "bigint") return `${member}n`;
     if (typeof member !== "object" || member === null) return member;
     if (member instanceof Error || member instanceof RegExp) return String(member);
@@ -39,26 +39,41 @@ export function inspect(value) {
   });
 }
 
-function line(first = "", ...rest) {
-  const fill = (mark) => (mark === "%%" ? "%" : rest.length === 0 ? mark : mark === "%c" ? (rest.shift(), "") : inspect(rest.shift()));
-  const head = typeof first === "string" && rest.length > 0 ? first.replace(/%[%cdfijoOs]/g, fill) : inspect(first);
+function line(first: unknown = "", ...rest: unknown[]): string {
+  const fill = (mark: string) =>
+    mark === "%%"
+      ? "%"
+      : rest.length === 0
+        ? mark
+        : mark === "%c"
+          ? (rest.shift(), "")
+          : inspect(rest.shift());
+  const head =
+    typeof first === "string" && rest.length > 0
+      ? first.replace(/%[%cdfijoOs]/g, fill)
+      : inspect(first);
   return `${[head, ...rest.map(inspect)].join(" ")}\n`;
 }
 
-const log = (...values) => void stdout.write(line(...values));
-const error = (...values) => void stderr.write(line(...values));
-const counts = new Map();
-const starts = new Map();
-const timeLog = (label = "default") => log(`${label}: ${Date.now() - starts.get(label)} ms`);
+const log = (...values: unknown[]) => void stdout.write(line(...values));
+const error = (...values: unknown[]) => void stderr.write(line(...values));
+const counts = new Map<string, number>();
+const starts = new Map<string, number>();
+const timeLog = (label = "default") =>
+  log(`${label}: ${Date.now() - (starts.get(label) ?? NaN)} ms`);
 
 export const console = {
-  ...Object.fromEntries(["log", "info", "debug", "dir", "table", "group", "groupCollapsed"].map((name) => [name, log])),
+  ...Object.fromEntries(
+    ["log", "info", "debug", "dir", "table", "group", "groupCollapsed"].map((name) => [name, log]),
+  ),
   error,
   warn: error,
-  trace: (...values) => error(...values, `\n${traceOf(new Error())}`),
-  assert: (isTrue, ...values) => void (isTrue || error("Assertion failed", ...values)),
+  trace: (...values: unknown[]) => error(...values, `\n${traceOf(new Error())}`),
+  assert: (isTrue: unknown, ...values: unknown[]) =>
+    void (isTrue || error("Assertion failed", ...values)),
   groupEnd() {},
-  count: (label = "default") => log(`${label}: ${counts.set(label, (counts.get(label) ?? 0) + 1).get(label)}`),
+  count: (label = "default") =>
+    log(`${label}: ${counts.set(label, (counts.get(label) ?? 0) + 1).get(label)}`),
   countReset: (label = "default") => void counts.delete(label),
   time: (label = "default") => void starts.set(label, Date.now()),
   timeLog,

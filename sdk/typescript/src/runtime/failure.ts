@@ -6,14 +6,19 @@ import { framesOfError, located, traceOf } from "./stack.js";
 const MESSAGE_MAX = 800;
 
 /** Ends the turn because of an exception that nothing has caught. Does not return. */
-export function fail(error, prefix = "") {
-  const text = prefix + (error instanceof Error ? `${error.name}: ${error.message}` : `uncaught ${inspect(error)}`);
+export function fail(error: unknown, prefix = ""): never {
+  const text =
+    prefix +
+    (error instanceof Error ? `${error.name}: ${error.message}` : `uncaught ${inspect(error)}`);
   const message = text.length > MESSAGE_MAX ? `${text.slice(0, MESSAGE_MAX)}...` : text;
-  host("context").fail(located(message, framesOfError(error)).toWellFormed(), traceOf(error).toWellFormed());
+  return host("context").fail(
+    located(message, framesOfError(error)).toWellFormed(),
+    traceOf(error).toWellFormed(),
+  );
 }
 
 /** Calls a function that has no caller which could catch its exception. */
-export function callOrFail(callback, args = []) {
+export function callOrFail(callback: (...args: unknown[]) => void, args: unknown[] = []): void {
   try {
     callback(...args);
   } catch (error) {

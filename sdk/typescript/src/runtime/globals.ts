@@ -1,8 +1,9 @@
-// The globals that each component has. `bin/platform.js` lists those that it has only if its code mentions them.
+// The globals that each component has. `bin/platform.ts` lists those that it has only if its code
+// mentions them.
 import { getRandomU64 } from "wasi:random/random@0.2.12";
 
 import { phase, requireCall } from "../host.js";
-import { TextDecoder, TextEncoder } from "../web/encoding.js";
+import { TextDecoder, TextEncoder } from "./encoding.js";
 import { console } from "./console.js";
 import { fail } from "./failure.js";
 import { missing } from "./missing.js";
@@ -14,7 +15,7 @@ Error.stackTraceLimit = 40;
 
 // The built-in clock counts from the start of the build.
 const clock = performance.now.bind(performance);
-let origin;
+let origin: { monotonic: number; time: number } | undefined;
 const startClock = () => (origin ??= { monotonic: clock() - 1, time: Date.now() - 1 });
 
 Object.assign(globalThis, {
@@ -24,7 +25,7 @@ Object.assign(globalThis, {
   global: globalThis,
   self: globalThis,
   navigator: { userAgent: "oprc" },
-  reportError: (error) => fail(error),
+  reportError: (error: unknown) => fail(error),
   performance: {
     now: () => (phase.isBuild ? 0 : -startClock().monotonic + clock()),
     get timeOrigin() {
@@ -33,9 +34,11 @@ Object.assign(globalThis, {
   },
 });
 
-// The state of the built-in generator is a part of the snapshot, so its numbers would be the same in each call.
+// The state of the built-in generator is a part of the snapshot, so its numbers would be the same
+// in each call.
 Math.random = () => {
-  // packages draw numbers while they load, for names that need to be unique only inside of one instance
+  // packages draw numbers while they load, for names that need to be unique only inside of one
+  // instance
   if (phase.isBuild && currentFrames().some(({ isOwn }) => isOwn)) requireCall("Math.random()");
   return Number(getRandomU64() >> 11n) / 2 ** 53;
 };
@@ -46,17 +49,19 @@ for (const [type, names] of [
   [Number, ["toLocaleString"]],
   [BigInt, ["toLocaleString"]],
   [String, ["localeCompare"]],
-]) {
+] as const) {
   for (const name of names) {
     const value = missing(`${name} under a computed name`);
     Object.defineProperty(type.prototype, name, { value, writable: true, configurable: true });
   }
 }
-for (const name of ["toLocaleLowerCase", "toLocaleUpperCase"]) {
+for (const name of ["toLocaleLowerCase", "toLocaleUpperCase"] as const) {
   const convert = String.prototype[name];
-  String.prototype[name] = function (locales) {
+  String.prototype[name] = function (locales?: Intl.LocalesArgument) {
     // only these languages have rules of their own
-    if (/^(az|el|hy|lt|tr)\b/i.test(locales)) missing(`${name} for the locale ${locales}`)();
+    if (/^(az|el|hy|lt|tr)\b/i.test(String(locales))) {
+      missing(`${name} for the locale ${locales}`)();
+    }
     return convert.call(this);
   };
 }

@@ -1,18 +1,33 @@
-/** The error for a part of the web platform or of Node.js that components do not have. */
-export const notAvailable = (name) => Object.assign(new Error(`${name} is not available in oprc`), { name: "NotSupportedError" });
+import type { Members } from "../json.js";
 
-/** Returns a stand-in for a function or class. Packages can load and extend it, but it throws when it is called. */
-export function missing(name) {
+/** The error for a part of the web platform or of Node.js that components do not have. */
+export const notAvailable = (name: string): Error =>
+  Object.assign(new Error(`${name} is not available in oprc`), { name: "NotSupportedError" });
+
+/**
+ * Returns a stand-in for a function or class. Packages can load and extend it, but it throws when
+ * it is called.
+ */
+export function missing(name: string): () => never {
   return function () {
     throw notAvailable(name);
   };
 }
 
-/** Adds stand-ins to a module of Node.js, for those of its `functions` and `objects` that it lacks. */
-export function completed(name, module, functions, objects) {
-  for (const member of functions) if (!(member in module)) module[member] = missing(`${name}.${member}`);
+/**
+ * Adds stand-ins to a module of Node.js, for those of its `functions` and `objects` that it lacks.
+ */
+export function completed(
+  name: string,
+  module: Members,
+  functions: string[],
+  objects: string[],
+): Members {
+  for (const member of functions) {
+    if (!(member in module)) module[member] = missing(`${name}.${member}`);
+  }
   for (const member of objects) {
-    const get = (_, key) => missing(`${name}.${member}.${String(key)}`);
+    const get = (_: object, key: string | symbol) => missing(`${name}.${member}.${String(key)}`);
     if (!(member in module)) module[member] = new Proxy({}, { get });
   }
   return module;

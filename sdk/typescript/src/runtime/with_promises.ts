@@ -1,20 +1,27 @@
 // The module `oprc-sdk:mode` of a component whose code uses promises.
 //
-// The engine reports neither unhandled rejections nor the callers of an `async` function. So `bin/instrument.js` passes the promises
-// of the project's own code to `watch` and `awaited`.
+// The engine reports neither unhandled rejections nor the callers of an `async` function. So
+// `bin/instrument.ts` passes the promises of the project's own code to `watch` and `awaited`.
 import { waitFor } from "wasi:clocks/monotonic-clock@0.3.0";
 
 import { callOrFail, fail } from "./failure.js";
-import { awaitedAt, located } from "./stack.js";
+import { awaitedAt, located, type Frame } from "./stack.js";
+
+/** A watched promise has an `error` after its rejection. */
+interface Watched {
+  frame: Frame;
+  error?: unknown;
+}
 
 /** The promises that something waits for. */
-const handled = new WeakSet();
-/** The watched promises that are not fulfilled. Each has its `frame`, and an `error` after its rejection. */
-const watched = new Map();
+const handled = new WeakSet<Promise<unknown>>();
+/** The watched promises that are not fulfilled. */
+const watched = new Map<Promise<unknown>, Watched>();
 /** A promise for each request that has no response yet. */
-export const requests = new Set();
+export const requests = new Set<Promise<unknown>>();
 
-// Both `await` and `then` read the constructor of a promise (ECMA-262, PromiseResolve and SpeciesConstructor).
+// Both `await` and `then` read the constructor of a promise (ECMA-262, PromiseResolve and
+// SpeciesConstructor).
 const NativePromise = Promise;
 Object.defineProperty(Promise.prototype, "constructor", {
   get() {
@@ -29,20 +36,24 @@ Object.defineProperty(Promise.prototype, "constructor", {
 const queueJob = queueMicrotask;
 globalThis.queueMicrotask = (callback) => queueJob(() => callOrFail(callback));
 
-/** Returns a promise that is fulfilled after this time, and after all jobs that are ready. It is rejected by its method `cancel`. */
-export function wait(ms) {
+/**
+ * Returns a promise that is fulfilled after this time, and after all jobs that are ready. It is
+ * rejected by its method `cancel`.
+ */
+export function wait(ms: number): wit.Cancellable<void> {
   // a wait that the host ends at once has no `cancel`, and would overtake jobs
   for (let ns = BigInt(Math.ceil(Math.max(ms, 0) * 1e6)); ; ns += 100_000n) {
     const waiting = waitFor(ns);
-    if (waiting.cancel) return waiting;
+    if (waiting.cancel) return waiting as wit.Cancellable<void>;
   }
 }
 
 /**
- * Calls `proceed` each time that all jobs have run, until it returns false. It sends itself a byte through a stream, because the engine
- * ends a read only when it has no job. `wait(0)` would take a millisecond or two each time.
+ * Calls `proceed` each time that all jobs have run, until it returns false. It sends itself a byte
+ * through a stream, because the engine ends a read only when it has no job. `wait(0)` would take a
+ * millisecond or two each time.
  */
-export async function whenIdle(proceed) {
+export async function whenIdle(proceed: () => boolean): Promise<void> {
   const { readable, writable } = globalThis.wit.Stream(globalThis.wit.Stream.U8);
   const byte = new Uint8Array(1);
   do {
@@ -55,22 +66,33 @@ export async function whenIdle(proceed) {
 }
 
 /** Returns `value`. If it is a promise that is rejected and never handled, the method fails. */
-export function watch(value, file, line, name) {
-  if (!(value instanceof NativePromise) || Object.getPrototypeOf(value) !== NativePromise.prototype || handled.has(value)) return value;
-  const entry = { frame: { file, line, name, isOwn: true } };
+export function watch(value: unknown, file: string, line: number, name: string): unknown {
+  if (
+    !(value instanceof NativePromise) ||
+    Object.getPrototypeOf(value) !== NativePromise.prototype ||
+    handled.has(value)
+  ) {
+    return value;
+  }
+  const entry: Watched = { frame: { file, line, name, isOwn: true } };
   watched.set(value, entry);
-  value.then(() => watched.delete(value), (error) => (entry.error = error));
+  value.then(
+    () => watched.delete(value),
+    (error) => (entry.error = error),
+  );
   handled.delete(value);
   return value;
 }
 
 /** Watches the results of an `async` function whose caller may ignore them, as `forEach` does. */
-export const watchCalls = (callback, ...place) =>
-  new Proxy(callback, { apply: (...call) => watch(Reflect.apply(...call), ...place) });
+export const watchCalls = (
+  callback: (...args: unknown[]) => unknown,
+  ...place: [file: string, line: number, name: string]
+) => new Proxy(callback, { apply: (...call) => watch(Reflect.apply(...call), ...place) });
 
 /** Returns `value`. If it is a promise that is rejected, the error gets this frame. */
-export function awaited(value, file, line, name) {
-  const note = (error) => addFrame(error, { file, line, name, isOwn: true });
+export function awaited(value: unknown, file: string, line: number, name: string): unknown {
+  const note = (error: unknown) => addFrame(error, { file, line, name, isOwn: true });
   if (!(value instanceof NativePromise)) return value;
   // the `then` of a subclass can start work, so it is called only once
   const promise = NativePromise.resolve(value);
@@ -78,14 +100,19 @@ export function awaited(value, file, line, name) {
   return promise;
 }
 
-function addFrame(error, frame) {
-  if (Object(error) === error) awaitedAt.set(error, [...(awaitedAt.get(error) ?? []), frame]);
+function addFrame(error: unknown, frame: Frame): void {
+  const key: object = Object(error);
+  if (key === error) awaitedAt.set(key, [...(awaitedAt.get(key) ?? []), frame]);
 }
 
-const unhandled = () => [...watched].filter(([promise]) => !handled.has(promise)).map(([, entry]) => entry);
+const unhandled = () =>
+  [...watched].filter(([promise]) => !handled.has(promise)).map(([, entry]) => entry);
 
-/** Lets the work that the method has not awaited go on, until it ends or waits for something other than a response. */
-async function finishUnhandled() {
+/**
+ * Lets the work that the method has not awaited go on, until it ends or waits for something other
+ * than a response.
+ */
+async function finishUnhandled(): Promise<void> {
   await wait(0);
   while (requests.size > 0 && unhandled().some((entry) => !("error" in entry))) {
     await NativePromise.race(requests);
@@ -96,12 +123,18 @@ async function finishUnhandled() {
       addFrame(entry.error, entry.frame);
       fail(entry.error, "unhandled rejection: ");
     }
-    console.warn(located("the method has returned, so work that it did not await is cancelled", [entry.frame]));
+    console.warn(
+      located("the method has returned, so work that it did not await is cancelled", [entry.frame]),
+    );
   }
 }
 
 /** Calls `method`, and then returns what `onResult` or `onError` makes of its outcome. */
-export async function complete(method, onResult, onError) {
+export async function complete<T>(
+  method: () => unknown,
+  onResult: (result: unknown) => T,
+  onError: (error: unknown) => T,
+): Promise<T> {
   let result;
   try {
     result = await method();

@@ -1,4 +1,5 @@
-// The module `oprc-sdk:mode` of a component whose code mentions no promises. Its exports are not `async`, and QuickJS runs no jobs in them.
+// The module `oprc-sdk:mode` of a component whose code mentions no promises. Its exports are not
+// `async`, and QuickJS runs no jobs in them.
 import { phase } from "../host.js";
 import { missing } from "./missing.js";
 
@@ -8,7 +9,11 @@ export const whenIdle = wait;
 if (phase.isBuild) Promise.prototype.then = globalThis.queueMicrotask = wait;
 
 /** Calls `method`, and then returns what `onResult` or `onError` makes of its outcome. */
-export function complete(method, onResult, onError) {
+export function complete<T>(
+  method: () => unknown,
+  onResult: (result: unknown) => T,
+  onError: (error: unknown) => T,
+): T {
   let result;
   try {
     result = method();

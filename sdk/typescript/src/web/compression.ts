@@ -1,20 +1,28 @@
 import { Deflate, Inflate } from "pako";
 
-import { bytesOf } from "./encoding.js";
-import { TransformStream } from "./streams.js";
+import { bytesOf, type ByteSource } from "../runtime/encoding.js";
+import { TransformStream, type ReadableStream, type WritableStream } from "./streams.js";
 
 /** zlib selects the format by its parameter `windowBits`. */
-const WINDOW_BITS = { deflate: 15, "deflate-raw": -15, gzip: 31 };
+const WINDOW_BITS: Record<string, number> = { deflate: 15, "deflate-raw": -15, gzip: 31 };
 
-function ends(Codec, format) {
-  if (!Object.hasOwn(WINDOW_BITS, format)) throw new TypeError(`the compression format ${format} is not available in oprc`);
-  const codec = new Codec({ windowBits: WINDOW_BITS[format] });
-  const push = (bytes, isLast) => {
-    if (codec.ended && bytes.length > 0) throw new TypeError(`${format}: there are bytes after the end of the data`);
+function ends(Codec: typeof Deflate | typeof Inflate, format: string) {
+  if (!Object.hasOwn(WINDOW_BITS, format)) {
+    throw new TypeError(`the compression format ${format} is not available in oprc`);
+  }
+  // Both classes have the members that are used here, but only `Inflate` declares `ended` as
+  // public.
+  const codec = new Codec({ windowBits: WINDOW_BITS[format] }) as Inflate;
+  const push = (bytes: Uint8Array, isLast: boolean) => {
+    if (codec.ended && bytes.length > 0) {
+      throw new TypeError(`${format}: there are bytes after the end of the data`);
+    }
     codec.push(bytes, isLast);
-    if (codec.err || (isLast && !codec.ended)) throw new TypeError(`${format}: ${codec.msg || "the data is incomplete"}`);
+    if (codec.err || (isLast && !codec.ended)) {
+      throw new TypeError(`${format}: ${codec.msg || "the data is incomplete"}`);
+    }
   };
-  const { readable, writable } = new TransformStream({
+  const { readable, writable } = new TransformStream<ByteSource, Uint8Array>({
     start: (controller) => void (codec.onData = (bytes) => controller.enqueue(bytes.slice())),
     transform: (chunk) => push(bytesOf(chunk), false),
     flush: () => push(new Uint8Array(), true),
@@ -23,13 +31,19 @@ function ends(Codec, format) {
 }
 
 export class CompressionStream {
-  constructor(format) {
+  declare readonly readable: ReadableStream<Uint8Array>;
+  declare readonly writable: WritableStream<ByteSource>;
+
+  constructor(format: string) {
     Object.assign(this, ends(Deflate, format));
   }
 }
 
 export class DecompressionStream {
-  constructor(format) {
+  declare readonly readable: ReadableStream<Uint8Array>;
+  declare readonly writable: WritableStream<ByteSource>;
+
+  constructor(format: string) {
     Object.assign(this, ends(Inflate, format));
   }
 }

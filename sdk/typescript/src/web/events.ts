@@ -1,4 +1,11 @@
-import { Event, EventTarget, getEventAttributeValue, setErrorHandler, setEventAttributeValue, setWarningHandler } from "event-target-shim";
+import {
+  Event,
+  EventTarget,
+  getEventAttributeValue,
+  setErrorHandler,
+  setEventAttributeValue,
+  setWarningHandler,
+} from "event-target-shim";
 
 import { fail } from "../runtime/failure.js";
 import { setTimeout } from "./timers.js";
@@ -9,32 +16,43 @@ setWarningHandler(() => {});
 export { Event, EventTarget };
 
 export class CustomEvent extends Event {
-  constructor(type, options) {
+  readonly detail: unknown;
+
+  constructor(type: string, options?: CustomEventInit<unknown>) {
     super(type, options);
     this.detail = options?.detail ?? null;
   }
 }
 
-function abort(signal, reason = new DOMException("This operation was aborted", "AbortError")) {
-  if (!signal.aborted) Object.assign(signal, { aborted: true, reason }).dispatchEvent(new Event("abort"));
+function abort(
+  signal: AbortSignal,
+  reason: unknown = new DOMException("This operation was aborted", "AbortError"),
+): AbortSignal {
+  if (!signal.aborted) {
+    Object.assign(signal, { aborted: true, reason }).dispatchEvent(new Event("abort"));
+  }
   return signal;
 }
 
 export class AbortSignal extends EventTarget {
   aborted = false;
-  reason;
+  reason: unknown;
 
-  static abort(reason) {
+  static abort(reason?: unknown) {
     return abort(new AbortSignal(), reason);
   }
 
-  static timeout(ms) {
+  static timeout(ms: number) {
     const signal = new AbortSignal();
-    setTimeout(() => abort(signal, new DOMException("The operation was aborted due to timeout", "TimeoutError")), ms);
+    setTimeout(
+      () =>
+        abort(signal, new DOMException("The operation was aborted due to timeout", "TimeoutError")),
+      ms,
+    );
     return signal;
   }
 
-  static any(sources) {
+  static any(sources: Iterable<AbortSignal>) {
     const signal = new AbortSignal();
     for (const source of sources) {
       if (source.aborted) return abort(signal, source.reason);
@@ -59,7 +77,7 @@ export class AbortSignal extends EventTarget {
 export class AbortController {
   signal = new AbortSignal();
 
-  abort(reason) {
+  abort(reason?: unknown) {
     abort(this.signal, reason);
   }
 }

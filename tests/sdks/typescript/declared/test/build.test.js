@@ -4,9 +4,9 @@ import { writeFileSync } from "node:fs";
 
 import { expect, test, vi } from "vitest";
 
-import { readDeclaration } from "../vendor/oprc-sdk/bin/declaration.js";
-import { Call } from "../vendor/oprc-sdk/src/calls.js";
-import { Declaration } from "../vendor/oprc-sdk/src/declaration.js";
+import { readDeclaration } from "../vendor/oprc-sdk/target/bin/declaration.js";
+import { Call } from "../vendor/oprc-sdk/target/src/calls.js";
+import { Declaration } from "../vendor/oprc-sdk/target/src/declaration.js";
 
 vi.setConfig({ testTimeout: 60_000 });
 

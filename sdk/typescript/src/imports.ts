@@ -1,0 +1,139 @@
+import type { ErrorCode, FailureCode } from "./error_codes.js";
+
+// The interfaces of wit/odgm.wit and wit/config.wit as QuickJS presents them, as far as the SDK
+// uses them.
+
+/** QuickJS returns `null` for none, and also accepts `undefined`. */
+export type Option<T> = T | null | undefined;
+export type Result<T, E> = { tag: "ok"; val: T } | { tag: "err"; val: E };
+
+export interface ObjectRef {
+  class: string;
+  id: string;
+}
+
+/** Why a task, a request or a step has no result. */
+export type HostFailure = {
+  code: FailureCode;
+  detail: string;
+  /** The method's own error, as JSON text. */
+  error?: string | null;
+};
+
+/** What `invoke` and `call` of {@link Objects} throw. */
+export type InvokeError =
+  { tag: "failed"; val: string } | { tag: "problem"; val: { code: ErrorCode; detail: string } };
+
+/** Times are in milliseconds. */
+export type DueTime = { tag: "now" } | { tag: "delay" | "at"; val: bigint };
+
+export interface Config {
+  get(name: string): Option<string>;
+  getAll(): [string, string][];
+}
+
+export interface Context {
+  self(): Option<ObjectRef>;
+  invocationId(): string;
+  signature(): string;
+  caller(): Option<string>;
+  callingClass(): Option<string>;
+  deadline(): bigint;
+  headers(): [string, string][];
+  fail(message: string, stack: string): never;
+  reject(message: string): never;
+}
+
+export interface Events {
+  emit(topic: string, payload: Uint8Array): void;
+}
+
+export interface FieldPage {
+  items: { key: string; value: Uint8Array }[];
+  more: boolean;
+}
+
+/** The part of the interface `fields` that reads and writes values. */
+export interface FieldStore {
+  get(key: string): Option<Uint8Array>;
+  getMany(keys: string[]): Option<Uint8Array>[];
+  set(key: string, value: Uint8Array): void;
+  delete(key: string): boolean;
+  list(prefix: string, after: string, limit: number): FieldPage;
+}
+
+export interface Fields extends FieldStore {
+  expire(key: string, after: Option<bigint>): void;
+}
+
+export interface Messages {
+  send(
+    to: ObjectRef,
+    method: string,
+    payload: Uint8Array,
+    options: { due: DueTime; key: Option<string> },
+  ): void;
+  cancel(key: string): boolean;
+  request(to: ObjectRef, method: string, payload: Uint8Array, reply: string, key: string): void;
+}
+
+export interface FoundPage {
+  items: { id: string; version: bigint; fields: [string, Uint8Array][] }[];
+  next: Option<Uint8Array>;
+}
+
+export interface Objects {
+  invoke(object: ObjectRef, method: string, payload: Uint8Array): Uint8Array;
+  call(className: string, name: string, payload: Uint8Array): Uint8Array;
+  signature(className: string, method: string): Option<string>;
+  find(
+    className: string,
+    query: { conditions: string[]; order: string; fields: string[]; after: Option<Uint8Array> },
+    limit: number,
+  ): FoundPage;
+}
+
+export interface Tasks {
+  start(name: string, payload: Uint8Array, key: Option<string>, reply: Option<string>): void;
+  cancel(key: string): void;
+  current(): Option<{ owner: ObjectRef; key: string; attempt: number }>;
+  publish(topic: string, payload: Uint8Array): void;
+}
+
+export interface Workflows {
+  id(): string;
+  beginStep(name: string): Option<Uint8Array>;
+  endStep(value: Uint8Array): void;
+  call(name: string, to: ObjectRef, method: string, payload: Uint8Array): void;
+  runTask(name: string, task: string, payload: Uint8Array): void;
+  sleep(name: string, until: DueTime): void;
+  awaitSignal(name: string, signal: string, timeout: Option<bigint>): void;
+  next(): { step: string; outcome: Result<Uint8Array, HostFailure> };
+  abandon(name: string): void;
+  propagate(name: string): void;
+  signal(name: string, payload: Uint8Array, workflow: Option<string>): void;
+  cancel(workflow: Option<string>): void;
+}
+
+/** What the folder `runtime` provides. Only a component can load its modules. */
+export interface Runtime {
+  complete<T>(
+    method: () => unknown,
+    onResult: (result: unknown) => T,
+    onError: (error: unknown) => T,
+  ): T | Promise<T>;
+  fail(error: unknown, prefix?: string): never;
+  whenIdle(proceed: () => boolean): Promise<void>;
+}
+
+export interface Imports {
+  config: Config;
+  context: Context;
+  events: Events;
+  fields: Fields;
+  messages: Messages;
+  objects: Objects;
+  runtime: Runtime;
+  tasks: Tasks;
+  workflows: Workflows;
+}

@@ -1,0 +1,12 @@
+// Declarations that packages lack.
+
+declare module "util/util.js" {
+  const util: Partial<typeof import("node:util")>;
+  export default util;
+}
+
+// Its `exports` hide its declarations from the compiler.
+declare module "event-target-shim" {
+  const shim: typeof import("../node_modules/event-target-shim/index.js");
+  export = shim;
+}

@@ -1,0 +1,153 @@
+// The modules and globals that a component gets from componentize-qjs and from the bundler. The
+// folder `wit` defines the interfaces.
+
+declare module "oprc:odgm/context@0.1.0" {
+  const context: import("../imports.js").Context;
+  export = context;
+}
+
+declare module "oprc:odgm/events@0.1.0" {
+  const events: import("../imports.js").Events;
+  export = events;
+}
+
+declare module "oprc:odgm/fields@0.1.0" {
+  const fields: import("../imports.js").Fields;
+  export = fields;
+}
+
+declare module "oprc:odgm/messages@0.1.0" {
+  const messages: import("../imports.js").Messages;
+  export = messages;
+}
+
+declare module "oprc:odgm/objects@0.1.0" {
+  const objects: import("../imports.js").Objects;
+  export = objects;
+}
+
+declare module "oprc:odgm/tasks@0.1.0" {
+  const tasks: import("../imports.js").Tasks;
+  export = tasks;
+}
+
+declare module "oprc:odgm/workflows@0.1.0" {
+  const workflows: import("../imports.js").Workflows;
+  export = workflows;
+}
+
+declare module "wasi:config/store@0.2.0-rc.1" {
+  const store: import("../imports.js").Config;
+  export = store;
+}
+
+declare module "wasi:cli/stdout@0.2.12" {
+  export function getStdout(): wit.OutputStream;
+}
+
+declare module "wasi:cli/stderr@0.2.12" {
+  export function getStderr(): wit.OutputStream;
+}
+
+declare module "wasi:random/random@0.2.12" {
+  export function getRandomBytes(length: bigint): Uint8Array;
+  export function getRandomU64(): bigint;
+}
+
+declare module "wasi:clocks/monotonic-clock@0.3.0" {
+  export function waitFor(nanoseconds: bigint): wit.Pending<void>;
+}
+
+declare module "wasi:http/types@0.3.0" {
+  type Completion = wit.FutureReader<import("../imports.js").Result<unknown, wit.Variant>>;
+
+  export class Fields {
+    static fromList(entries: [string, Uint8Array][]): Fields;
+    copyAll(): [string, Uint8Array][];
+    [Symbol.dispose](): void;
+  }
+
+  export class Request {
+    static "new": (
+      headers: Fields,
+      contents: wit.ByteReader | null,
+      trailers: wit.FutureReader<unknown>,
+      options: null,
+    ) => [Request, Completion];
+    setMethod(method: wit.Variant): void;
+    setScheme(scheme: wit.Variant): void;
+    setAuthority(authority: string): void;
+    setPathWithQuery(path: string): void;
+  }
+
+  export class Response {
+    static consumeBody(
+      response: Response,
+      result: wit.FutureReader<unknown>,
+    ): [wit.ByteReader, Completion];
+    getStatusCode(): number;
+    getHeaders(): Fields;
+  }
+}
+
+declare module "wasi:http/client@0.3.0" {
+  import type { Request, Response } from "wasi:http/types@0.3.0";
+
+  export function send(request: Request): wit.Pending<Response>;
+}
+
+/** The bundler resolves it to with_promises.ts or without_promises.ts. */
+declare module "oprc-sdk:mode" {
+  export const complete: import("../imports.js").Runtime["complete"];
+  export const whenIdle: import("../imports.js").Runtime["whenIdle"];
+  export function wait(ms: number): wit.Cancellable<void>;
+}
+
+declare namespace wit {
+  interface Variant {
+    tag: string;
+    val?: unknown;
+  }
+
+  /** The result of an `async func`. It has no `cancel` if the host has answered at once. */
+  interface Pending<T> extends Promise<T> {
+    cancel?(): void;
+  }
+
+  interface Cancellable<T> extends Promise<T> {
+    cancel(): void;
+  }
+
+  interface OutputStream extends Disposable {
+    blockingWriteAndFlush(bytes: Uint8Array): void;
+  }
+
+  interface ByteReader {
+    read(count: number): Promise<Uint8Array>;
+    next(): Promise<IteratorResult<Uint8Array, undefined>>;
+    return(): Promise<unknown>;
+    drop(): void;
+  }
+
+  interface ByteWriter {
+    write(bytes: Uint8Array): Promise<unknown>;
+    drop(): void;
+  }
+
+  interface FutureReader<T> {
+    read(): Promise<T>;
+    drop(): void;
+  }
+
+  // The constants stand for the types of streams and futures that the world has.
+  const Stream: {
+    (type: number): { readable: ByteReader; writable: ByteWriter };
+    from(parts: Uint8Array[], type: number): { readable: ByteReader };
+    U8: number;
+  };
+  const Future: {
+    from<T>(value: T, type: number): { readable: FutureReader<T> };
+    RESULT_OPTION_OTHER_ERROR_CODE: number;
+    RESULT_VOID_ERROR_CODE: number;
+  };
+}

@@ -66,7 +66,8 @@ fn order_page_works_as_printed() {
 #[ignore = "needs Node.js"]
 fn typescript_sdk_passes_its_tests() {
     require_program("node", &["-e", NODE_VERSION_CHECK]);
-    succeeds("sdk/typescript", "node", &["--test", "test/"]);
+    require_program("npm", &["--version"]);
+    succeeds(".", "bash", &["scripts/typescript-sdk", "test"]);
 }
 
 #[test]

@@ -8,24 +8,7 @@
 //! Nothing here commits. The writes of a call are in its `ObjectAccess`, which the caller gets back. Each limit has its own
 //! error code: `cpu-limit`, `wall-limit`, `deadline`, `memory-limit`, `payload-too-large`.
 //!
-//! Each module uses only those in the rows below it.
-//!
-//! | module | content |
-//! | --- | --- |
-//! | `serve` | runs a class's own HTTP handler |
-//! | `runtime` | loads components, keeps them in memory, and runs their calls: begin here |
-//! | `exports` | what the host calls in a guest |
-//! | `imports` | what a guest may call in the host |
-//! | `instance` | the state of one instance during a call |
-//! | `compiler` | components and their machine code on disk, and the child process between them |
-//! | `http` | the HTTP requests that a guest sends |
-//! | `engine_config` | the settings of Wasmtime's engines |
-//! | `limits` | slots, memory and processor time, for one call and for all classes |
-//! | `call` | what the host passes to a call: [`CallContext`] and [`ObjectAccess`] |
-//! | `journal` | records what a durable turn sees, for its replay |
-//! | `value` | converts between JSON and WIT values |
-//! | `configuration`, `logs` | the settings and secrets of a class, and its output |
-//! | `backtrace`, `error` | the backtraces of guests, and the errors of the runtime |
+//! The modules form layers, which `docs/ARCHITECTURE.md` lists.
 
 // for `tests/support.rs`, which other crates include too
 #[cfg(test)]

@@ -146,7 +146,8 @@ impl OpenedDataDir {
     }
 
     async fn start_grid(self, peers: Arc<dyn PeerNetwork>) -> Result<Arc<Odgm>, OdgmError> {
-        let (config, poison) = (self.config.clone(), self.poison.clone());
+        let config = self.config.clone();
+        let poison = self.poison.clone();
         let context = self.group_context(peers.clone())?;
         let expect = config.joining.founders();
         finish_destroying_replicas(&context).await?;
@@ -271,7 +272,8 @@ fn spawn_storage_tasks(odgm: &Odgm) {
     let stop = || odgm.stop.clone();
     let state = || context.store.state.clone();
     tasks.spawn(compaction::run(state(), stop()));
-    let (database, stopped) = (state(), stop());
+    let database = state();
+    let stopped = stop();
     tasks.spawn(async move { database.disk.watch(&stopped).await });
     let writer = context.writer.clone();
     tasks.spawn(checkpoint::run(state(), writer, list_groups(odgm), stop()));

@@ -66,8 +66,8 @@ impl Document {
         let path = path.split('?').next().unwrap_or(path);
         let verb = method.to_lowercase();
         let fits = |template: &str| {
-            let (mine, theirs): (Vec<_>, Vec<_>) =
-                (path.split('/').collect(), template.split('/').collect());
+            let mine: Vec<_> = path.split('/').collect();
+            let theirs: Vec<_> = template.split('/').collect();
             let part = |(mine, theirs): (&&str, &&str)| theirs.starts_with('{') || mine == theirs;
             mine.len() == theirs.len() && mine.iter().zip(&theirs).all(part)
         };

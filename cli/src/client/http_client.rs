@@ -125,7 +125,8 @@ impl Client {
         }
         let response = self.read(response).await?;
         let Some(mut problem) = Problem::parse(&response.body) else {
-            let (status, server) = (response.status, self.server());
+            let status = response.status;
+            let server = self.server();
             let detail = format!("status {status} from {server} without a problem document");
             return Err(Failure::unexpected(detail));
         };

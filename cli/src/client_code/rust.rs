@@ -190,7 +190,8 @@ fn method_text(method: &Method, name: &str, types: &NamedTypes) -> String {
         params.push(format!("{name}: {ty}"));
         arguments.push(format!("(\"{}\", serde_json::json!({name}))", param.name));
     }
-    let (wit_name, arguments) = (&method.name, arguments.join(", "));
+    let wit_name = &method.name;
+    let arguments = arguments.join(", ");
     let mut value = optional_type_text(method.value(), types);
     let call = if method.workflow {
         value = format!("WorkflowCall<{value}>");

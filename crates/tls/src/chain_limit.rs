@@ -176,12 +176,14 @@ mod tests {
 
         let mut roots = RootCertStore::empty();
         roots.add(root).unwrap();
-        let (roots, provider) = (Arc::new(roots), Arc::new(default_provider()));
+        let roots = Arc::new(roots);
+        let provider = Arc::new(default_provider());
         let servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone());
         let servers = ChainLimit::new(servers.build().unwrap());
         let clients = WebPkiClientVerifier::builder_with_provider(roots, provider);
         let clients = ChainLimit::new(clients.build().unwrap());
-        let (name, now) = ("localhost".try_into().unwrap(), UnixTime::now());
+        let name = "localhost".try_into().unwrap();
+        let now = UnixTime::now();
         [
             servers
                 .verify_server_cert(leaf.der(), &chain, &name, &[], now)

@@ -338,7 +338,8 @@ fn later_classes_inherit_only_component_and_build() {
     let text = format!("{FIRST_CLASS}{later}");
     let classes = Manifest::parse_all(&text).unwrap();
     let select = |name| Manifest::select(classes.clone(), &ClassName::parse(name).unwrap());
-    let (b, c) = (select("B").unwrap(), select("C").unwrap());
+    let b = select("B").unwrap();
+    let c = select("C").unwrap();
     assert_eq!(
         (b.component, b.settings.limits.cpu_ms),
         (Some("b.wasm".into()), 7)

@@ -19,7 +19,8 @@ pub(super) async fn send<O: Operation>(
     to: Target<'_>,
     op: O,
 ) -> Result<O::Answer> {
-    let (state, deadline) = (&context.state, context.deadline.at);
+    let state = &context.state;
+    let deadline = context.deadline.at;
     let answer = state.call(to, deadline, Idempotency::Safe, |_| op.clone());
     answer.await
 }
@@ -32,7 +33,8 @@ pub(super) async fn send_changes<O: Operation>(
     context: &Context,
     changes: Vec<(Target<'_>, O)>,
 ) -> Result<Vec<O::Answer>> {
-    let (state, deadline) = (&context.state, context.deadline.at);
+    let state = &context.state;
+    let deadline = context.deadline.at;
     let mut answers = Vec::new();
     for (to, op) in changes {
         let answer = state.call(to, deadline, Idempotency::Idempotent, |_| op.clone());
@@ -62,7 +64,8 @@ pub(super) async fn ask_hosts<O: Operation>(
 ///
 /// The change has taken effect in any case, so the deadline ends the wait without an error.
 pub(super) async fn await_revision(context: &Context, revision: u64, host: Option<NodeId>) {
-    let (cluster, deadline) = (&context.state.cluster, context.deadline.at);
+    let cluster = &context.state.cluster;
+    let deadline = context.deadline.at;
     if !cluster.wait_for_revision(revision, host, deadline).await {
         tracing::warn!(
             revision,

@@ -304,7 +304,9 @@ fn hub_stops_with_its_last_lease() {
             drop,
         )
     };
-    let (first, second, other) = (lease(1), lease(1), lease(2));
+    let first = lease(1);
+    let second = lease(1);
+    let other = lease(2);
     assert!(Arc::ptr_eq(&first.hub, &second.hub));
     assert!(
         !Arc::ptr_eq(&first.hub, &other.hub),

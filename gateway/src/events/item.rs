@@ -148,7 +148,8 @@ impl Gap {
         let object = object
             .as_ref()
             .map(|id| format!(r#","object":{}"#, json!(id.as_str())));
-        let (object, reason) = (object.unwrap_or_default(), reason.as_str());
+        let object = object.unwrap_or_default();
+        let reason = reason.as_str();
         format!(r#"{{"id":"{position}","class":"{class}"{object},"reason":"{reason}"}}"#)
     }
 }

@@ -44,7 +44,8 @@ pub(super) async fn start_readers(
     hub: &Arc<Hub>,
     partitions: &[PartitionId],
 ) -> Result<()> {
-    let (state, deadline) = (&context.state, context.deadline.at);
+    let state = &context.state;
+    let deadline = context.deadline.at;
     let missing = || {
         let read = hub.position().positions;
         partitions

@@ -114,7 +114,8 @@ impl Replay {
         filter: &Filter,
     ) -> Vec<Item> {
         let last = position_in(&self.target, partition);
-        let (mut items, mut bytes) = (Vec::new(), 0);
+        let mut items = Vec::new();
+        let mut bytes = 0;
         for event in page.items {
             if event.seq > last || !filter.matches(&event) {
                 continue;

@@ -108,7 +108,9 @@ pub(crate) async fn subscribe(
         Some((subscriber.next().await, subscriber))
     });
 
-    let (context, class, action) = (context.clone(), class.clone(), request.action);
+    let context = context.clone();
+    let class = class.clone();
+    let action = request.action;
     let denied = async move { context.permission_lost(action, &class).await };
     let end = stream::once(ready(Item::End(StreamEnd::Denied)));
     Ok(until_end(items.take_until(denied).chain(end)))
@@ -151,7 +153,8 @@ impl Subscriber {
 
     /// Begins without a position, and returns the one before the first event. `has_tasks` says whether the class declares any.
     async fn begin(&mut self, context: &Context, has_tasks: bool) -> Result<EventCursor> {
-        let (hub, filter) = (&self.lease.hub, &self.queue.filter);
+        let hub = &self.lease.hub;
+        let filter = &self.queue.filter;
         let joined = hub.join(&self.queue).map_err(closed)?;
         match &filter.scope {
             // Output changes no field, so it never passes a filter for keys.

@@ -83,7 +83,8 @@ async fn submit(request: Request<pb::SubmitRequest>) -> Result<pb::SubmitRespons
 }
 
 async fn read(request: &Request<pb::GetInvocationRequest>) -> Result<pb::GetInvocationResponse> {
-    let (context, message) = (Context::of(request.extensions())?, request.get_ref());
+    let context = Context::of(request.extensions())?;
+    let message = request.get_ref();
     let id = AsyncInvocationId::from_text(&message.id)?;
     context.check(Permission::InClass(Action::Call, &id.class))?;
     if message.wait_ms > INVOCATION_WAIT_MS_MAX {

@@ -107,7 +107,8 @@ impl ObjectService for Objects {
         request: Request<pb::PutFieldRequest>,
     ) -> Result<Response<pb::PutFieldResponse>, Status> {
         let (metadata, extensions, message) = request.into_parts();
-        let (key, value) = (message.key, message.value);
+        let key = message.key;
+        let value = message.value;
         let write = WriteRequest {
             class: message.class_name,
             object: message.object,
@@ -280,7 +281,8 @@ impl WriteRequest {
         let result = async {
             let (context, class) = authorize(extensions, Action::Invoke, &self.class)?;
             let object = ObjectId::parse(&self.object)?;
-            let (options, headers) = (self.options.unwrap_or_default(), metadata.into_headers());
+            let options = self.options.unwrap_or_default();
+            let headers = metadata.into_headers();
             let id = idempotency_key(&options.idempotency_key, &headers, &context.caller)?;
             let conditions = precondition_headers(options.precondition.as_ref())?;
             let write = ObjectWrite {

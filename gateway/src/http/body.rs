@@ -49,7 +49,9 @@ pub(crate) async fn read_to_end(
     let timeout = Duration::from_millis(context.state.config.body_ms);
     let deadline = context.deadline.at.min(Instant::now() + timeout);
     // Memory is reserved for received bytes, not for declared ones: a client that sends nothing occupies nothing.
-    let (mut bytes, mut memory, mut reserved) = (Vec::new(), Vec::new(), UNCOUNTED_BYTES);
+    let mut bytes = Vec::new();
+    let mut memory = Vec::new();
+    let mut reserved = UNCOUNTED_BYTES;
     while let Some(chunk) = next_chunk(&mut body, deadline).await? {
         let length = bytes.len() + chunk.len();
         if length > bytes_max {

@@ -119,7 +119,8 @@ impl Layers {
         let (parts, body) = request.into_parts();
         origin::check(&self.state.config, &parts)?;
         check_target(&parts.uri)?;
-        let (operation, uri) = (to.operation?, parts.uri.clone());
+        let operation = to.operation?;
+        let uri = parts.uri.clone();
         if operation.is_web_socket {
             origin::check_web_socket(&self.state.config, &parts)?;
         }

@@ -45,8 +45,12 @@ impl<'a> Observation<'a> {
     }
 
     pub(super) fn end(&self, state: &GatewayState, mut response: Response) -> Response {
-        let (operation, is_grpc, elapsed) = (self.operation, self.is_grpc, self.start.elapsed());
-        let (method, uri, span) = (&self.method, &self.uri, &self.span);
+        let operation = self.operation;
+        let is_grpc = self.is_grpc;
+        let elapsed = self.start.elapsed();
+        let method = &self.method;
+        let uri = &self.uri;
+        let span = &self.span;
         let error = response.extensions_mut().remove::<ApiError>();
         let code = error.as_ref().map(|error| error.problem().kind());
         if let Some(error) = error {
@@ -73,8 +77,10 @@ impl<'a> Observation<'a> {
         if let Some(operation) = traced(operation) {
             let code = code.map(public);
             end_span(span, is_grpc, code, &mut response);
-            let (route, status) = (operation.span_route(), response.status().as_u16());
-            let (code, ms) = (code.map(Code::as_str), elapsed.as_millis() as u64);
+            let route = operation.span_route();
+            let status = response.status().as_u16();
+            let code = code.map(Code::as_str);
+            let ms = elapsed.as_millis() as u64;
             tracing::debug!(%method, %route, status, code, ms, trace_id = span.trace_id(), "request handled");
         }
         response
@@ -104,7 +110,8 @@ fn render(error: ApiError, is_grpc: bool, is_known: bool, response: &mut Respons
 
 /// Starts a span if the request is sampled. It has the route, because the path contains identifiers, which may be confidential.
 fn begin_span(request: &Request, operation: &Operation) -> Span {
-    let (method, route) = (request.method(), operation.span_route());
+    let method = request.method();
+    let route = operation.span_route();
     let name = || {
         if operation.is_grpc() {
             route.to_owned()

@@ -78,7 +78,8 @@ pub(crate) async fn read(
     }
     // the layers count no request of this route, because it can be a stream
     let _permit = context.state.limits.admin_requests.take(1)?;
-    let (mut pages, mut missing) = (Vec::new(), Vec::new());
+    let mut pages = Vec::new();
+    let mut missing = Vec::new();
     for (node, page) in read_hosts(&context, &read, TIMEOUT).await {
         match page {
             Some(page) => pages.push((node, page)),

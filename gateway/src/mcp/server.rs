@@ -142,7 +142,8 @@ impl ServerHandler for ClassServer {
             .admin_requests
             .take(1)
             .map_err(protocol_error)?;
-        let (class, mcp) = (self.class.clone(), self.mcp.clone());
+        let class = self.class.clone();
+        let mcp = self.mcp.clone();
         let is_outside_caller = self.context.caller.is_outside_caller(&self.name);
         // This costs as much as the OpenAPI document of the class, and so counts in the same limit.
         let listed = spawn_blocking(move || tools(&class, &mcp, is_outside_caller)).await;

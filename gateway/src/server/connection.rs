@@ -58,7 +58,8 @@ impl Service<Request<Incoming>> for Requests {
     }
 
     fn call(&mut self, request: Request<Incoming>) -> Self::Future {
-        let (Self(shared, addresses), mut request) = (self.clone(), request.map(Body::new));
+        let Self(shared, addresses) = self.clone();
+        let mut request = request.map(Body::new);
         Box::pin(async move {
             let (layers, router, activity) = &*shared;
             let is_http2 = request.version() == Version::HTTP_2;

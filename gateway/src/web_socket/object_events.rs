@@ -37,7 +37,8 @@ pub(super) fn messages(
         } else if let Some(task) = task.filter(|_| !is_socket_topic(topic)) {
             let mut value = Vec::new();
             write_value(&mut value, payload);
-            let (topic, value) = (json!(topic), String::from_utf8_lossy(&value));
+            let topic = json!(topic);
+            let value = String::from_utf8_lossy(&value);
             messages.push(task_message(
                 task,
                 &format!(r#""topic":{topic},"payload":{value}"#),
@@ -54,7 +55,8 @@ pub(super) fn incomplete_output(task: &TaskRun) -> Message {
 
 /// A JSON object with the task's key and attempt, followed by `members`.
 fn task_message(task: &TaskRun, members: &str) -> Message {
-    let (key, attempt) = (json!(task.key), task.attempt);
+    let key = json!(task.key);
+    let attempt = task.attempt;
     Message::Text(format!(r#"{{"task":{key},"attempt":{attempt},{members}}}"#).into())
 }
 

@@ -54,7 +54,8 @@ impl Client {
 
     /// Runs a call, and returns the message with its result.
     pub(super) async fn call(&self, id: &str, request: &CallRequest) -> Result<String> {
-        let (address, payload) = (request.call.address(), &request.call.payload);
+        let address = request.call.address();
+        let payload = &request.call.payload;
         let result = async {
             let deadline = match request.timeout_ms {
                 None => Deadline::default_from(Instant::now()),
@@ -139,8 +140,9 @@ impl Client {
     pub(super) fn failed(&self, error: ApiError) -> ApiError {
         let problem = error.problem();
         if problem.kind() == Code::Denied && self.context.caller.is_authenticated() {
-            let (operation, subject, detail) =
-                (&problem.operation, &problem.subject, &problem.detail);
+            let operation = &problem.operation;
+            let subject = &problem.subject;
+            let detail = &problem.detail;
             self.context
                 .log_denial(&format!("{operation} {subject}: {detail}"));
         }

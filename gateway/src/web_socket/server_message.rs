@@ -63,7 +63,8 @@ pub(super) fn unsubscribed(id: &str) -> String {
 /// An item of the subscription `id`. A commit is a `message`, as in browsers. A heartbeat only has the position to resume from, and
 /// so there is no message for that of a live query.
 pub(super) fn item(id: &str, item: &Item) -> Option<String> {
-    let (position, data) = (item.position(), item.json());
+    let position = item.position();
+    let data = item.json();
     let default_name = if data.is_some() {
         "message"
     } else {

@@ -165,7 +165,8 @@ impl Session {
             return Err(ApiError::overloaded(detail));
         }
         self.ids.insert(id.clone());
-        let (client, hubs) = (self.client.clone(), self.hubs.clone());
+        let client = self.client.clone();
+        let hubs = self.hubs.clone();
         let subscribe =
             async move { Completed::Subscribed(id, client.subscribe(&hubs, request).await) };
         self.requests.spawn(subscribe);

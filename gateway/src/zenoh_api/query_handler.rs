@@ -135,7 +135,8 @@ async fn run(
     resource: &Resource,
     options: &QueryAttachment,
 ) -> Result<ClientReply> {
-    let (headers, consistency) = (&options.headers, options.consistency);
+    let headers = &options.headers;
+    let consistency = options.consistency;
     match resource {
         Resource::Method(class, object, method) => {
             let address = MethodAddress {

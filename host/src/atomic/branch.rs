@@ -383,7 +383,8 @@ impl LockedObject {
         reads_only: bool,
         budget: &mut EntryBudget,
     ) -> Result<ParticipantTurn, Problem> {
-        let (class, snapshot) = (&self.class.class, self.snapshot);
+        let class = &self.class.class;
+        let snapshot = self.snapshot;
         let write_set = if reads_only {
             WriteSet::unchanged()
         } else {

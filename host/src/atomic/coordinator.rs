@@ -88,7 +88,8 @@ impl TransactionScope {
             "a transaction commits only a part of what it called"
         );
 
-        let (host, key) = (&self.host, request.key.as_ref());
+        let host = &self.host;
+        let key = request.key.as_ref();
         let transaction = &self.transaction;
         // From here on nothing waits for a locked object.
         ticket.pipeline().calling_turn.clear();
@@ -186,7 +187,8 @@ impl TransactionScope {
     ) -> Result<Vec<Branch>, Problem> {
         let prepare = |branch: Branch| async move {
             let step = PrepareBranch { branch, reads_only };
-            let (node, op) = (NodeId(branch.node), step_op(&self.transaction, step));
+            let node = NodeId(branch.node);
+            let op = step_op(&self.transaction, step);
             let prepared = self.host.objects.mesh.request(node, op, until).await;
             // Whatever has become of it, nothing has taken effect.
             let prepared = prepared.map_err(|problem| problem.with_execution(Execution::NotRun))?;

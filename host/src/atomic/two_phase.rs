@@ -199,7 +199,8 @@ pub(crate) async fn end_locks(
     let term = partition.leader_term()?;
     let is_single = locks.len() == 1;
 
-    let (mut tickets, mut commits) = (Vec::new(), Vec::new());
+    let mut tickets = Vec::new();
+    let mut commits = Vec::new();
     for (ticket, lock, mut commit) in locks {
         commit.term = term;
         commit.lock_change = Some(LockChange::End(lock));

@@ -104,7 +104,8 @@ impl FieldTimes {
         messages: &mut MessageEffects,
     ) -> Result<(), Problem> {
         let partition = snapshot.location.partition.id();
-        let (class, object) = (snapshot.class.as_str(), snapshot.object.as_str());
+        let class = snapshot.class.as_str();
+        let object = snapshot.object.as_str();
         let first_timer = messages.sends.len();
 
         for (key, at_ms) in self.0 {

@@ -73,7 +73,8 @@ fn reply_address(
     let (method, workflow, key) = match reply {
         ReplyTo::Step { workflow, step } => (String::new(), Some(workflow), step),
         ReplyTo::Method(method, key) => {
-            let (name, object) = (&snapshot.class, &snapshot.object);
+            let name = &snapshot.class;
+            let object = &snapshot.object;
             let method = catalog
                 .exported_name(name, Some(object), &method)
                 .to_string();
@@ -102,7 +103,9 @@ fn reply_address(
 /// Checks that the workflows that get a signal have capacity for it. Commits in flight are not counted.
 fn check_signal(snapshot: &TurnSnapshot, signal: &Message) -> Result<(), Problem> {
     let location = &snapshot.location;
-    let (class, kind, object) = (location.class, JobKind::Workflow, signal.object.as_str());
+    let class = location.class;
+    let kind = JobKind::Workflow;
+    let object = signal.object.as_str();
     let receivers = if let Some(name) = &signal.workflow {
         Vec::from_iter(location.partition.messages().job(JobAddress {
             class,

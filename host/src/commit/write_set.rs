@@ -209,8 +209,10 @@ impl<'a> WriteSetBuilder<'a> {
             return Ok(());
         }
 
-        let (from, location) = (&self.snapshot.class, &self.snapshot.location);
-        let (catalog, partition) = (location.catalog(), &location.partition);
+        let from = &self.snapshot.class;
+        let location = &self.snapshot.location;
+        let catalog = location.catalog();
+        let partition = &location.partition;
         let unlimited = ClassAccess::default();
         let access = self.class.settings.access.as_ref().unwrap_or(&unlimited);
         let depth = self.source.trigger_depth() + u32::from(triggered);

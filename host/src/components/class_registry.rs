@@ -206,7 +206,8 @@ impl ClassRegistry {
 
     /// Keeps a definition for later calls. Drops those of earlier revisions and of removed classes.
     fn store(&self, mut loaded: LoadedClass) -> Result<LoadedClass, Problem> {
-        let (revision, version) = (loaded.class.revision, loaded.class.version);
+        let revision = loaded.class.revision;
+        let version = loaded.class.version;
         let mut classes = self.loaded.write();
         let view = self.odgm.catalog().view();
         let before = std::mem::replace(&mut *self.deployed.lock(), view.classes.clone());

@@ -79,7 +79,8 @@ pub(crate) async fn deploy(
     };
     let start = host.odgm.catalog().deployment_start(&class, now_ms());
     let waiter = host.deployments.begin(deployment, |progress| {
-        let (host, operation) = (host.clone(), operation.clone());
+        let host = host.clone();
+        let operation = operation.clone();
         Box::pin(async move {
             let prepare = async {
                 let deadline = Instant::now() + DEPLOYMENT_TIME_MAX;
@@ -155,7 +156,8 @@ async fn check_revision(
     canary_percent: Option<u32>,
     deadline: Instant,
 ) -> Result<NewRevision, Problem> {
-    let (runtime, odgm) = (&host.classes.runtime, &host.odgm);
+    let runtime = &host.classes.runtime;
+    let odgm = &host.odgm;
     let class = ClassName::parse(&deploy.class)?;
     let digest = Digest::from_bytes(&deploy.digest)?;
     if deploy.force {

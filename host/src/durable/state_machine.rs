@@ -462,7 +462,9 @@ impl LazyTurn {
         let new = || {
             let journal = self.journal();
             journal.start_ms(snapshot.start_ms);
-            let (class, object, seed) = (&self.class.class, &snapshot.object, journal.seed());
+            let class = &self.class.class;
+            let object = &snapshot.object;
+            let seed = journal.seed();
             let mut record = LockRecord::new(class, object, call, self.source, self.age, &seed);
             record.process = self.turns.process;
             DurableTurn::new(&self.turns, snapshot, record, journal, TurnState::Unlocked).into()

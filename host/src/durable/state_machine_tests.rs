@@ -52,7 +52,8 @@ fn stored_journal(turn: &DurableTurn) -> Journal {
 #[tokio::test(flavor = "multi_thread")]
 async fn next_effect_stores_the_inputs_of_cancelled_ones() {
     let host = TestHost::new().await;
-    let (mut was_unsent, mut was_unconfirmed) = (false, false);
+    let mut was_unsent = false;
+    let mut was_unconfirmed = false;
     // With each budget, the effects are cancelled at another await.
     for budget in 0..8 {
         let turn = new_turn(&host, &format!("o{budget}"));

@@ -50,7 +50,8 @@ async fn publish_new_events(
     let mut newest = partition.follow_events();
     let mut after = *newest.borrow_and_update();
     // The catalog finds the number of a class only by reading all classes, so the names are cached for each revision.
-    let (mut names, mut revision) = (HashMap::new(), 0);
+    let mut names = HashMap::new();
+    let mut revision = 0;
     while newest.changed().await.is_ok() {
         let page = partition.read_events(ALL_EVENTS, after)?;
         let view = odgm.catalog().view();

@@ -120,7 +120,8 @@ pub(crate) async fn call(
         Ok(called) => called.problem.as_ref().map(Problem::kind),
         Err(problem) => Some(problem.kind()),
     };
-    let (class, method) = (class.as_str(), method.as_str());
+    let class = class.as_str();
+    let method = method.as_str();
     turns.record_call(class, method, CallSource::Call, error, begun);
     called
 }
@@ -253,7 +254,8 @@ async fn lock(
 ) -> Result<LockedObject, Problem> {
     let request = &TurnRequest::in_transaction(name, object, *call);
     let queued = turns.queue(request, None).await?;
-    let (mut ticket, location) = (queued.ticket, queued.location);
+    let mut ticket = queued.ticket;
+    let location = queued.location;
     loop {
         let speculative = turns
             .wait_for_object(request, &mut ticket, &location)

@@ -201,7 +201,8 @@ impl RunOutcome {
         let Some(workflow) = run.workflow else {
             return Self::of_method(class, request, call, run, result);
         };
-        let (snapshot, mut changes) = (run.snapshot, run.changes);
+        let snapshot = run.snapshot;
+        let mut changes = run.changes;
         let builder = WriteSetBuilder::new(&class.class, &snapshot, call.source);
 
         let planned = workflow

@@ -137,7 +137,8 @@ impl TurnExecutor {
         error: Option<Code>,
         begun: Instant,
     ) {
-        let (calls, view) = (&self.metrics.calls, self.locator.catalog());
+        let calls = &self.metrics.calls;
+        let view = self.locator.catalog();
         let duration = begun.elapsed();
         calls.record(&view, class, method, source as usize, error, duration);
     }
@@ -178,7 +179,8 @@ impl TurnExecutor {
         request: &TurnRequest<'_>,
         class: Option<LoadedClass>,
     ) -> Result<QueuedTurn, Problem> {
-        let (name, object) = (request.class, request.object);
+        let name = request.class;
+        let object = request.object;
         let location = match &class {
             Some(class) => self.locator.locate_for(&class.class, name, object)?,
             None => self.locator.locate(name, object)?,
@@ -215,7 +217,8 @@ impl TurnExecutor {
         request: &TurnRequest<'_>,
         turn: &mut QueuedTurn,
     ) -> Result<TurnOutcome, Problem> {
-        let (mut attempts, mut yields) = (0, 0);
+        let mut attempts = 0;
+        let mut yields = 0;
         while attempts - yields < ATTEMPTS_MAX {
             attempts += 1;
 
@@ -373,7 +376,8 @@ impl TurnExecutor {
         &self,
         request: &TurnRequest<'a>,
     ) -> Result<(ResolvedBody<'a>, ObjectLocation), Problem> {
-        let (name, object) = (request.class, request.object);
+        let name = request.class;
+        let object = request.object;
         match request.body {
             TurnBody::Method(call) => {
                 let target = CallTarget::Object(object);
@@ -499,7 +503,8 @@ impl TurnExecutor {
         drop(run.mode);
         let snapshot = &run.snapshot;
         if let Some(write_set) = run.write_set {
-            let (tasks, key) = (&self.durable.tasks, request.key.as_ref());
+            let tasks = &self.durable.tasks;
+            let key = request.key.as_ref();
             let alone = Participants::default();
             committed =
                 Some(commit_together(tasks, ticket, snapshot, write_set, key, alone).await?);
@@ -551,7 +556,8 @@ impl TurnExecutor {
             return Ok(None);
         };
 
-        let (snapshot, has_failed) = (&run.snapshot, run.reply.is_err());
+        let snapshot = &run.snapshot;
+        let has_failed = run.reply.is_err();
         let write_set = run.write_set.take().unwrap_or_else(WriteSet::unchanged);
         let commit = scope.commit(request, ticket, snapshot, write_set, has_failed);
         let problem = match commit.await {
@@ -606,7 +612,8 @@ impl TurnExecutor {
                 yields,
                 can_postpone: request.is_message(),
             };
-            let (objects, until) = (&self.guests.objects, request.deadline);
+            let objects = &self.guests.objects;
+            let until = request.deadline;
             match objects.send(&class, Some(&object), op, until).await {
                 Ok(_) => return Ok(()),
                 Err(locked) if request.is_message() && locked.kind() == Code::Conflict => {
@@ -715,7 +722,8 @@ pub(crate) async fn run_read_only(
         .locate_for(&class.class, &class.name, object)?;
     call.check_allowed(&location.catalog(), &class.name, Some(object))?;
 
-    let (replica, consistency) = (&location.partition, call.invoke.consistency());
+    let replica = &location.partition;
+    let consistency = call.invoke.consistency();
     let permission =
         confirm_object_read(replica, location.class, object, consistency, call.deadline).await?;
     let reader = location.partition.object_snapshot(location.class, object)?;

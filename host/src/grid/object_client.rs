@@ -281,7 +281,8 @@ impl ObjectClient {
         if let Some(partition) = self.odgm.partition(list.partition)
             && is_confirmed(partition.confirm_leadership(Consistency::Lease).await)?
         {
-            let (reader, limit) = (partition.snapshot(), list.limit as usize);
+            let reader = partition.snapshot();
+            let limit = list.limit as usize;
             return Ok(reader.objects(list.class_id, &list.prefix, &list.after, limit)?);
         }
         let target = ReadTarget::Partition(list.partition);

@@ -84,7 +84,8 @@ async fn attempt(
     }
 
     let op = step_op(&scope.transaction, CallInTransaction(invoke.clone()));
-    let (client, to) = (client.clone(), callee.clone());
+    let client = client.clone();
+    let to = callee.clone();
     let call = async move { client.send(&to.class, to.object.as_ref(), op, until).await };
     receive_until(Box::pin(call), until).await
 }

@@ -63,7 +63,8 @@ impl DurableCall {
     /// # Errors
     /// What ends the run: the outcome is not known yet, the turn must abort, or an earlier run made another call at this point.
     pub(super) async fn run(self, plan: CallPlan) -> Result<CallOutcome, Problem> {
-        let (subject, journal) = (&self.subject, &self.turn.journal);
+        let subject = &self.subject;
+        let journal = &self.turn.journal;
         let question = match journal.ask(&[b"call", subject.as_bytes(), &self.callee.payload])? {
             Asked::Recorded(Answer::Returned(value)) => return Ok(CallOutcome::Returned(value)),
             Asked::Recorded(Answer::Failed(problem)) => return Ok(CallOutcome::Failed(problem)),
@@ -127,7 +128,8 @@ impl DurableCall {
         object: &ObjectId,
         mut outgoing: OutgoingCall,
     ) -> Result<CallOutcome, Problem> {
-        let (turn, subject) = (&self.turn, &self.subject);
+        let turn = &self.turn;
+        let subject = &self.subject;
         let state = turn.state();
         // A turn that would have to abort anyway does so before it writes its lock.
         if state == TurnState::Unlocked

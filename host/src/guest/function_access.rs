@@ -105,7 +105,8 @@ impl ObjectAccess for FunctionAccess {
         until: Instant,
     ) -> BoxFuture<'static, Result<Option<FieldPage>, Problem>> {
         let client = self.external.client.clone();
-        let (class, class_id) = (call.class.clone(), call.class_id);
+        let class = call.class.clone();
+        let class_id = call.class_id;
         Box::pin(async move {
             let list = ListFields {
                 class: class.as_str().to_owned(),
@@ -138,7 +139,8 @@ impl ObjectAccess for FunctionAccess {
 
         self.writes += 1; // before the write leaves: the run may be dropped while it waits
         let client = self.external.client.clone();
-        let (class, class_id) = (call.class.clone(), call.class_id);
+        let class = call.class.clone();
+        let class_id = call.class_id;
         let subject = format!("the write to {class}/{}", write.object);
         let listed = self.external.effect_list().begin(&subject, "");
 

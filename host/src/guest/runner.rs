@@ -100,7 +100,8 @@ impl GuestRunner {
         replace_trace_headers(&mut context.headers, &span);
         context.log.span = span.clone();
         // The span is part of the run, because that can move to another task.
-        let (inner, run) = (span.clone(), Box::pin(run(context)));
+        let inner = span.clone();
+        let run = Box::pin(run(context));
         let run = Box::pin(async move { inner.within(run).await });
         let (result, access) = scheduler.run(call, run).await;
 

@@ -184,7 +184,8 @@ pub(super) async fn resolve_receiver(
     turns: &TurnExecutor,
     message: &Message,
 ) -> Result<LoadedClass, Problem> {
-    let (object, invocation) = (deciding_object(message)?, invocation(message));
+    let object = deciding_object(message)?;
+    let invocation = invocation(message);
     let target = CallTarget::new(object.as_ref(), &invocation);
     turns
         .classes

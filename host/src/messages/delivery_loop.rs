@@ -457,7 +457,8 @@ impl DeliveryLoop {
         failpoint("before-settle");
         let settled = match (to_store, &ready.message.async_invocation) {
             (Some(outcome), Some(call)) => {
-                let (object, id) = (&ready.message.object, &call.invocation);
+                let object = &ready.message.object;
+                let id = &call.invocation;
                 self.partition
                     .settle_invocation(self.term, settlement, call.class, object, id, outcome)
                     .await

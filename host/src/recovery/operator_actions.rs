@@ -63,7 +63,10 @@ impl StoredTurn<'_> {
     /// # Errors
     /// Those of [`status`].
     pub(crate) fn status_with_effects(&self) -> Result<ObjectLockStatus, Problem> {
-        let (turns, partition, key, lock) = (self.turns, self.partition, self.key, &self.lock);
+        let turns = self.turns;
+        let partition = self.partition;
+        let key = self.key;
+        let lock = &self.lock;
         let is_turn = self.record.transaction.is_none();
         let effects = is_turn.then(|| turns.durable.effects.find(partition, key, lock).read());
         Ok(ObjectLockStatus {
@@ -96,7 +99,8 @@ impl StoredTurn<'_> {
         repeats_calls: bool,
         deadline: Instant,
     ) -> Result<(), Problem> {
-        let (turns, key) = (self.turns, self.key);
+        let turns = self.turns;
+        let key = self.key;
         self.check_age(repeats_calls)?;
         let target = CallTarget::Object(&key.object);
         let class = turns.classes.resolve(&key.name, target).await?;
@@ -106,7 +110,8 @@ impl StoredTurn<'_> {
             let detail = "the object waits for the decision of an atomic method, not for code";
             return Err(Problem::not_run(Code::Conflict, detail));
         }
-        let (version, method) = (class.class.version, &turn.record.invoke.method);
+        let version = class.class.version;
+        let method = &turn.record.invoke.method;
         if !class.component.has_method(&class.name, method)
             || class.class.settings.is_readonly(method)
         {
@@ -132,13 +137,16 @@ impl StoredTurn<'_> {
     /// # Errors
     /// Why the object may still be locked.
     pub(crate) async fn release(&self, deadline: Instant) -> Result<(), Problem> {
-        let (turns, partition, key) = (self.turns, self.partition, self.key);
+        let turns = self.turns;
+        let partition = self.partition;
+        let key = self.key;
         let (mut ticket, turn) = self.take_over(deadline).await?;
 
         let end = Box::pin(async {
             if let Some(TransactionRecord::Prepared(change)) = &turn.record.transaction {
                 // The change is dropped without a decision. The rest of its transaction may have committed.
-                let (partition_id, transaction) = (key.partition, &change.transaction.id);
+                let partition_id = key.partition;
+                let transaction = &change.transaction.id;
                 tracing::warn!(group = partition_id.0, class = %key.name, object = %key.object, transaction, "dropped a change of an undecided transaction");
                 let locks = vec![(&ticket, turn.lock.id, Commit::from_bytes(&change.commit)?)];
                 end_locks(&turns.transactions, partition, locks, false).await
@@ -159,7 +167,9 @@ impl StoredTurn<'_> {
 
     /// Ends the run of the turn that has locked an object, and keeps others from beginning. Returns the turn as it is stored then.
     async fn take_over(&self, deadline: Instant) -> Result<(MailboxTicket, Self), Problem> {
-        let (turns, partition, key) = (self.turns, self.partition, self.key);
+        let turns = self.turns;
+        let partition = self.partition;
+        let key = self.key;
         let call = QueuedCall::of_operator();
         let guard = turns.mailboxes.guard(key.class, &key.object);
         let mut entering = pin!(turns.mailboxes.enter(key.class, &key.object, call));

@@ -110,7 +110,8 @@ async fn report(
     object: &str,
 ) -> Result<(), Problem> {
     let unfinished = &turns.durable.unfinished;
-    let (partition_id, object) = (partition.id(), ObjectId::parse(object)?);
+    let partition_id = partition.id();
+    let object = ObjectId::parse(object)?;
     if unfinished.finish_known(&(partition_id, class, object.clone())) {
         return Ok(());
     }
@@ -137,7 +138,9 @@ enum ReplayEnd {
 /// Replays a turn until it is finished, or this host no longer leads its partition.
 async fn finish(turns: &TurnExecutor, unfinished: &UnfinishedTurn) {
     let UnfinishedTurn { key, wanted, .. } = unfinished;
-    let (partition_id, class, object) = (key.partition, &key.name, &key.object);
+    let partition_id = key.partition;
+    let class = &key.name;
+    let object = &key.object;
     let mut failures = 0;
     let mut entry = None;
     while let Ok(partition) = turns.locator.partition(partition_id)
@@ -264,7 +267,9 @@ impl<'a> StoredTurn<'a> {
         ticket: &mut MailboxTicket,
         unfinished: &UnfinishedTurn,
     ) -> Result<ReplayEnd, Problem> {
-        let (turns, partition, key) = (self.turns, self.partition, self.key);
+        let turns = self.turns;
+        let partition = self.partition;
+        let key = self.key;
         if let Some(record) = &self.record.transaction {
             unfinished.begin_run();
             let host = &turns.transactions;
@@ -291,7 +296,8 @@ impl<'a> StoredTurn<'a> {
 
         unfinished.begin_run();
         // The code is loaded first, so that a crash during a long compilation does not count for the turn.
-        let (class, secrets) = (&self.record.class, &self.record.secret_ids);
+        let class = &self.record.class;
+        let secrets = &self.record.secret_ids;
         let class = turns
             .classes
             .load_revision(&key.name, class, secrets)
@@ -368,7 +374,9 @@ impl<'a> StoredTurn<'a> {
         unfinished: &UnfinishedTurn,
         runs: &Replays,
     ) -> Result<ReplayEnd, Problem> {
-        let (turns, partition, key) = (self.turns, self.partition, self.key);
+        let turns = self.turns;
+        let partition = self.partition;
+        let key = self.key;
         let effects = turns.durable.effects.find(partition, key, &self.lock);
         unfinished.keep_effects(effects.clone());
         let inputs = partition.turn_inputs(key.class, &key.object, &self.lock)?;
@@ -420,7 +428,9 @@ impl<'a> StoredTurn<'a> {
         ticket: &mut MailboxTicket,
         problem: &Problem,
     ) -> Result<(), Problem> {
-        let (turns, key, record) = (self.turns, self.key, &self.record);
+        let turns = self.turns;
+        let key = self.key;
+        let record = &self.record;
         let method = MethodName::parse(&record.invoke.method)?;
         let call = record.method_call(&method, Instant::now() + CALL_TIME_MAX);
         let request = TurnRequest::method(&key.name, &key.object, call);
@@ -433,12 +443,14 @@ impl<'a> StoredTurn<'a> {
         write_set.store_outcome(&request, &snapshot, Err(problem));
         write_set.add_dead_letter(&snapshot, &call, problem, effects.read());
 
-        let (tasks, alone) = (&turns.durable.tasks, Participants::default());
+        let tasks = &turns.durable.tasks;
+        let alone = Participants::default();
         let call_key = request.key.as_ref();
         match commit_together(tasks, ticket, &snapshot, write_set, call_key, alone).await? {
             CommitResult::Committed(_) => {
                 if may_log(turns, key, problem) {
-                    let (partition, invocation) = (key.partition, &self.lock.invocation);
+                    let partition = key.partition;
+                    let invocation = &self.lock.invocation;
                     tracing::warn!(group = partition.0, class = %key.name, object = %key.object, %method, invocation, %problem, "gave up a durable turn");
                 }
                 Ok(())
@@ -462,13 +474,15 @@ impl<'a> StoredTurn<'a> {
             id: self.lock.id,
             turn: self.record.encode_to_vec().into(),
         }));
-        let (tasks, alone) = (&self.turns.durable.tasks, Participants::default());
+        let tasks = &self.turns.durable.tasks;
+        let alone = Participants::default();
         commit_together(tasks, ticket, &snapshot, write_set, None, alone).await
     }
 
     /// The locked object, for a commit at the revision of `class`.
     fn snapshot(&self, class: &Class) -> Result<TurnSnapshot, Problem> {
-        let (locator, key) = (&self.turns.locator, self.key);
+        let locator = &self.turns.locator;
+        let key = self.key;
         let partition = self.partition.clone();
         let mut location = locator.location(&locator.catalog(), class, &key.object, partition);
         location.class = key.class;

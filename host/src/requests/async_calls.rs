@@ -326,7 +326,8 @@ fn in_state(state: InvocationState, fingerprint: &[u8]) -> Invocation {
 fn undecided(pending: PendingInvocation, is_running: bool) -> Invocation {
     let (state, attempts, problem) = match (pending.dead, pending.failure) {
         (Some(dead), _) => {
-            let (attempts, mut problem) = (dead.attempts, dead.problem);
+            let attempts = dead.attempts;
+            let mut problem = dead.problem;
             problem.detail = format!("{} (given up after {attempts} attempts)", problem.detail);
             (InvocationState::Failed, attempts, Some(problem))
         }

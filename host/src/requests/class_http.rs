@@ -93,7 +93,8 @@ async fn run_handler(
         run_http_handler(&turns.guests, &class, context, request).await
     };
     let result = run.await;
-    let (class, failed) = (name.as_str(), result.as_ref().err().map(Problem::kind));
+    let class = name.as_str();
+    let failed = result.as_ref().err().map(Problem::kind);
     turns.record_call(class, HTTP_HANDLER_METHOD, CallSource::Call, failed, begun);
     result
 }

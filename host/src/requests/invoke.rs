@@ -75,7 +75,8 @@ async fn serve(
         turns.metrics.replays.increment();
     }
     let failed = result.as_ref().err().map(Problem::kind);
-    let (class, method) = (class.as_str(), method.as_str());
+    let class = class.as_str();
+    let method = method.as_str();
     turns.record_call(class, method, CallSource::Call, failed, begun);
     result
 }
@@ -86,7 +87,8 @@ async fn run(
     object: Option<&ObjectId>,
     call: MethodCall<'_>,
 ) -> Result<Invoked, Problem> {
-    let (method, invoke) = (call.method, call.invoke);
+    let method = call.method;
+    let invoke = call.invoke;
     turns
         .classes
         .wait_for_class(name, invoke.revision, call.deadline)

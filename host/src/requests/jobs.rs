@@ -138,7 +138,8 @@ async fn locate<'a>(
 
 fn find(partition: &Partition, address: JobAddress<'_>) -> Result<JobRecord, Problem> {
     partition.messages().job(address)?.ok_or_else(|| {
-        let (kind, name) = (address.kind.as_str(), address.name);
+        let kind = address.kind.as_str();
+        let name = address.name;
         let detail = format!("the object has no unfinished {kind} {name:?}");
         Problem::not_run(Code::NotFound, detail).hint(format!(
             "`oprc call {kind}s ls` lists the unfinished ones, with the names to use here"

@@ -68,7 +68,8 @@ pub(crate) async fn object_snapshot(
     let class = location.class;
     check_class(options.class_id, class)?;
 
-    let (partition, consistency) = (&location.partition, options.consistency);
+    let partition = &location.partition;
+    let consistency = options.consistency;
     let permission =
         confirm_object_read(partition, class, &object, consistency, options.deadline).await?;
     let reader = partition.object_snapshot(class, &object)?;

@@ -62,7 +62,8 @@ async fn ready(State(server): State<Arc<HealthServer>>) -> (StatusCode, String) 
     };
     let mut lines = vec![summary.to_owned()];
     for condition in &health.conditions {
-        let (name, detail) = (condition.kind().name(), &condition.detail);
+        let name = condition.kind().name();
+        let detail = &condition.detail;
         lines.push(match condition.group {
             Some(group) => format!("{name} in group {group}: {detail}"),
             None => format!("{name}: {detail}"),

@@ -247,7 +247,9 @@ fn stored_outcome(
     key: &IdempotencyKey<'_>,
 ) -> Result<DuplicateCheck, Problem> {
     let partition = &snapshot.location.partition;
-    let (class, object, id) = (snapshot.location.class, &snapshot.object, key.invocation);
+    let class = snapshot.location.class;
+    let object = &snapshot.object;
+    let id = key.invocation;
     if let Some(stored) = partition.reader().stored_outcome(class, object, id)? {
         key.check(&stored)?;
         return TurnOutcome::replay(stored)

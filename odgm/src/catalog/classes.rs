@@ -141,7 +141,8 @@ pub(super) fn is_same(class: &Class, deploy: &DeployRecord) -> bool {
 
 /// The operator must decide what happens to the canary before the class can change.
 fn has_canary(Canary { class, percent }: &Canary) -> Problem {
-    let (name, version) = (&class.name, class.version);
+    let name = &class.name;
+    let version = class.version;
     let detail =
         format!("class {name} has a canary: version {version} serves {percent}% of its objects");
     Problem::new(Code::Conflict, detail).hint(

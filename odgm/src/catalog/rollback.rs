@@ -80,7 +80,8 @@ pub(crate) fn target<'s>(
     }
     let version = versions.iter().find(|version| version.version == to);
     version.map(Arc::as_ref).ok_or_else(|| {
-        let (first, last) = (versions[0].version, current.version);
+        let first = versions[0].version;
+        let last = current.version;
         let detail =
             format!("class {class} has no version {to}: versions {first} to {last} are stored");
         Problem::new(Code::NotFound, detail)

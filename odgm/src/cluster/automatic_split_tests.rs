@@ -86,7 +86,8 @@ fn split_waits_for_lost_hosts_moves_and_other_splits() {
         |view, _| view.grids[0].partitions[3].next_group = Some(GroupId(18)),
     ];
     for (nth, change) in changes.into_iter().enumerate() {
-        let (mut view, mut alive) = (view(), alive());
+        let mut view = view();
+        let mut alive = alive();
         change(&mut view, &mut alive);
         let groups = splittable_groups(&view, NodeId(1), &led(), &alive);
         assert!(groups.is_empty(), "change {nth}");

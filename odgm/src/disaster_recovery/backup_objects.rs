@@ -153,7 +153,8 @@ impl BackupObjects {
                 times: BTreeMap::new(),
             });
             for (key, value) in record.fields() {
-                let (key, value) = (key.to_owned(), record.encoded().slice_ref(value));
+                let key = key.to_owned();
+                let value = record.encoded().slice_ref(value);
                 let full = current.push(Field { key, value });
                 debug_assert!(full.is_none(), "a small object has one part");
             }

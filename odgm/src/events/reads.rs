@@ -50,7 +50,8 @@ pub(crate) fn read_events(
     if after >= newest {
         return Ok(page);
     }
-    let (source, space) = (state.db().newest(), state.space());
+    let source = state.db().newest();
+    let space = state.space();
     let trimmed = source.number(&space.event_log_bounds())?;
     let mut records = source.range(space.event(after.max(trimmed) + 1)..space.event(newest + 1));
     let mut steps = 0;

@@ -20,7 +20,8 @@ pub(crate) struct EventWriter {
 
 impl EventWriter {
     pub(crate) fn open(state: &ReplicaState) -> Result<Self, OdgmError> {
-        let (source, space) = (state.db().newest(), state.space());
+        let source = state.db().newest();
+        let space = state.space();
         let bounds: BoundsRecord = source.get(&space.event_log_bounds())?.unwrap_or_default();
         let mut open = Block::after(bounds.blocks.last().map_or(0, |block| block.last));
         let mut records = source.range(space.event(open.last + 1)..space.event(u64::MAX));

@@ -74,7 +74,8 @@ impl QueryReader {
         };
         let value_bytes_max = PAGE_BYTES_MAX.min(self.partitions.len() * QUERY_VALUES_BYTES_MAX);
         let mut page = Vec::new();
-        let (mut value_bytes, mut objects_read) = (0, 0);
+        let mut value_bytes = 0;
+        let mut objects_read = 0;
         while page.len() < items
             && value_bytes < value_bytes_max
             && let Some(row) = rows.first()

@@ -167,7 +167,8 @@ fn commits_of_one_entry_see_the_rows_of_earlier_ones() {
 #[test]
 fn rows_have_the_version_only_of_a_small_object_without_times() {
     let mut model = indexed();
-    let (time, large) = (crate::time_record("x", None).key, "x".repeat(5_000));
+    let time = crate::time_record("x", None).key;
+    let large = "x".repeat(5_000);
     let steps = [
         ("x", Some("1"), true),
         ("z", Some("1"), true),

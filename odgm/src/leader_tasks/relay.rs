@@ -116,7 +116,8 @@ impl OutboxRelay<'_> {
 
     /// Delivers all messages, batch by batch. While a batch is delivered, the previous one is deleted.
     async fn deliver_all(&mut self, pause: &mut Duration) -> Result<(), Problem> {
-        let (partition, to_partition) = (self.partition, self.to_partition);
+        let partition = self.partition;
+        let to_partition = self.to_partition;
         let stored = partition.messages();
         let mut accepted = stored.outbox(to_partition)?.trimmed;
         let mut trimmed = accepted;

@@ -140,7 +140,8 @@ impl Planned {
     fn decision(&self, partition: &Partition) -> Result<ScheduleDecision, OdgmError> {
         let key = keys::SCHEDULE.class(self.class.id).raw(&self.schedule.name);
         let decided_ms = partition.messages().number(&key)?.max(self.start_ms);
-        let (missed, now_ms) = (self.schedule.missed(), partition.now_ms());
+        let missed = self.schedule.missed();
+        let now_ms = partition.now_ms();
         Ok(decide(&self.timetable, missed, decided_ms, now_ms))
     }
 

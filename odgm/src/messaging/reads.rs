@@ -141,7 +141,8 @@ impl<'s> Messages<'s> {
         numbers: impl Iterator<Item = u64>,
         bytes: usize,
     ) -> Result<Vec<Bytes>, OdgmError> {
-        let (mut batch, mut total) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut total = 0;
         for number in numbers {
             let message = MessageStore::get(self.0, &keys::outbox_message(to, number))?;
             let message = message.ok_or_else(|| OdgmError::corrupt("an outbox", "it has a gap"))?;
@@ -306,7 +307,8 @@ impl<'s> Messages<'s> {
             bytes: usize::MAX,
         };
         let names = self.page::<ReadyKey>(&keys::timer_name(class, object, ""), range)?;
-        let (mut timers, mut total) = (Vec::new(), 0);
+        let mut timers = Vec::new();
+        let mut total = 0;
         for (name, at) in names.items {
             if total >= bytes {
                 return Ok((timers, true));

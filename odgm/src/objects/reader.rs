@@ -250,7 +250,8 @@ impl Reader {
             let is_selected = |key: &str| key.starts_with(prefix) && key > after;
             let selected = record.fields().filter(|(key, _)| is_selected(key));
             return range.page(selected.map(|(key, value)| {
-                let (key, value) = (key.to_owned(), record.encoded().slice_ref(value));
+                let key = key.to_owned();
+                let value = record.encoded().slice_ref(value);
                 Ok(Field { key, value })
             }));
         }

@@ -211,7 +211,8 @@ fn take_entry(
     queue: &mut mpsc::Receiver<Submission>,
 ) -> (Vec<Submission>, Option<Submission>) {
     let mut entry = Vec::with_capacity(queue.len() + 1);
-    let (mut bytes, mut commits) = (0, 0);
+    let mut bytes = 0;
+    let mut commits = 0;
     let waiting = std::iter::once(first).chain(std::iter::from_fn(|| queue.try_recv().ok()));
     for next in waiting.filter(|next| !next.caller.is_closed()) {
         bytes += next.bytes;

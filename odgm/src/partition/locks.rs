@@ -53,7 +53,8 @@ impl Partition {
         object: &ObjectId,
         lock: &ObjectLock,
     ) -> Result<Vec<Bytes>, OdgmError> {
-        let (source, space) = (self.state().db().newest(), self.state().space());
+        let source = self.state().db().newest();
+        let space = self.state().space();
         let read = |number| {
             let inputs = source.get_bytes(&space.turn_inputs(class, object.as_str(), number))?;
             let missing = || OdgmError::corrupt("a durable turn", "inputs are missing");

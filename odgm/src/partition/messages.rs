@@ -135,7 +135,8 @@ impl Partition {
     pub async fn change_dead_letters(&self, mut change: ChangeDeadLetters) -> Result<u64, Problem> {
         let mut total = 0;
         while !change.letters.is_empty() {
-            let (mut count, mut bytes) = (0, 0);
+            let mut count = 0;
+            let mut bytes = 0;
             for letter in &change.letters {
                 let key = keys::dead_letter(&change.class, *letter);
                 let size = self.messages().size(&key)?;

@@ -180,7 +180,8 @@ impl Partition {
                 return Err(no_quorum());
             }
             let partitions = || once(self).chain(other_partitions.iter().map(Arc::as_ref));
-            let (mut log_bytes, mut work) = (0, 0);
+            let mut log_bytes = 0;
+            let mut work = 0;
             for (partition, (_, commit)) in partitions().zip(&commits) {
                 // The term fence would compare the terms of two groups.
                 if !self.can_commit_with(partition) {

@@ -45,7 +45,9 @@ pub(super) fn apply_to<'a>(
     new_number: u64,
     writes: &mut Vec<StateWrite<'a>>,
 ) -> Result<Option<Tag>, OdgmError> {
-    let (class, revision, change) = (commit.class, commit.revision, commit.change());
+    let class = commit.class;
+    let revision = commit.revision;
+    let change = commit.change();
     let before = state.head(class, &commit.object)?;
     debug_assert!(
         change == Change::Keep || commit.base == before.map_or_else(Tag::default, |head| head.tag),

@@ -114,7 +114,8 @@ impl<'s, 'a, S: CommittedState + RetainedOutcomes + ObjectLocks> BatchApplier<'s
                 "invariant 2: only turns of the entry's leader take effect"
             );
 
-            let (state, earlier_writes) = (&mut self.state, writes.len());
+            let state = &mut self.state;
+            let earlier_writes = writes.len();
             let number = (self.index << INCARNATION_POSITION_BITS) + replies.len() as u64;
             let tag = apply_to(state, messages, commit, old_values_bytes, number, writes)?;
             store_outcome(commit, tag, self.now_ms, |write| {

@@ -98,7 +98,8 @@ impl<'s, 'a, S: CommittedState + ObjectLocks> EntryState<'s, 'a, S> {
 
     fn replace_lock(&mut self, write: &LockWrite<'a>) {
         let object = (write.class, write.object);
-        let (before, after) = (write.before.as_ref(), write.after.as_ref());
+        let before = write.before.as_ref();
+        let after = write.after.as_ref();
         for scope in [None, Some(write.class)] {
             let mut totals = self.lock_totals(scope);
             totals.replace(before.map(|lock| lock.bytes), after.map(|lock| lock.bytes));

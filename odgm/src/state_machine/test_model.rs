@@ -235,7 +235,8 @@ impl Model {
     }
 
     fn store_object(&mut self, object: EntryObject<'_>) {
-        let (class, id) = (object.class, object.id.to_owned());
+        let class = object.class;
+        let id = object.id.to_owned();
         self.add_usage(class, ClassUsage::of_objects(object.added_bytes()));
         self.orphans.extend(object.orphan());
         let Some(record) = object.record else {

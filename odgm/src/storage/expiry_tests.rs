@@ -31,7 +31,8 @@ fn sweep(state: &StateDb) {
 #[test]
 fn outcome_leaves_the_disk_when_no_view_needs_it() {
     let dir = TestDataDir::new();
-    let (replica, state) = (dir.state(PartitionId(1)), &dir.store.state);
+    let replica = dir.state(PartitionId(1));
+    let state = &dir.store.state;
     apply_at(&replica, 1, &[call("old")]);
     let view = DatabaseSnapshot::take(state);
     apply_timed(&replica, 2, 2 * HOUR, &[call("new")]);
@@ -46,7 +47,8 @@ fn outcome_leaves_the_disk_when_no_view_needs_it() {
 #[test]
 fn filter_does_not_use_a_clock_that_a_crash_would_lose() {
     let dir = TestDataDir::new();
-    let (replica, state) = (dir.state(PartitionId(1)), &dir.store.state);
+    let replica = dir.state(PartitionId(1));
+    let state = &dir.store.state;
     apply_at(&replica, 1, &[call("old")]);
     sweep(state);
     apply_timed(&replica, 2, 2 * HOUR, &[]);
@@ -76,7 +78,8 @@ fn new_replica_does_not_inherit_the_horizon_of_a_deleted_one() {
 #[test]
 fn trimmed_events_leave_the_disk() {
     let dir = TestDataDir::new();
-    let (replica, state) = (dir.state(PartitionId(1)), &dir.store.state);
+    let replica = dir.state(PartitionId(1));
+    let state = &dir.store.state;
     let mut emit = call("");
     emit.outcome = None;
     emit.emitted = vec![Emitted {

@@ -115,7 +115,8 @@ async fn class_has_one_large_commit_in_the_log_at_a_time() {
         writes: vec![write("large", Some(&"1".repeat(1 << 20)))],
         ..with(&partition, object, sending(Vec::new()))
     };
-    let (first, second) = (large("a"), large("b"));
+    let first = large("a");
+    let second = large("b");
     let object = crate::common::id(&first.object);
     let _first = partition.submit(first).await.unwrap();
     let second = partition.submit(second).await.unwrap();

@@ -147,7 +147,8 @@ async fn drained_host_is_not_removed_while_it_votes_for_the_catalog() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let first = start(&network, config(dirs[0].path(), JoinConfig::Alone)).await;
     ready(&first).await.unwrap();
-    let (catalog, voter) = (first.catalog(), first.node_id());
+    let catalog = first.catalog();
+    let voter = first.node_id();
     catalog
         .deploy(revision("A", "one"), &operation())
         .await

@@ -139,11 +139,13 @@ fn config(dir: &Path, number: usize) -> OdgmConfig {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_host_in_turn_is_rebuilt_after_damage() {
-    let (network, dir) = (LocalNetwork::new(44), tempfile::tempdir().unwrap());
+    let network = LocalNetwork::new(44);
+    let dir = tempfile::tempdir().unwrap();
     let (mut hosts, partition) = cluster(&network, dir.path()).await;
     let files = [("state", ".blob"), ("state", "MANIFEST"), ("log", ".log")];
     for (number, (database, file)) in files.into_iter().enumerate() {
-        let (config, node) = (config(dir.path(), number), hosts[0].node_id());
+        let config = config(dir.path(), number);
+        let node = hosts[0].node_id();
         stop(&network, hosts.remove(0)).await;
         damage(&config.data_dir.join(database), file);
         let run = async {

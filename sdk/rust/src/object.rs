@@ -194,7 +194,8 @@ pub(crate) fn parse<T: DeserializeOwned>(
     // a method without a result returns no bytes
     let json = if json.is_empty() { b"null" } else { json };
     serde_json::from_slice(json).map_err(|error| {
-        let (expected, error) = (std::any::type_name::<T>(), error.to_string());
+        let expected = std::any::type_name::<T>();
+        let error = error.to_string();
         format!("the {part} of {method} is no {expected}: {error:.PARSE_ERROR_CHARS_MAX$}")
     })
 }

@@ -190,7 +190,8 @@ async fn many_endless_loops(server: Server) {
     let bystander = Bystander::start(class.object("bystander")).await;
     let answered = AtomicBool::new(false);
     let loops = (0..16).map(|n| {
-        let (object, answered) = (class.object(format!("o{n}")), &answered);
+        let object = class.object(format!("o{n}"));
+        let answered = &answered;
         async move {
             while !answered.load(Ordering::SeqCst) {
                 let burn = object.method("burn").json(&json!({ "ms": 3_600_000 }));

@@ -48,7 +48,8 @@ async fn generations_never_go_back(server: Server) {
     let mut seen: Vec<_> = clients.join_all().await.into_iter().flatten().collect();
     seen.sort();
     for pair in seen.windows(2) {
-        let ((object, version, older), (next_object, next_version, newer)) = (&pair[0], &pair[1]);
+        let (object, version, older) = &pair[0];
+        let (next_object, next_version, newer) = &pair[1];
         if object == next_object {
             assert_eq!(version + 1, *next_version, "each version is one stamp");
             assert!(

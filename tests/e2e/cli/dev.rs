@@ -192,7 +192,8 @@ fn two_classes(first: &str, second: &str, readonly: &str) -> String {
 fn several_classes_are_built_once_and_called_from_the_prompt() {
     run(async {
         let server = Server::shared(Kind::Embedded).await;
-        let (first, second) = (unique("Order"), unique("Stock"));
+        let first = unique("Order");
+        let second = unique("Stock");
         let project = Project::new(server.url(), &two_classes(&first, &second, "value"));
         let input = project.path("input");
         fs::write(&input, format!("a.add [1]\n{second}/a.add [5]\n:quit\n")).unwrap();
@@ -218,7 +219,8 @@ fn several_classes_are_built_once_and_called_from_the_prompt() {
 fn deploy_checks_all_classes_before_it_changes_one() {
     run(async {
         let server = Server::shared(Kind::Embedded).await;
-        let (first, second) = (unique("Order"), unique("Stock"));
+        let first = unique("Order");
+        let second = unique("Stock");
         let project = Project::new(server.url(), &two_classes(&first, &second, "absent"));
         let deploy = ["deploy", "--manifest", "project/oprc.toml"];
         assert!(project.cli(&deploy, None).await.fails(1).contains("absent"));

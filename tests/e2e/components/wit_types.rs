@@ -223,10 +223,8 @@ async fn numbers_keep_their_precision(server: Server) {
             .send()
             .await
             .expect(200);
-        let (sent, back): (f64, f64) = (
-            text.parse().unwrap(),
-            std::str::from_utf8(&reply.body).unwrap().parse().unwrap(),
-        );
+        let sent: f64 = text.parse().unwrap();
+        let back: f64 = std::str::from_utf8(&reply.body).unwrap().parse().unwrap();
         assert_eq!(sent.to_bits(), back.to_bits(), "{text}: {reply:?}");
     }
     for text in ["0.1", "3.4028235e38", "1e-45", "16777217"] {
@@ -236,10 +234,8 @@ async fn numbers_keep_their_precision(server: Server) {
             .send()
             .await
             .expect(200);
-        let (sent, back): (f32, f32) = (
-            text.parse().unwrap(),
-            std::str::from_utf8(&reply.body).unwrap().parse().unwrap(),
-        );
+        let sent: f32 = text.parse().unwrap();
+        let back: f32 = std::str::from_utf8(&reply.body).unwrap().parse().unwrap();
         assert_eq!(sent.to_bits(), back.to_bits(), "{text}: {reply:?}");
         assert!(reply.body.len() <= 14, "no digits of a double: {reply:?}");
     }

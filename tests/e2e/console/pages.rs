@@ -144,7 +144,8 @@ fn timer_after_the_last_date_does_not_hide_its_object() {
         let alice = class.object("alice");
         alice.patch(&json!({ "n": 1 })).send().await.ok();
         alice.invoke("post", timer).await.expect(204);
-        let (gateway, name) = (class.http.address(), &class.name);
+        let gateway = class.http.address();
+        let name = &class.name;
         let address = format!("http://{gateway}/console#/classes/{name}/objects/alice");
         let mut page = WebPage::open(&address).await;
         page.see("li", "after the year 275760").await;

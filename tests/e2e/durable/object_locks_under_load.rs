@@ -55,7 +55,8 @@ fn turns_with_effects_finish_in_a_busy_class() {
         let ids = ["a", "b", "c"];
         // on a busy machine, a turn can exceed its time before its call
         let pay = |id: &'static str| {
-            let (class, bank) = (&class, &bank);
+            let class = &class;
+            let bank = &bank;
             eventually("the turn has had its effect", move || async move {
                 let arguments = json!([bank.name, id, ROUNDS]);
                 let _ = class.object(id).invoke("add-and-compute", arguments).await;

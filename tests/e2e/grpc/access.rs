@@ -25,11 +25,9 @@ async fn each(
     let name = || class.name.clone();
     let object = || "o".to_owned();
     let add = || call(class, Some("o"), "add", &json!({ "by": 1 }));
-    let (mut calls, mut objects, mut events) = (
-        grpc.invocations.clone(),
-        grpc.objects.clone(),
-        grpc.events.clone(),
-    );
+    let mut calls = grpc.invocations.clone();
+    let mut objects = grpc.objects.clone();
+    let mut events = grpc.events.clone();
     let invoke = pb::InvokeRequest {
         call: Some(add()),
         consistency: 0,

@@ -53,7 +53,8 @@ async fn request_to_a_silent_server_ends_with_the_turn(server: Server) {
     let class = deploy(&server, "[class.limits]\nwall_ms = 3000", &[origin.url()]).await;
     let object = class.object("o");
     let is_named = async |call: Call, method: &str, path: &str, query: &str| {
-        let (url, sent) = (origin.url() + path, format!("{path}?{query}"));
+        let url = origin.url() + path;
+        let sent = format!("{path}?{query}");
         let reply = call
             .json(&request(method, origin.url() + &sent))
             .send()

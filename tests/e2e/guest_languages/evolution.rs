@@ -149,7 +149,8 @@ fn many_objects_are_upgraded_under_load_and_across_a_kill() {
         let added: Arc<[AtomicU32]> = (0..OBJECTS).map(|_| AtomicU32::new(0)).collect();
         let mut load = BackgroundLoad::default();
         for client in 0..CLIENTS {
-            let (class, added) = (class.clone(), added.clone());
+            let class = class.clone();
+            let added = added.clone();
             load.spawn(async move |load| {
                 let numbers = (0..OBJECTS).step_by(7).cycle().enumerate();
                 for (call, number) in numbers.take_while(|_| !load.is_over()) {

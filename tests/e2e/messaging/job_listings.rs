@@ -56,7 +56,8 @@ async fn jobs_are_shown_and_cancelled(server: Server) {
 }
 
 async fn waiting_workflow_shows_its_steps_and_compensates(server: &Server, class: &Class) {
-    let (http, object) = (&class.http, class.object("order"));
+    let http = &class.http;
+    let object = class.object("order");
     let location = saga::start(&object, "checkout", json!(["stock", "ok", DAY_MS])).await;
     saga::call(&object, "notify", json!(["early", "x".repeat(300)])).await;
     let path = workflow_at(&object, "waiting", "shipped").await;
@@ -107,8 +108,10 @@ async fn waiting_workflow_shows_its_steps_and_compensates(server: &Server, class
 }
 
 async fn tasks_are_listed_in_pages_and_cancelled(server: &Server, class: &Class, url: &str) {
-    let (http, path) = (&class.http, format!("{}/tasks", class.path()));
-    let (chat, order) = (class.object("chat"), class.object("slow"));
+    let http = &class.http;
+    let path = format!("{}/tasks", class.path());
+    let chat = class.object("chat");
+    let order = class.object("slow");
     saga::call(&chat, "begin", json!([url])).await;
     let location = saga::start(&order, "checkout", json!(["stock", url, DAY_MS])).await;
     let tasks = eventually("both tasks run", || async {
@@ -148,7 +151,8 @@ async fn tasks_are_listed_in_pages_and_cancelled(server: &Server, class: &Class,
 }
 
 async fn dead_letter_ends_only_by_force(server: &Server, class: &Class) {
-    let (http, object) = (&class.http, class.object("buggy"));
+    let http = &class.http;
+    let object = class.object("buggy");
     let location = saga::start(&object, "wrong", json!(["bug"])).await;
     let path = workflow_at(&object, "dead-letter", "a").await;
     let letters = wait_for_items(http, &format!("{}/dead-letters", class.path()), 1).await;
@@ -184,7 +188,8 @@ async fn callers_start_workflows_and_no_tasks(kind: Kind) {
     server.launch().await;
     let _logs_on_panic = server.show_logs_on_panic();
     let class = saga::deploy(&server, "").await;
-    let (http, object) = (&class.http, class.object("o"));
+    let http = &class.http;
+    let object = class.object("o");
     let arguments = json!(["stock", "ok", DAY_MS]);
     let address = format!("{}/o", class.name);
     let id = server

@@ -96,7 +96,8 @@ fn hosts_are_their_own_gateways() {
         let server = Server::start(Kind::Apart).await;
         let _logs_on_panic = server.show_logs_on_panic();
         let class = Class::deploy(&server, "Own", guests::counter(), "").await;
-        let (port, dir) = (free_port(), server.scratch().join("second"));
+        let port = free_port();
+        let dir = server.scratch().join("second");
         let start = |partitions: u32| {
             let line = format!(
                 "up --listen 127.0.0.1:{port} --mesh-listen tcp/127.0.0.1:{} --join {} --partitions {partitions} --data-dir",

@@ -104,7 +104,8 @@ fn problem(result: &Value, code: Code) -> Value {
 
 #[track_caller]
 fn assert_matches(schema: &Value, value: &Value) {
-    let (mut schemas, mut compiler) = (boon::Schemas::new(), boon::Compiler::new());
+    let mut schemas = boon::Schemas::new();
+    let mut compiler = boon::Compiler::new();
     compiler.add_resource("urn:tool", schema.clone()).unwrap();
     let index = compiler.compile("urn:tool", &mut schemas).unwrap();
     assert!(schemas.validate(value, index).is_ok(), "{value} {schema}");
@@ -189,7 +190,8 @@ async fn values_match_their_schemas_and_stay_exact(server: Server) {
     ];
     let tools = Newer.tools(&class).await;
     for (at, sample) in samples.iter().enumerate() {
-        let (tool, arguments) = (&tools[at], json!({ "value": sample }));
+        let tool = &tools[at];
+        let arguments = json!({ "value": sample });
         assert_matches(&tool["inputSchema"], &arguments);
         let result = Newer
             .call(&class, tool["name"].as_str().unwrap(), arguments)

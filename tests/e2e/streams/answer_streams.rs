@@ -148,7 +148,8 @@ fn task_streams_for_two_minutes_while_its_object_serves_and_is_deployed() {
         let times = arrivals.into_iter().zip(sent.borrow().clone());
         let mut delays: Vec<_> = times.map(|(arrived, sent)| arrived - sent).collect();
         delays.sort();
-        let (median, p99) = (delays[TOKENS / 2], delays[TOKENS * 99 / 100]);
+        let median = delays[TOKENS / 2];
+        let p99 = delays[TOKENS * 99 / 100];
         println!("the delay of a token: median {median:.0?}, p99 {p99:.0?}");
 
         let mut answer = begin(&chat, &model).await;

@@ -119,7 +119,8 @@ fn run_seeds(options: &Options, guest_dir: &Path, totals: &Mutex<Totals>) {
             println!("seed {seed}: {report}");
             totals.lock().simulated_s += report.split(' ').next().unwrap().parse::<u64>().unwrap();
         } else {
-            let (status, arguments) = (run.status, arguments.join(" "));
+            let status = run.status;
+            let arguments = arguments.join(" ");
             println!(
                 "seed {seed} FAILED ({status}): {report}\n  repeat it with: scripts/simulate {arguments} --log=info"
             );

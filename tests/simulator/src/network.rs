@@ -173,7 +173,8 @@ impl Network {
                 .iter()
                 .filter(|(pattern, _)| matches(pattern, token))
             {
-                let (watcher, token) = (watcher.clone(), token.clone());
+                let watcher = watcher.clone();
+                let token = token.clone();
                 receiver
                     .inbox
                     .push(Box::new(move || watcher(&token, passes)));
@@ -288,7 +289,8 @@ impl Session {
 
 impl SimulatedSession for Session {
     fn publish(&self, key: &str, priority: u8, message: Bytes) {
-        let (from, node) = (self.id, self.node);
+        let from = self.id;
+        let node = self.node;
         let mut network = self.network.lock();
         for Subscriber {
             session: to,

@@ -120,7 +120,8 @@ impl Workload {
                 format!(r#","delay":{}"#, pick(&[0, 0, 700])),
             ),
         };
-        let (from, to) = (format!("{family}{first}"), format!("{family}{second}"));
+        let from = format!("{family}{first}");
+        let to = format!("{family}{second}");
         let call = Call::new(
             &from,
             method,
@@ -220,7 +221,8 @@ impl Call {
 
     /// Sends the call until it has a result. An error that does not ask for a retry fails the run.
     async fn send(&self, gateway: &Gateway, may_refuse: &AtomicBool) -> Seen {
-        let (class, object) = (guest::class(), ObjectId::parse(&self.object).unwrap());
+        let class = guest::class();
+        let object = ObjectId::parse(&self.object).unwrap();
         let is_read = self.method == "get";
         let request = |catalog: &CatalogView| ClusterRequest {
             idempotency: if is_read {

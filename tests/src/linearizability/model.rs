@@ -127,10 +127,8 @@ impl fmt::Display for Outcome {
         let known = |part: Option<String>| part.unwrap_or_else(|| "?".to_owned());
         match self {
             Self::Done(seen) => {
-                let (value, version) = (
-                    seen.value.map(|v| v.to_string()),
-                    seen.version.map(|v| v.to_string()),
-                );
+                let value = seen.value.map(|v| v.to_string());
+                let version = seen.version.map(|v| v.to_string());
                 write!(f, "{} at version {}", known(value), known(version))
             }
             Self::Mismatch => write!(f, "another version"),

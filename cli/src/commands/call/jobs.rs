@@ -112,7 +112,8 @@ fn task_table(tasks: Vec<JobDocument>) -> String {
 fn workflow_table(workflows: Vec<JobDocument>) -> String {
     let header = ["object", "id", "workflow", "state", "step", "age"];
     let row = |job: JobDocument| {
-        let (state, age) = (state(&job), age(job.started_at_ms));
+        let state = state(&job);
+        let age = age(job.started_at_ms);
         let step = job.step.unwrap_or_default();
         [job.object, job.id, job.method, state, step, age]
     };
@@ -128,7 +129,8 @@ fn state(job: &JobDocument) -> String {
 }
 
 fn timeline(document: TimelineDocument) -> String {
-    let (job, now) = (document.workflow, document.now_ms);
+    let job = document.workflow;
+    let now = document.now_ms;
     let at = |ms| format!("+{}", between(job.started_at_ms, ms));
     let row = |step: StepDocument| {
         let took = between(step.begun_at_ms, step.ended_at_ms.unwrap_or(now));
@@ -141,7 +143,9 @@ fn timeline(document: TimelineDocument) -> String {
         };
         [at(step.begun_at_ms), step.name, action, took, state]
     };
-    let (id, method, age) = (&job.id, &job.method, between(job.started_at_ms, now));
+    let id = &job.id;
+    let method = &job.method;
+    let age = between(job.started_at_ms, now);
     let header = ["begun", "step", "does", "took", "state"];
     let mut parts = vec![
         format!("{method} {id}, started {age} ago: {}", state(&job)),

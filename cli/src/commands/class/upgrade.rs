@@ -41,7 +41,8 @@ pub(super) async fn run(client: &Client, args: ClassUpgradeArgs) -> Result<()> {
             "{class} does not declare its state, so there is nothing to upgrade"
         ))
     })?;
-    let (mut upgraded, mut failed) = (0_u64, 0_u64);
+    let mut upgraded = 0_u64;
+    let mut failed = 0_u64;
     let mut cursor = args.cursor;
     loop {
         let listing = client.get(&class_path(class, &["objects"]));

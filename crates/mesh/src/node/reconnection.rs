@@ -61,7 +61,8 @@ pub(crate) async fn start(own: &Arc<MeshNode>, config: &MeshConfig) -> Result<()
         None => String::new(),
     };
     let book = Arc::new(Mutex::new(AddressBook::from_text(&stored)));
-    let (own_id, shared) = (own.id, book.clone());
+    let own_id = own.id;
+    let shared = book.clone();
     let changed = move |key: &str, is_present| {
         if let Some(address) = Address::from_key(key).filter(|address| Some(address.node) != own_id)
         {

@@ -187,7 +187,8 @@ async fn processes_find_the_hosts_that_they_have_known() {
         address_file,
         ..joining.clone()
     };
-    let (of_one, of_two) = (config(Some(file.clone())), config(None));
+    let of_one = config(Some(file.clone()));
+    let of_two = config(None);
     let gateway = Mesh::open(joining.clone()).await.unwrap();
     let (one, _) = host(ONE, of_one.clone()).await;
     let (two, _) = host(TWO, of_two.clone()).await;

@@ -173,7 +173,8 @@ impl<'a> Alternative<'a> {
         match (stored.kind, self.kind) {
             ("null", "null") => true,
             ("integer", "integer" | "number") => {
-                let (own, stored) = (self.integers(), stored.integers());
+                let own = self.integers();
+                let stored = stored.integers();
                 self.format() != Some("seconds") && own.0 <= stored.0 && stored.1 <= own.1
             }
             ("number", "number") if stored.format() == Some("float") => {
@@ -209,7 +210,8 @@ impl<'a> Alternative<'a> {
             return name.to_owned();
         };
         let inner = |schema: Schema<'_>| schema.text_within(depth);
-        let (tuple, mut members) = (schema.list("prefixItems"), schema.properties().peekable());
+        let tuple = schema.list("prefixItems");
+        let mut members = schema.properties().peekable();
         match kind {
             "array" if tuple.is_empty() => format!("{name}<{}>", inner(schema.child("items"))),
             "array" => format!(
@@ -302,7 +304,8 @@ impl Comparison {
             return known.clone();
         }
         self.known.insert(pair, None);
-        let (olds, news) = (stored.alternatives(), read.alternatives());
+        let olds = stored.alternatives();
+        let news = read.alternatives();
         let change = olds.into_iter().enumerate().find_map(|(index, old)| {
             let mut inner_change = None;
             // Most alternatives keep their position, so a large enum needs no search.
@@ -337,14 +340,16 @@ impl Comparison {
         default: &Value,
         depth: usize,
     ) -> Option<String> {
-        let (stored, read) = (old.schema, new.schema);
+        let stored = old.schema;
+        let read = new.schema;
         let mut part = |path: &str, stored, read| {
             let change = self.of_schemas(stored, read, &Value::Null, depth)?;
             Some(format!("{path}{change}"))
         };
         match old.kind {
             "array" => {
-                let (olds, news) = (stored.list("prefixItems"), read.list("prefixItems"));
+                let olds = stored.list("prefixItems");
+                let news = read.list("prefixItems");
                 let most =
                     |schema: Schema<'_>| schema.node["maxItems"].as_u64().unwrap_or(u64::MAX);
                 if olds.len() != news.len()

@@ -57,7 +57,8 @@ impl StateShape {
 
     /// Describes each change by which code with the shape `next` would lose or misread what code with this shape has stored.
     pub fn breaking_changes(&self, next: &Self) -> Vec<String> {
-        let (stored, read) = (self.document(), next.document());
+        let stored = self.document();
+        let read = next.document();
         Comparison::default().of_fields(Schema::root(&stored), Schema::root(&read))
     }
 
@@ -104,10 +105,8 @@ mod tests {
     #[test]
     fn renamed_field_is_a_removed_one() {
         let number = json!({ "type": "number" });
-        let (before, after) = (
-            shape(&json!({ "total": number })),
-            shape(&json!({ "amount": number })),
-        );
+        let before = shape(&json!({ "total": number }));
+        let after = shape(&json!({ "amount": number }));
         assert_eq!(before.breaking_changes(&after), ["total is removed"]);
         assert!(shape(&json!({})).breaking_changes(&after).is_empty());
         assert_eq!(after.fields()["amount"], "number");
@@ -241,7 +240,8 @@ mod tests {
             let members: serde_json::Map<_, _> = members.collect();
             json!({ "type": "object", "properties": members, "required": names })
         };
-        let (before, mut after) = (record(&["a"]), record(&["a", "b"]));
+        let before = record(&["a"]);
+        let mut after = record(&["a", "b"]);
         assert_eq!(changes(&before, &after), "f.b is new and has no default");
         assert_eq!(changes(&after, &before), "f.b is removed");
         after["default"] = json!({ "a": 0, "b": 5 });

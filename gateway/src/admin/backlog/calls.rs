@@ -200,7 +200,8 @@ async fn list(
         let target = object.map_or(Target::Partition(read.partition), |id| {
             Target::Object(class, id)
         });
-        let (state, deadline) = (&context.state, context.deadline.at);
+        let state = &context.state;
+        let deadline = context.deadline.at;
         let found = state
             .call(target, deadline, Idempotency::Safe, list)
             .await?;

@@ -38,11 +38,9 @@ impl GlobalDeadLetterId {
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('-');
         let mut number = || u64::from_str_radix(parts.next()?, 16).ok();
-        let (partition, index, position) = (
-            PartitionId(number()?),
-            number()?,
-            number()?.try_into().ok()?,
-        );
+        let partition = PartitionId(number()?);
+        let index = number()?;
+        let position = number()?.try_into().ok()?;
         let local = DeadLetterId { index, position };
         Some(Self { partition, local }).filter(|id| id.text() == text)
     }
@@ -132,7 +130,8 @@ impl PayloadDocument {
 
 impl DeadLetterDocument {
     fn new(partition: PartitionId, letter: DeadLetter) -> Self {
-        let (local, object) = (letter.id, letter.from_object);
+        let local = letter.id;
+        let object = letter.from_object;
         Self {
             id: GlobalDeadLetterId { partition, local }.text(),
             message: letter.message,

@@ -177,7 +177,8 @@ async fn cancel(context: &Context, target: Target<'_>, job: JobRequest) -> Resul
     let op = CancelJob(job);
     record(context, &op).await?;
     // It is not repeated, because the reply to a cancelled task can start another task with the same key.
-    let (state, deadline) = (&context.state, context.deadline.at);
+    let state = &context.state;
+    let deadline = context.deadline.at;
     state
         .call(target, deadline, Idempotency::None, |_| op.clone())
         .await?;

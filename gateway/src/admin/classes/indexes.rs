@@ -50,7 +50,8 @@ pub(super) async fn describe_indexes(
     view: &CatalogView,
     class: &Class,
 ) -> Result<Vec<IndexDocument>> {
-    let (name, grid) = (ClassName::parse(&class.name)?, grid_of(view, class)?);
+    let name = ClassName::parse(&class.name)?;
+    let grid = grid_of(view, class)?;
     let context = context.until(context.deadline.at.min(Instant::now() + TIMEOUT));
     let mut documents = Vec::new();
     for index in &class.settings.indexes {

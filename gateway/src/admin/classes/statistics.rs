@@ -164,7 +164,8 @@ pub(crate) async fn read(
     context.find_class(&class).await?;
     let class = class.to_string();
     let op = ReadStatistics { class };
-    let (mut hosts, mut missing) = (Vec::new(), Vec::new());
+    let mut hosts = Vec::new();
+    let mut missing = Vec::new();
     for (host, answer) in ask_hosts(&context, context.state.live_hosts(), &op, TIMEOUT).await {
         match answer {
             Ok(statistics) => hosts.push(statistics),

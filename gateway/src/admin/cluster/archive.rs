@@ -105,7 +105,8 @@ pub(crate) async fn read(context: Context, Query(range): Query<EntryRange>) -> R
         last: range.last,
         term_before: range.term,
     };
-    let (mesh, deadline) = (&context.state.mesh, context.deadline.at);
+    let mesh = &context.state.mesh;
+    let deadline = context.deadline.at;
     let read = mesh.request(host, operation(0, step), deadline).await?;
     piece_response(read.entries, read.last.to_string())
 }

@@ -141,7 +141,8 @@ pub(super) async fn take_states(
     // Another host may pause too late. Then its states would be of a later time.
     answers.retain(|(_, answer)| answer.is_ok());
     let paused = answers.into_iter().map(|(host, _)| host).collect();
-    let (mut groups, mut catalog) = (BTreeMap::new(), None);
+    let mut groups = BTreeMap::new();
+    let mut catalog = None;
     let mut failure = Problem::new(Code::Unavailable, "a log has no leader at the moment");
     for (host, answer) in ask_hosts(context, paused, report, STEP_MAX).await {
         match answer {
@@ -247,7 +248,8 @@ async fn read_state(context: &Context, params: PieceParams) -> Result<Response> 
         after,
         known,
     };
-    let (mesh, deadline) = (&context.state.mesh, context.deadline.at);
+    let mesh = &context.state.mesh;
+    let deadline = context.deadline.at;
     let piece = mesh
         .request(host, operation(backup, step), deadline)
         .await?;

@@ -303,7 +303,8 @@ fn partition_documents(
                 let replicas = &reported.get(&node)?.replicas;
                 replicas.iter().find(|replica| replica.partition == info.id)
             };
-            let (group, hosts) = (info.group, info.replica_hosts());
+            let group = info.group;
+            let hosts = info.replica_hosts();
             partitions.push(PartitionDocument {
                 grid: grid.name.clone(),
                 index,

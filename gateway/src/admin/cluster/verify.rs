@@ -109,7 +109,8 @@ pub(crate) async fn begin(
     };
     let op = BeginVerification { trusted };
     record(&context, &op).await?;
-    let (mut begun, mut failure) = (Vec::new(), None);
+    let mut begun = Vec::new();
+    let mut failure = None;
     let timeout = context.deadline.at.duration_since(Instant::now());
     for (_, answer) in ask_hosts(&context, hosts, &op, timeout).await {
         match answer {

@@ -42,7 +42,9 @@ impl Component {
         pause_max: Duration,
     ) -> Result<Self> {
         let mut pieces = pin!(pieces);
-        let (mut content, mut hash, mut permit) = (Vec::new(), Sha256::new(), memory.take(0)?);
+        let mut content = Vec::new();
+        let mut hash = Sha256::new();
+        let mut permit = memory.take(0)?;
         loop {
             let next = timeout(pause_max, pieces.next()).await;
             let Some(piece) = next.map_err(|_| timed_out())?.transpose()? else {

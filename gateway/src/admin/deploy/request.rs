@@ -74,7 +74,8 @@ async fn read_form(
     let request = request.map(|body| Body::new(Limited::new(body, FORM_BYTES_MAX)));
     let form = Multipart::from_request(request, &()).await;
     let mut form = form.map_err(|rejection| ApiError::invalid(rejection.body_text()))?;
-    let (mut component, mut manifest) = (None, None);
+    let mut component = None;
+    let mut manifest = None;
     while let Some(part) = form.next_field().await? {
         match part.name().unwrap_or_default() {
             "component" if component.is_none() => {

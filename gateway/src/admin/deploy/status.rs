@@ -109,7 +109,8 @@ pub(super) async fn respond(
     mut status: Box<DeploymentStatus>,
 ) -> Response {
     if let Some(deployed) = &status.deployed {
-        let (cluster, deadline) = (&context.state.cluster, context.deadline.at);
+        let cluster = &context.state.cluster;
+        let deadline = context.deadline.at;
         let is_known = cluster.wait_for_revision(deployed.revision, Some(id.host), deadline);
         if !is_known.await {
             status.deployed = None;

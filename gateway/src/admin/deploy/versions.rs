@@ -149,7 +149,8 @@ async fn deploy_on_any_host<O: Operation>(
     component: Component,
     op: &O,
 ) -> Result<(NodeId, O::Answer)> {
-    let (cluster, upload_deadline) = (&context.state.cluster, upload.deadline.at);
+    let cluster = &context.state.cluster;
+    let upload_deadline = upload.deadline.at;
     let mut failed_hosts = BTreeSet::new();
     loop {
         let host = cluster.choose_host(&failed_hosts, upload_deadline).await?;
@@ -248,7 +249,8 @@ pub(crate) async fn roll_back(
 #[utoipa::path(post, path = "/api/v1/classes/{class}/promote", operation_id = "promoteCanary",
     responses((status = 201, description = "The canary was promoted.", body = DeployResult)))]
 pub(crate) async fn promote(context: Context, Path(class): Path<ClassName>) -> Result<Response> {
-    let (class, scopes) = (class.to_string(), context.caller.deployment_scopes());
+    let class = class.to_string();
+    let scopes = context.caller.deployment_scopes();
     redeploy(&context, Promotion { class, scopes }).await
 }
 

@@ -114,7 +114,8 @@ pub(crate) async fn serve(
     consistency: Option<Consistency>,
 ) -> Result<Response> {
     let (class, object, method) = segments(parts.uri.path()).unwrap_or_default();
-    let (class, object) = (path::parse(class)?, object.map(path::parse).transpose()?);
+    let class = path::parse(class)?;
+    let object = object.map(path::parse).transpose()?;
     let address = MethodAddress {
         class: &class,
         object: object.as_ref(),

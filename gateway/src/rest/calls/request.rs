@@ -213,7 +213,9 @@ impl InvocationRequest<'_> {
         };
         let result = call.await;
         let code = result.as_ref().err().map(|error| error.problem().kind());
-        let (class, method, protocol) = (class.as_str(), method.as_str(), self.protocol as usize);
+        let class = class.as_str();
+        let method = method.as_str();
+        let protocol = self.protocol as usize;
         state.metrics.calls.record(
             &state.catalog(),
             class,

@@ -110,7 +110,8 @@ async fn forward_whole(mut handler: HandlerGuard, request: HandleHttp) -> Result
         revision,
         ..request.clone()
     };
-    let (context, class) = (handler.context.clone(), handler.class.clone());
+    let context = handler.context.clone();
+    let class = handler.class.clone();
     let head = context
         .call(Target::Function(&class), Idempotency::None, operation)
         .await?;

@@ -73,7 +73,8 @@ pub(super) async fn upload(
     body: Body,
     bytes_max: usize,
 ) -> Result<StreamedResponse> {
-    let (context, class) = (handler.context.clone(), handler.class.clone());
+    let context = handler.context.clone();
+    let class = handler.class.clone();
     if let Some(declared) = body.size_hint().exact() {
         if declared > bytes_max as u64 {
             return Err(too_large(bytes_max));

@@ -118,7 +118,8 @@ pub(super) fn machine_code(component: &[u8], cache_dir: &Path) -> wasmtime::Resu
 
 /// Returns the content of the section `oprc:classes`. Those of nested components describe other exports, and are ignored.
 fn declarations(component: &[u8]) -> wasmtime::Result<&[u8]> {
-    let (mut found, mut depth) = (None, 0);
+    let mut found = None;
+    let mut depth = 0;
     for payload in Parser::new(0).parse_all(component) {
         match payload? {
             Payload::Version { .. } => depth += 1,

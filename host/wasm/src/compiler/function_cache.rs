@@ -61,7 +61,8 @@ impl FunctionCache {
     fn read(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
         file.set_modified(SystemTime::now())?;
-        let (mut offset, end) = (0, file.metadata()?.len());
+        let mut offset = 0;
+        let end = file.metadata()?.len();
         let mut entries = HashMap::new();
         // An entry that exceeds the file makes the next read fail.
         while offset != end {

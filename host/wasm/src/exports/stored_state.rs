@@ -71,7 +71,8 @@ impl StateExport {
         if !data.access.exists() {
             return Ok(());
         }
-        let (stored, current) = (stored_version(data)?, data.call.state_version);
+        let stored = stored_version(data)?;
+        let current = data.call.state_version;
         if stored > current {
             return Err(too_new(stored, current).into());
         }

@@ -335,7 +335,8 @@ impl Drop for OutgoingRequests {
 /// Names a request. The query is left out, because it may contain credentials.
 fn target(destination: &Destination, request: &Request<WasiBody>) -> String {
     let Destination { scheme, host, port } = destination;
-    let (method, path) = (request.method(), request.uri().path());
+    let method = request.method();
+    let path = request.uri().path();
     format!("{method} {}://{host}:{port}{path}", scheme.as_str())
 }
 

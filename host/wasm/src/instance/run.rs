@@ -64,7 +64,8 @@ impl<'p> InstanceRun<'p> {
         let wall_deadline = Instant::now() + call.wall_time();
         let deadline = wall_deadline.min(call.deadline);
         let execution_time = Arc::new(ExecutionTime::new());
-        let (call, time) = (Arc::clone(call), Arc::clone(&execution_time));
+        let call = Arc::clone(call);
+        let time = Arc::clone(&execution_time);
         let data = StoreData::new(&limits.http_client, call, access, wall_deadline, time);
         let mut store = match idle {
             Some(mut store) => {
@@ -184,7 +185,8 @@ fn timeout_problem(
     has_waited: bool,
     queued: Duration,
 ) -> Problem {
-    let (prefix, wall_ms) = (call.limit_prefix(), call.limits.wall_ms);
+    let prefix = call.limit_prefix();
+    let wall_ms = call.limits.wall_ms;
     if let Some(callee) = pending_callee {
         let limit = if wall_deadline <= call.deadline {
             format!("{prefix}wall_ms = {wall_ms}")

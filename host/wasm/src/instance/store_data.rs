@@ -186,7 +186,8 @@ impl StoreData {
 
     /// Creates empty data for the instance after its turn.
     pub(crate) fn without_turn(&self) -> Self {
-        let (call, access) = (Arc::clone(&IDLE_CALL), Box::new(NoAccess));
+        let call = Arc::clone(&IDLE_CALL);
+        let access = Box::new(NoAccess);
         let time = Arc::clone(&self.execution_time);
         Self::new(&self.http_client, call, access, self.deadline, time)
     }

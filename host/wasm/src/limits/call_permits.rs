@@ -107,7 +107,8 @@ impl CallPermits {
     }
 
     fn count_call(&self, call: &CallContext) -> Result<OwnedSemaphorePermit, Problem> {
-        let (class, max) = (&call.class, call.limits.concurrency as usize);
+        let class = &call.class;
+        let max = call.limits.concurrency as usize;
         let calls = self.limited_calls.with_permits(&(class.clone(), max), max);
         calls.try_acquire_owned().map_err(|_| {
             busy(&format!(

@@ -60,7 +60,8 @@ impl ExecutionTime {
 
     /// Runs `work` without counting its time: a callee can run within a poll of its caller, and has its own limit.
     pub(crate) fn exclude<T>(&self, work: impl FnOnce() -> T) -> T {
-        let (start, output) = (Instant::now(), work());
+        let start = Instant::now();
+        let output = work();
         let elapsed = nanos(start.elapsed());
         self.excluded.fetch_add(elapsed, Ordering::Relaxed);
         output
@@ -71,7 +72,8 @@ impl ExecutionTime {
     /// # Errors
     /// `cpu-limit` if it exceeds `cpu_ms`.
     pub(crate) fn check(&self, call: &CallContext) -> Result<(), Problem> {
-        let (prefix, cpu_ms) = (call.limit_prefix(), call.limits.cpu_ms);
+        let prefix = call.limit_prefix();
+        let cpu_ms = call.limits.cpu_ms;
         if self.used() <= Duration::from_millis(cpu_ms) {
             return Ok(());
         }
@@ -131,7 +133,8 @@ mod tests {
 
     #[test]
     fn time_of_a_callee_does_not_count() {
-        let (time, callee) = (ExecutionTime::new(), Duration::from_millis(20));
+        let time = ExecutionTime::new();
+        let callee = Duration::from_millis(20);
         time.resume();
         let end = thread_nanos() + nanos(callee);
         time.exclude(|| while thread_nanos() < end {});

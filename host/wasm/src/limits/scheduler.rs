@@ -207,7 +207,8 @@ impl Scheduler {
     {
         let semaphore = self.tasks.of(&call.class);
         let run = Arc::new(Mutex::new(maybe_done(run)));
-        let (shared, requests) = (Arc::clone(&run), Handle::current());
+        let shared = Arc::clone(&run);
+        let requests = Handle::current();
         let wakeup = Arc::new(Wakeup::default());
         let waker = Waker::from(Arc::clone(&wakeup));
         let poll_to_end = move || {

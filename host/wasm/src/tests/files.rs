@@ -169,7 +169,8 @@ async fn damaged_component_is_detected_and_can_be_restored() {
 
 #[tokio::test]
 async fn unreadable_component_is_kept_until_an_upload_replaces_it() {
-    let (fixture, component) = (Fixture::new(), guest("guest_empty"));
+    let fixture = Fixture::new();
+    let component = guest("guest_empty");
     let digest = upload(&fixture.runtime, &component).await.unwrap();
     let path = fixture.dir.path().join(format!("components/{digest}"));
     fs::remove_file(&path).unwrap();

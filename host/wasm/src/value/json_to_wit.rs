@@ -260,7 +260,8 @@ impl<'a> Input<'a> {
         let mut set = Vec::new();
         let mut index = 0;
         for_each_child(self.json, |_, json| {
-            let (ty, path) = (self.ty, &self.path.index(index));
+            let ty = self.ty;
+            let path = &self.path.index(index);
             let name = owned(Input { json, ty, path }.one_of(names)?, memory)?;
             // a type has at most 32 flags
             if !set.contains(&name) {

@@ -140,7 +140,8 @@ fn leaving_leader_transfers_its_leadership_first() {
 
 #[test]
 fn neither_a_leaving_voter_nor_a_learner_is_a_successor() {
-    let (desired, observed) = (desired(&[1, 2, 4]), observed(&[1, 2, 3], &[4]));
+    let desired = desired(&[1, 2, 4]);
+    let observed = observed(&[1, 2, 3], &[4]);
     assert!(successors(&desired, &observed).eq([1, 2]));
 }
 

@@ -72,7 +72,8 @@ async fn leader_whose_reads_hang_is_replaced_and_knows_it() {
         .iter()
         .position(|host| Arc::ptr_eq(host, &old));
     let dir = cluster.dirs[number.unwrap()].path();
-    let (pipe, probed) = (dir.join("pipe"), dir.join("format"));
+    let pipe = dir.join("pipe");
+    let probed = dir.join("format");
     // A read of an empty pipe waits until its writer is closed.
     assert!(
         Command::new("mkfifo")

@@ -58,7 +58,9 @@ impl PartitionApplier {
         applied: AppliedBatch<'_, '_>,
         at: &LogId,
     ) -> Result<Vec<CommitReply>, OdgmError> {
-        let (writes, messages, replies) = (&applied.writes, applied.messages, applied.replies);
+        let writes = &applied.writes;
+        let messages = applied.messages;
+        let replies = applied.replies;
         self.is_changed = true;
         let state = &self.state;
         let sequences_after = numbers(at).sequences_after;

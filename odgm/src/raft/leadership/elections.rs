@@ -82,7 +82,8 @@ impl Elections {
         }
         let seed = self.node ^ log.group.0;
         let spread = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) % (lease() / 2).as_millis() as u64;
-        let (elections, log) = (self.clone(), log.clone());
+        let elections = self.clone();
+        let log = log.clone();
         tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
             tokio::time::sleep(delay + Duration::from_millis(spread)).await;
             while log.is_behind_tombstone() {

@@ -22,7 +22,8 @@ pub(crate) struct RunningTasks {
 
 impl RunningTasks {
     pub(crate) fn new() -> Self {
-        let (running, pauses) = (TaskTracker::new(), TaskTracker::new());
+        let running = TaskTracker::new();
+        let pauses = TaskTracker::new();
         // A closed tracker still gives out tokens, and `wait` returns whenever none is left.
         running.close();
         pauses.close();

@@ -203,7 +203,8 @@ impl Peer {
     /// Whether this leader has no majority, and the replies of the replica's host are missing or come too late. Requests may still
     /// arrive there. Then they would renew the lease, and no other leader could be elected.
     fn is_unanswered(&self) -> bool {
-        let (rpc, node) = (&self.network.rpc, self.to.node);
+        let rpc = &self.network.rpc;
+        let node = self.to.node;
         let silence = rpc.client().heartbeats().silence(node, Instant::now());
         // The margin covers the variation of round trips.
         let is_late = || rpc.health().round_trip(node) > Some(heartbeat_timeout() * 9 / 10);

@@ -216,7 +216,8 @@ impl Candidacy {
     /// Records an attempt, and returns whether it must be skipped so that a healthier replica wins. The delay is limited, because
     /// this replica may be the only one whose log is long enough.
     pub(crate) fn must_wait(&self, reports: &HealthReports) -> bool {
-        let (now, delay) = (Instant::now(), lease() * CANDIDACY_DELAY_LEASES);
+        let now = Instant::now();
+        let delay = lease() * CANDIDACY_DELAY_LEASES;
         let mut attempts = self.0.lock();
         // openraft repeats an attempt within two leases, so a much longer gap means that there was a leader.
         let series = attempts.filter(|(_, last)| now < *last + 2 * delay);
@@ -256,7 +257,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn unhealthy_host_asks_for_votes_late_but_not_never() {
-        let (reports, candidacy) = (HealthReports::default(), Candidacy::default());
+        let reports = HealthReports::default();
+        let candidacy = Candidacy::default();
         reports.own.lock().set_severity(Severity::ReadOnly);
         reports.record(2, reports.report_for(2));
         reports.record(2, reports.report_for(2));

@@ -138,7 +138,8 @@ impl Guest for Component {
         workflow::run(|flow| {
             let [a, b] = ["a", "b"].map(|name| call_note(flow, name, &peer, name));
             // `a` ends first, so the SDK has to keep its result.
-            let (b, a) = (b.wait()?, a.wait()?);
+            let b = b.wait()?;
+            let a = a.wait()?;
             let first = flow.race([flow.signal("left", None), flow.signal("right", None)])?;
             let again = flow.signal_as("again", "left", None);
             again.map(|last| [a, b, first, last].join(",")).wait()
